@@ -11,6 +11,7 @@ pub struct Rng {
 }
 
 impl Rng {
+    #[inline]
     pub fn new(seed: u64) -> Rng {
         Rng { source: ChaCha8Rng::seed_from_u64(seed) }
     }
@@ -21,17 +22,20 @@ impl Rng {
     }
 
     #[expect(clippy::should_implement_trait, reason = "an endless source is not meant for loops")]
+    #[inline]
     pub fn next(&mut self) -> u64 {
         self.source.next_u64()
     }
 
     /// A number less than `bound`, which must not be 0. The bias is less than 2^-32 if `bound` fits 32 bits.
+    #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "there is nothing to draw from");
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
     /// A number in `low..=high`.
+    #[inline]
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         assert!(low <= high, "draw between {low} and {high}");
         low + self.below(high - low + 1)
@@ -45,11 +49,13 @@ impl Rng {
     }
 
     /// True with this probability.
+    #[inline]
     pub fn chance(&mut self, probability: f64) -> bool {
         probability > 0.0 && self.unit() < probability
     }
 
     /// A number in `0.0..1.0`.
+    #[inline]
     pub fn unit(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
@@ -90,6 +96,15 @@ fn scramble(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)
+}
+
+/// Parses a seed of the command line: decimal, or hexadecimal with 0x.
+pub fn parse_seed(text: &str) -> Result<u64, String> {
+    let parsed = match text.strip_prefix("0x") {
+        Some(hex) => u64::from_str_radix(hex, 16),
+        None => text.parse(),
+    };
+    parsed.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -5,13 +5,12 @@
 //! points. Each point is tried with each kind of data loss.
 
 use std::fmt;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When};
 
 use crate::plan::{CrashPoint, MS, Plan, Profile};
-use crate::run::{Failure, on_threads, run_plan, run_world};
+use crate::run::{Failure, run_plan, run_world};
+use crate::threads;
 use crate::workload::Mix;
 use crate::world::World;
 
@@ -226,16 +225,12 @@ pub fn run_all(scenarios: &[EffectScenario], seed: u64, step: usize, jobs: usize
             }
         }
     }
-    let chosen: Vec<Variant> = variants.into_iter().step_by(step.max(1)).collect();
-    let next = AtomicUsize::new(0);
-    let shared = Mutex::new(results);
-    on_threads(jobs, || {
-        while let Some(variant) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let (result, _) = run_plan(variant.plan(), false);
-            shared.lock().expect("no job panics: each run is caught").take(*variant, result);
-        }
-    });
-    shared.into_inner().expect("no job panics: each run is caught")
+    let chosen = variants.into_iter().step_by(step.max(1));
+    let run = |variant: Variant| (variant, run_plan(variant.plan(), false).0);
+    for (variant, result) in threads::map(jobs, chosen, run) {
+        results.take(variant, result);
+    }
+    results
 }
 
 impl VariantResults {

@@ -11,35 +11,61 @@
 
 pub mod blackbox;
 pub mod check;
-pub mod clause;
 #[cfg(any(madsim, feature = "clients"))]
 pub mod clients;
-pub mod corrupt;
-pub mod crash_states;
-pub mod demo;
+mod counters;
 pub mod describe;
 pub mod disk;
 pub mod disk_ops;
-pub mod every_effect;
-pub mod examples;
-pub mod explain;
 pub mod history;
-pub mod hostile;
 pub mod marks;
-pub mod mutants;
 pub mod oracle;
 pub mod plan;
-pub mod power_loss;
-pub mod record;
-pub mod replay;
 #[cfg(madsim)]
 pub mod ring2;
-pub mod run;
 pub mod scenario;
 pub mod script;
-pub mod shrink;
-pub mod trace;
+pub mod threads;
 pub mod workload;
+pub mod workspace;
+
+// Ring 2 has a build of its own, which leaves out ring 1 and its tools.
+#[cfg(not(madsim))]
+pub mod clause;
+#[cfg(not(madsim))]
+pub mod corrupt;
+#[cfg(not(madsim))]
+pub mod crash_states;
+#[cfg(not(madsim))]
+pub mod demo;
+#[cfg(not(madsim))]
+pub mod every_effect;
+#[cfg(not(madsim))]
+pub mod examples;
+#[cfg(not(madsim))]
+pub mod explain;
+#[cfg(not(madsim))]
+pub mod hostile;
+#[cfg(not(madsim))]
+pub mod mutants;
+#[cfg(not(madsim))]
+pub mod power_loss;
+#[cfg(not(madsim))]
+pub mod record;
+#[cfg(not(madsim))]
+pub mod replay;
+#[cfg(not(madsim))]
+pub mod run;
+#[cfg(not(madsim))]
+pub mod shrink;
+#[cfg(not(madsim))]
+pub mod trace;
+#[cfg(not(madsim))]
 pub mod world;
 
 pub use holdfast_scenarios::rng;
+
+/// For all programs and tests that run seeds. Ring 2 cannot use it, because madsim replaces the clock that it reads.
+#[cfg(not(madsim))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

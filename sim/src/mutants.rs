@@ -19,11 +19,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::workspace::Unreadable;
 pub use clauses::bench::{Finding, test_all as test_clauses};
 pub use patch::Patch;
 use results::{Key, MutantResult, Results, Table};
 pub use ring::Ring;
-pub use scenarios::{check_names, scenarios};
+pub use scenarios::check_names;
 pub use tree::Tree;
 use trial::{Trial, Verdict};
 
@@ -94,6 +95,12 @@ impl MutationError {
     }
 }
 
+impl From<Unreadable> for MutationError {
+    fn from(Unreadable { path, what }: Unreadable) -> MutationError {
+        MutationError::File { path, what }
+    }
+}
+
 impl fmt::Display for MutationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -135,13 +142,6 @@ impl MutationSummary {
             unexpectedly_found,
         }
     }
-}
-
-/// The root of the workspace. Cargo sets the folder of this package at run time, so that a moved checkout works.
-pub fn workspace() -> PathBuf {
-    let package = std::env::var_os("CARGO_MANIFEST_DIR")
-        .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
-    package.parent().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
 }
 
 impl MutationRun {

@@ -1,10 +1,8 @@
 //! Runs a seed and checks the result; runs many seeds on several threads.
 
-use std::any::Any;
 use std::fmt;
+use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use crate::check::{self, Checked, Violation};
@@ -12,11 +10,9 @@ use crate::marks::{Mark, Marks};
 use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
+use crate::threads::{panic_message, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
-
-/// Stack size of threads that run seeds: nested transactions are processed recursively.
-pub const STACK_BYTES: usize = 16 << 20;
 
 /// Smallest percentage of all operations of a set of runs that must be acknowledged. It is not checked for fewer than
 /// `CHECKED_SEEDS_MIN` runs, since single runs vary widely.
@@ -94,15 +90,6 @@ pub struct Report {
     pub trace_hash: u64,
 }
 
-/// Parses a seed of the command line: decimal, or hexadecimal with 0x.
-pub fn parse_seed(text: &str) -> Result<u64, String> {
-    let parsed = match text.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16),
-        None => text.parse(),
-    };
-    parsed.map_err(|error| error.to_string())
-}
-
 /// The plan of a seed, with `members` members or with a number drawn from the seed.
 pub fn draw(seed: u64, profile: Profile, members: Option<usize>) -> Plan {
     match members {
@@ -140,7 +127,7 @@ pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
     let checked =
         panicked.and_then(|()| std::panic::catch_unwind(AssertUnwindSafe(|| check_output(&output, seed))));
     let result = checked.unwrap_or_else(|panic| {
-        Err(Violation { check: "assert", what: text_of(&*panic), at: output.history.end })
+        Err(Violation { check: "assert", what: panic_message(&*panic), at: output.history.end })
     });
     let trace_hash = output.trace.hash();
     let result = result.map_err(|violation| {
@@ -148,12 +135,6 @@ pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
         Failure { violation, trace_hash, recorded_plan, ..failure }
     });
     (result, output)
-}
-
-/// The message of a panic.
-pub fn text_of(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
 }
 
 fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
@@ -180,16 +161,6 @@ pub fn run_twice(plan: Plan) -> Result<Report, Failure> {
         format!("two runs of one seed have traces {:016x} and {:016x}", first.trace_hash, second.trace_hash);
     let violation = Violation { check: "determinism", what, at: Default::default() };
     Err(Failure { violation, trace_hash: second.trace_hash, ..failure })
-}
-
-/// Runs `work` on several threads, and waits until all have finished.
-pub fn on_threads(jobs: usize, work: impl Fn() + Sync) {
-    std::thread::scope(|scope| {
-        for job in 0..jobs.max(1) {
-            let builder = std::thread::Builder::new().name(format!("sim-{job}")).stack_size(STACK_BYTES);
-            builder.spawn_scoped(scope, &work).expect("a thread can be started");
-        }
-    });
 }
 
 /// Runs many seeds.
@@ -236,31 +207,13 @@ impl SeedRunner {
 
     /// Runs the plan that `plan_of` returns for each number, on `jobs` threads.
     pub fn run_plans(&self, plan_of: &(dyn Fn(u64) -> Plan + Sync)) -> SeedResults {
-        let next = AtomicU64::new(0);
-        let results = Mutex::new(SeedResults::default());
-        let jobs = self.jobs.min(self.seeds.clamp(1, 1 << 16) as usize);
-        on_threads(jobs, || self.work(&next, &results, plan_of));
-        let mut results = results.into_inner().expect("no job panics: each seed is caught");
-        results.failures.sort_by_key(|failure| failure.seed);
-        results.traces.sort_unstable();
-        results
-    }
-
-    fn work(&self, next: &AtomicU64, results: &Mutex<SeedResults>, plan_of: &(dyn Fn(u64) -> Plan + Sync)) {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            let has_enough_failures = {
-                let results = results.lock().expect("no job panics: each seed is caught");
-                results.failures.len() >= self.failures_max
-            };
-            let is_out_of_time = self.until.is_some_and(|until| Instant::now() >= until);
-            if number >= self.seeds || has_enough_failures || is_out_of_time {
-                return;
-            }
+        let numbers = (0..self.seeds).take_while(|_| self.until.is_none_or(|until| Instant::now() < until));
+        let run = |number| {
             let plan = plan_of(number);
-            let seed = plan.seed;
-            let result = if self.twice { run_twice(plan) } else { run_plan(plan, false).0 };
-            let mut results = results.lock().expect("no job panics: each seed is caught");
+            (plan.seed, if self.twice { run_twice(plan) } else { run_plan(plan, false).0 })
+        };
+        let mut results = SeedResults::default();
+        run_each(self.jobs, numbers, run, |(seed, result)| {
             results.seeds += 1;
             results.traces.push((seed, trace_hash_of(&result)));
             match result {
@@ -270,7 +223,15 @@ impl SeedRunner {
             if let Some(progress) = self.progress {
                 progress(&results);
             }
-        }
+            if results.failures.len() < self.failures_max {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        });
+        results.failures.sort_by_key(|failure| failure.seed);
+        results.traces.sort_unstable();
+        results
     }
 }
 

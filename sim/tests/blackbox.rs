@@ -8,7 +8,7 @@ use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{Verdict, check};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::derive;
-use holdfast_sim::run::on_threads;
+use holdfast_sim::threads;
 use holdfast_sim::world::World;
 
 /// Seeds of each profile.
@@ -26,17 +26,9 @@ struct Totals {
 fn histories_of_ring_1_are_accepted_without_their_log() {
     // Without the log, the search takes too long for transactions with thousands of keys.
     let profiles = Profile::ALL.into_iter().filter(|profile| *profile != Profile::Large);
-    let runs: Vec<_> =
-        profiles.enumerate().flat_map(|(p, profile)| (0..SEEDS).map(move |n| (p, profile, n))).collect();
-    let (remaining, totals) = (Mutex::new(runs.iter()), Mutex::new(Totals::default()));
-    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    on_threads(jobs, || {
-        loop {
-            let next = remaining.lock().expect("no thread panics while it holds the lock").next();
-            let Some((p, profile, n)) = next else { return };
-            check_history(*p as u64, *profile, *n, &totals);
-        }
-    });
+    let runs = (0..).zip(profiles).flat_map(|(p, profile)| (0..SEEDS).map(move |n| (p, profile, n)));
+    let totals = Mutex::new(Totals::default());
+    threads::map(threads::processor_count(), runs, |(p, profile, n)| check_history(p, profile, n, &totals));
     let Totals { ops, undecided, mut spent_ms } = totals.into_inner().expect("every history was accepted");
     let runs = spent_ms.len() as u64;
     spent_ms.sort_by(f64::total_cmp);

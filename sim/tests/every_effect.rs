@@ -11,7 +11,7 @@ const STEP: usize = 97;
 #[test]
 fn crash_after_any_effect_violates_no_guarantee() {
     let start = Instant::now();
-    let jobs = std::thread::available_parallelism().map_or(2, usize::from);
+    let jobs = holdfast_sim::threads::processor_count();
     let results = run_all(&EffectScenario::ALL, 1, STEP, jobs);
     let line = format!("crash at every effect: {}\n", results.summary(start.elapsed().as_secs_f64()));
     std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");

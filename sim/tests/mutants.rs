@@ -1,9 +1,9 @@
 //! The planted bugs apply to the current sources and cover the bug catalogue.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use holdfast_sim::mutants::{MutationRun, Patch, Ring, check_names};
+use holdfast_sim::workspace::workspace;
 
 /// Numbers of the bugs in the catalogue.
 const CATALOGUE: [u32; 64] = [
@@ -11,10 +11,6 @@ const CATALOGUE: [u32; 64] = [
     48, 49, 50, 53, 55, 56, 58, 60, 62, 64, 65, 67, 69, 71, 72, 76, 77, 78, 80, 82, 84, 85, 87, 89, 90, 92,
     94, 96, 97, 100, 102, 104, 106, 107, 109, 111,
 ];
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("sim is below the workspace").to_owned()
-}
 
 fn patches(ring: Ring) -> Vec<Patch> {
     let run =

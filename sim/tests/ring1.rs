@@ -48,7 +48,7 @@ fn base() -> u64 {
 }
 
 fn runner(profile: Profile, seeds: u64, twice: bool) -> SeedResults {
-    let jobs = std::thread::available_parallelism().map_or(2, usize::from);
+    let jobs = holdfast_sim::threads::processor_count();
     let (base, profile, members) = (base(), Some(profile), None);
     let (failures_max, until, progress) = (3, None, None);
     SeedRunner { base, seeds, jobs, profile, members, twice, failures_max, until, progress }.run()

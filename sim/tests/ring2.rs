@@ -11,13 +11,13 @@ use holdfast_core::request::{
 
 use holdfast_sim::clients::check_history;
 use holdfast_sim::clients::history::{CallOutcome, ClientRequest, History, Keys, ObservedKey};
-use holdfast_sim::mutants::scenarios;
 use holdfast_sim::ring2::runner::Ring2Runner;
 use holdfast_sim::ring2::scenario_run::{ScenarioReport, run_scenario};
 use holdfast_sim::ring2::support;
 use holdfast_sim::ring2::{Report, run_seed};
 use holdfast_sim::rng::derive;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::workspace::{scenarios, workspace};
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
@@ -29,7 +29,7 @@ fn runner(seeds: u64) -> Ring2Runner {
         base: number("HOLDFAST_SIM_BASE", 1),
         first: number("HOLDFAST_RING2_FIRST", 0),
         seeds: number("HOLDFAST_RING2_SEEDS", seeds).min(seeds),
-        jobs: std::thread::available_parallelism().map_or(1, usize::from),
+        jobs: holdfast_sim::threads::processor_count(),
         failures_max: 5,
     }
 }
@@ -39,7 +39,7 @@ fn responses_of_one_server_fit_one_sequence_of_revisions() {
     let runner = runner(100);
     let results = runner.run(run_seed);
     let mut sum = Report::default();
-    results.reports.iter().for_each(|report| add(&mut sum, report));
+    results.reports.iter().for_each(|(report, _)| sum.add(report));
     let Ring2Runner { base, seeds, .. } = runner;
     for failed in &results.failed {
         println!("FAIL one member, base {base} seed {}: {}", failed.number, failed.why);
@@ -73,22 +73,11 @@ fn responses_of_one_server_fit_one_sequence_of_revisions() {
     assert!(sum.checkpoints_found > seeds / 10, "the server rarely starts from a checkpoint: {sum:?}");
 }
 
-fn add(sum: &mut Report, other: &Report) {
-    sum.calls += other.calls;
-    sum.acknowledged += other.acknowledged;
-    sum.revisions += other.revisions;
-    sum.restarts += other.restarts;
-    sum.power_losses += other.power_losses;
-    sum.stopped_by_disk_error += other.stopped_by_disk_error;
-    sum.checkpoints_found += other.checkpoints_found;
-    sum.undecided += other.undecided;
-}
-
 #[test]
 fn repeated_seed_gives_clients_the_same_results() {
     let base = number("HOLDFAST_SIM_BASE", 1);
     for n in 0..10 {
-        let [first, second] = [(); 2].map(|()| run_seed(derive(base, n)).map(|report| report.history_hash));
+        let [first, second] = [(); 2].map(|()| run_seed(derive(base, n)));
         assert_eq!(first, second, "base {base} seed {n}");
     }
 }
@@ -181,7 +170,7 @@ const NAMED: [&str; 4] = ["split_brain", "stale_leader_reads", "lease_over_leade
 
 #[test]
 fn scenarios_of_ring_1_pass_with_the_server() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("sim is below the workspace");
+    let workspace = &workspace();
     let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
     let list = std::fs::read_to_string(workspace.join(support::PUBLISHED)).expect("the list of ring 2");
     assert_eq!(list, support::describe_all(&scenarios), "`cargo madsim scenarios` updates the file");
@@ -215,7 +204,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
 
 #[test]
 fn repeated_scenario_is_deterministic() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("sim is below the workspace");
+    let workspace = &workspace();
     for scenario in scenarios(workspace).unwrap_or_else(|error| panic!("{error}")) {
         if support::check(&scenario, &scenario.plan(0)).is_ok() {
             let [first, second] = [(); 2].map(|()| run_scenario(scenario.plan(7)));

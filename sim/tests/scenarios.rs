@@ -4,10 +4,10 @@
 use std::io::Write;
 use std::path::Path;
 
-use holdfast_sim::mutants::scenarios;
 use holdfast_sim::run::run_plan;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::runner::ScenarioRunner;
+use holdfast_sim::workspace::{scenarios, workspace};
 
 #[path = "../../tests/src/rings.rs"]
 #[allow(dead_code, reason = "the last test takes what this one leaves")]
@@ -19,7 +19,7 @@ const SEEDS: u64 = 8;
 
 #[test]
 fn every_scenario_passes_and_hits_its_marks() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("sim is below the workspace");
+    let workspace = &workspace();
     let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
     let mut failures = Vec::new();
     for scenario in &scenarios {
@@ -27,7 +27,7 @@ fn every_scenario_passes_and_hits_its_marks() {
             scenario,
             base: 0x5ce2_a210,
             seeds: SEEDS,
-            jobs: std::thread::available_parallelism().map_or(2, usize::from),
+            jobs: holdfast_sim::threads::processor_count(),
             twice: false,
             failures_max: 1,
         };

@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::base::MemberId;
 use holdfast_core::command::RequestId;
 
+use crate::counters::counts;
 use crate::history::{History, Moment};
 use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};
-use crate::world::counts::counts;
 
 /// The names of all checks of ring 1, both here and in `world`.
 pub const NAMES: [&str; 42] = [

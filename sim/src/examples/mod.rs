@@ -130,6 +130,6 @@ impl Example {
             },
         };
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run_check));
-        result.unwrap_or_else(|panic| Some(("panic", crate::run::text_of(&*panic))))
+        result.unwrap_or_else(|panic| Some(("panic", crate::threads::panic_message(&*panic))))
     }
 }

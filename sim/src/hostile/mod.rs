@@ -30,7 +30,7 @@ use crate::crash_states::perform;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::{Plan, Profile};
 use crate::rng::{Rng, derive};
-use crate::run::text_of;
+use crate::threads::panic_message;
 use crate::world::boot;
 pub use forger::Forger;
 
@@ -87,7 +87,7 @@ pub fn test_members(base: u64, messages: u64) -> Result<InvalidMessageReport, (u
         let role = Role::ALL[report.tests as usize % Role::ALL.len()];
         report.tests += 1;
         let result = catch_unwind(AssertUnwindSafe(|| test_member(seed, role, &mut report)));
-        let result = result.unwrap_or_else(|panic| Err(format!("panics: {}", text_of(&*panic))));
+        let result = result.unwrap_or_else(|panic| Err(format!("panics: {}", panic_message(&*panic))));
         result.map_err(|what| (seed, format!("{role:?}: {what}")))?;
     }
     Ok(report)

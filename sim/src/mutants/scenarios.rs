@@ -4,16 +4,14 @@
 //! must pass. With it one must fail, within a time limit.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::results::{self, Key, MutantResult, Results};
 use super::trial::Trial;
 use super::{MutationError, MutationRun, MutationSummary, Patch, Tree, describe, outcome, published};
 use crate::scenario::Scenario;
+use crate::workspace::scenarios;
 
-/// Folders of such scenarios, below `scenarios`.
-const FOLDERS: [&str; 3] = ["fast", "history", "lab"];
 /// Published results of all scenarios, relative to the root of the workspace.
 const PUBLISHED: &str = "scenarios/results.tsv";
 /// Seeds for each scenario.
@@ -26,29 +24,6 @@ struct Pair<'a> {
     scenario: &'a Scenario,
     patch: &'a Patch,
     outcome: Option<MutantResult>,
-}
-
-/// All scenarios in these folders, with paths relative to the workspace.
-pub fn scenarios(workspace: &Path) -> Result<Vec<Scenario>, MutationError> {
-    let mut scenarios = Vec::new();
-    for folder in FOLDERS {
-        let folder = Path::new("scenarios").join(folder);
-        let absolute = workspace.join(&folder);
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&absolute).map_err(|error| MutationError::io(&absolute, error))? {
-            names.push(entry.map_err(|error| MutationError::io(&absolute, error))?.file_name());
-        }
-        names.sort();
-        for name in names.iter().filter(|name| name.to_string_lossy().ends_with(".toml")) {
-            let mut scenario = Scenario::read(&absolute.join(name)).map_err(|error| MutationError::File {
-                path: error.path.clone(),
-                what: format!("line {}: {}", error.line, error.what),
-            })?;
-            scenario.path = folder.join(name);
-            scenarios.push(scenario);
-        }
-    }
-    Ok(scenarios)
 }
 
 /// The scenarios with each mutant that they name. Errors: a name without a mutant, with file and line.

@@ -34,10 +34,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::clients::client::{Client, Shared};
 use crate::clients::history::History;
-use crate::clients::{check_history, read_all};
+use crate::clients::{check_history, read_all, trace};
+use crate::counters::counts;
 use crate::disk::DiskFaults;
 use crate::plan::draw_layout;
 use crate::rng::Rng;
+use crate::threads::{STACK_BYTES, panic_message};
 use cluster::SimCluster;
 use disk::SharedDisk;
 use member::{Parts, SimMember, Start, config};
@@ -45,25 +47,25 @@ use member::{Parts, SimMember, Start, config};
 /// Longer than any lease plus the time that a restart adds to it.
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// Results of a seed.
-#[derive(Clone, Debug, Default)]
-pub struct Report {
-    pub calls: u64,
-    pub acknowledged: u64,
-    pub revisions: u64,
-    pub restarts: u64,
-    pub power_losses: u64,
-    /// How often the server stopped after a failed flush.
-    pub stopped_by_disk_error: u64,
-    pub checkpoints_found: u64,
-    /// Histories for which the black-box checker reached its limit.
-    pub undecided: u64,
-    /// Hash of everything that clients saw, and when.
-    pub history_hash: u64,
+counts! {
+    /// Results of a seed.
+    Report {
+        calls,
+        acknowledged,
+        revisions,
+        restarts,
+        power_losses,
+        /// How often the server stopped after a failed flush.
+        stopped_by_disk_error,
+        checkpoints_found,
+        /// Histories for which the black-box checker reached its limit.
+        undecided,
+    }
 }
 
-/// Runs one seed on its own thread. Errors: a broken guarantee, or a panic.
-pub fn run_seed(seed: u64) -> Result<Report, String> {
+/// Runs one seed on its own thread, and also returns a hash of everything that clients saw, and when.
+/// Errors: a broken guarantee, or a panic.
+pub fn run_seed(seed: u64) -> Result<(Report, u64), String> {
     on_own_thread(seed, move || run(seed))
 }
 
@@ -73,7 +75,7 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, String>>,
 {
-    let thread = std::thread::Builder::new().name(format!("seed-{seed:#x}")).stack_size(16 << 20);
+    let thread = std::thread::Builder::new().name(format!("seed-{seed:#x}")).stack_size(STACK_BYTES);
     let run = thread.spawn(move || {
         let mut runtime = Runtime::with_seed_and_config(seed, Default::default());
         runtime.set_time_limit(Duration::from_secs(3600));
@@ -83,14 +85,21 @@ where
             result
         })
     });
-    match run.expect("the system can start another thread").join() {
-        Ok(result) => result,
-        Err(panic) => {
-            let message = panic.downcast_ref::<String>().map(String::as_str);
-            let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-            Err(format!("assert/panic  {}", message.unwrap_or("a panic without a message")))
-        }
-    }
+    let result = run.expect("the system can start another thread").join();
+    result.unwrap_or_else(|panic| Err(format!("assert/panic  {}", panic_message(&*panic))))
+}
+
+/// Runs a simulation like `on_own_thread`, and also returns everything that happened, line by line.
+fn replay<T, F>(seed: u64, make: impl FnOnce() -> F + Send + 'static) -> (Result<T, String>, Vec<String>)
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, String>>,
+{
+    let output = on_own_thread(seed, move || async move {
+        trace::start();
+        Ok((make().await, trace::take()))
+    });
+    output.unwrap_or_else(|panic| (Err(panic), Vec::new()))
 }
 
 /// Ends all machines that still run. A waiting task owns a reference to the runtime, which owns the task. Without this,
@@ -104,7 +113,7 @@ async fn end_machines() {
     sleep(Duration::from_millis(1)).await;
 }
 
-async fn run(seed: u64) -> Result<Report, String> {
+async fn run(seed: u64) -> Result<(Report, u64), String> {
     let mut rng = Rng::named(seed, "ring2");
     let mut cluster = SimCluster::default();
     cluster.add(parts(seed, &mut rng));
@@ -139,7 +148,7 @@ async fn run(seed: u64) -> Result<Report, String> {
     let history = shared.history.lock().expect("no thread panics while it holds the lock");
     history.check(&revisions)?;
     let is_decided = check_history(&history)?;
-    Ok(Report {
+    let report = Report {
         calls: history.calls.len() as u64,
         acknowledged: history.acknowledged(),
         revisions: revisions.len() as u64,
@@ -148,8 +157,8 @@ async fn run(seed: u64) -> Result<Report, String> {
         stopped_by_disk_error: member.stopped_by_disk_error.load(Ordering::Relaxed),
         checkpoints_found: member.checkpoints_found.load(Ordering::Relaxed),
         undecided: u64::from(!is_decided),
-        history_hash: history.hash(),
-    })
+    };
+    Ok((report, history.hash()))
 }
 
 /// Kills the server, cuts its power, and disconnects it from its clients for a while, until `until`.

@@ -23,11 +23,11 @@ use super::disk::SharedDisk;
 use super::firewalls::Firewalls;
 use super::joining::JoiningMember;
 use super::member::{Parts, Start, config};
-use super::on_own_thread;
+use super::{on_own_thread, replay};
 use crate::clients::client::{Client, Server, Shared};
 use crate::clients::history::{History, Keys, Marks};
 use crate::clients::watcher::Watcher;
-use crate::clients::{check_history, read_all, trace};
+use crate::clients::{check_history, read_all};
 use crate::disk::DiskFaults;
 use crate::plan::draw_layout;
 use crate::rng::{Rng, derive, mix};
@@ -112,12 +112,7 @@ pub fn run_random_seed(seed: u64) -> Result<RandomRunReport, String> {
 
 /// Runs one seed, and also returns everything that happened, line by line.
 pub fn replay_random_seed(seed: u64) -> (Result<RandomRunReport, String>, Vec<String>) {
-    let output = on_own_thread(seed, move || async move {
-        trace::start();
-        let result = run(seed).await;
-        Ok((result, trace::take()))
-    });
-    output.unwrap_or_else(|panic| (Err(panic), Vec::new()))
+    replay(seed, move || run(seed))
 }
 
 async fn run(seed: u64) -> Result<RandomRunReport, String> {

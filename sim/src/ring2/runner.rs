@@ -1,11 +1,11 @@
 //! Runs many seeds of ring 2, each on its own thread, and sums up the results.
 
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::ops::ControlFlow;
 use std::time::Instant;
 
 use super::random_run::{MARKS, RandomRunReport, run_random_seed};
 use crate::rng::derive;
+use crate::threads::run_each;
 
 /// One in this many seeds is run twice.
 const REPEATED_SHARE: u64 = 20;
@@ -51,31 +51,18 @@ impl Ring2Runner {
     /// Calls `run` for each seed.
     pub fn run<T: Send>(self, run: impl Fn(u64) -> Result<T, String> + Sync) -> Ring2Results<T> {
         let began = Instant::now();
-        let (next, failures) = (AtomicU64::new(0), AtomicUsize::new(0));
-        let done = Mutex::new((Vec::new(), Vec::new()));
-        std::thread::scope(|scope| {
-            for _ in 0..self.jobs {
-                scope.spawn(|| {
-                    while failures.load(Ordering::Relaxed) < self.failures_max {
-                        let number = self.first + next.fetch_add(1, Ordering::Relaxed);
-                        if number >= self.first + self.seeds {
-                            return;
-                        }
-                        let seed = derive(self.base, number);
-                        let result = run(seed);
-                        let mut done = done.lock().expect("no seed panics here");
-                        match result {
-                            Ok(report) => done.0.push(report),
-                            Err(why) => {
-                                failures.fetch_add(1, Ordering::Relaxed);
-                                done.1.push(Failed { number, seed, why });
-                            }
-                        }
-                    }
-                });
+        let (mut reports, mut failed) = (Vec::new(), Vec::new());
+        let run = |number| {
+            let seed = derive(self.base, number);
+            run(seed).map_err(|why| Failed { number, seed, why })
+        };
+        run_each(self.jobs, self.first..self.first + self.seeds, run, |result| {
+            match result {
+                Ok(report) => reports.push(report),
+                Err(failure) => failed.push(failure),
             }
+            if failed.len() < self.failures_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
-        let (reports, mut failed) = done.into_inner().expect("no seed panics here");
         failed.sort();
         let tried = (reports.len() + failed.len()) as u64;
         Ring2Results { reports, failed, tried, wall_s: began.elapsed().as_secs_f64() }

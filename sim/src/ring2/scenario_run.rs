@@ -22,12 +22,12 @@ use tokio::time::{Instant, sleep};
 use super::cluster::SimCluster;
 use super::disk::SharedDisk;
 use super::member::{Parts, Start, config};
-use super::on_own_thread;
 use super::random_run::{lock, settle_members};
 use super::scripted_watch::ScriptedWatch;
+use super::{on_own_thread, replay};
+use crate::clients::check_history;
 use crate::clients::client::Shared;
 use crate::clients::history::History;
-use crate::clients::{check_history, trace};
 use crate::plan::{MS, Plan, SECOND};
 use crate::rng::{Rng, derive, mix};
 use crate::script::{Script, Stage};
@@ -99,13 +99,7 @@ pub fn run_scenario(plan: Plan) -> Result<ScenarioReport, String> {
 
 /// Runs a scenario, and also returns everything that happened, line by line.
 pub fn replay_scenario(plan: Plan) -> (Result<ScenarioReport, String>, Vec<String>) {
-    let seed = plan.seed;
-    let output = on_own_thread(seed, move || async move {
-        trace::start();
-        let result = run(plan).await;
-        Ok((result, trace::take()))
-    });
-    output.unwrap_or_else(|panic| (Err(panic), Vec::new()))
+    replay(plan.seed, move || run(plan))
 }
 
 /// The machine of a member, as described by the plan.

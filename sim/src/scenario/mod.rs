@@ -6,6 +6,7 @@
 
 mod exact;
 mod faults;
+#[cfg(not(madsim))]
 pub mod runner;
 mod settings;
 pub mod write;

@@ -14,7 +14,8 @@ use holdfast_scenarios::{Action, ScenarioStep, StepRequest, StepUser};
 
 use crate::plan::{Plan, SECOND};
 use crate::rng::derive;
-use crate::run::{STACK_BYTES, run_plan};
+use crate::run::run_plan;
+use crate::threads;
 
 /// Number of seeds that are tried for each candidate once a plan is small. The seed determines what the plan leaves
 /// random.
@@ -161,15 +162,8 @@ impl<'a> Shrink<'a> {
     fn keep_first_failing(&mut self, candidates: Vec<Plan>) -> Option<usize> {
         self.tried += candidates.len() as u64;
         let (check, is_small) = (self.check, self.plan.script.len() <= SMALL_PLAN_STEPS);
-        let found: Vec<Option<Plan>> = std::thread::scope(|scope| {
-            let run = |plan: Plan| {
-                let builder = std::thread::Builder::new().name("shrink".to_owned()).stack_size(STACK_BYTES);
-                let run = move || with_failing_seed(plan, check, if is_small { SEEDS } else { 1 });
-                builder.spawn_scoped(scope, run).expect("the system can start another thread")
-            };
-            let threads: Vec<_> = candidates.into_iter().map(run).collect();
-            threads.into_iter().map(|thread| thread.join().expect("a run catches panics")).collect()
-        });
+        let run = |plan| with_failing_seed(plan, check, if is_small { SEEDS } else { 1 });
+        let found = threads::map(candidates.len(), candidates.into_iter(), run);
         let index = found.iter().position(Option::is_some)?;
         self.plan = found.into_iter().flatten().next()?;
         (self.report)(&Size::of(&self.plan), self.tried);

@@ -100,7 +100,7 @@ impl World {
             return None;
         }
         let members = self.checker.configs.member_table().list();
-        let is_lost = |id: MemberId| self.number_of(id).is_some_and(|m| self.machines[m].is_wiped);
+        let is_lost = |id: MemberId| self.number_of(id).is_some_and(|m| self.machines[m].directory.is_wiped);
         let lost = members.iter().find(|member| is_lost(member.id));
         let learner = members.iter().find(|member| member.is_learner);
         let request = match (lost, learner) {

@@ -16,7 +16,7 @@ use holdfast_core::wal::Identity;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
 use super::event::Event;
-use super::machine::{DiskQueue, DiskQueueKind, Done, Machine, Process};
+use super::machine::{Directory, DiskQueue, DiskQueueKind, Done, Machine, Process};
 use super::members::is_quorum;
 use super::{Phase, World};
 use crate::disk::SimDisk;
@@ -98,12 +98,14 @@ impl World {
     /// Starts a process: it recovers the directory, and creates a node.
     pub(super) fn start(&mut self, m: usize) {
         let machine = &self.machines[m];
-        if machine.is_refused || machine.is_off || machine.stays_down {
+        if machine.directory.is_refused || machine.is_off || machine.stays_down {
             return;
         }
         // Two events may have requested this start: the loss of the disk and a crash, or an early start and the
         // recovery phase.
-        if (self.machines[m].is_wiped || self.machines[m].joins) && self.machines[m].process.is_some() {
+        if (self.machines[m].directory.is_wiped || self.machines[m].joins)
+            && self.machines[m].process.is_some()
+        {
             return;
         }
         assert!(self.machines[m].process.is_none(), "one process at a time");
@@ -239,7 +241,7 @@ impl World {
         }
         self.counts.refused_damage += 1;
         self.marks.hit(Mark::DamageRefused);
-        self.machines[m].is_refused = true;
+        self.machines[m].directory.is_refused = true;
         if self.machines.len() == 1 {
             self.phase = Phase::Over;
         }
@@ -248,7 +250,7 @@ impl World {
     /// Whether the damage is more than a member must tolerate. It must tolerate one damaged checkpoint of its own,
     /// since it can start from the previous one, or from the whole log. A received snapshot has no previous one.
     fn may_refuse(&self, m: usize) -> bool {
-        let Machine { disk, damaged, has_received, .. } = &self.machines[m];
+        let Machine { disk, directory: Directory { damaged, has_received, .. }, .. } = &self.machines[m];
         let damaged: Vec<&str> = disk.names().filter(|name| damaged.contains(*name)).collect();
         let has_log_damage = damaged.iter().any(|name| !name.starts_with(checkpoint::files::DIR));
         *has_received || has_log_damage || damaged.len() > 1

@@ -55,7 +55,7 @@ impl World {
 
     /// Length of the file, or of the part before the last append if that is in it.
     fn damageable_bytes(&self, m: usize, name: &str) -> u64 {
-        let (file, from) = &self.machines[m].last_append;
+        let (file, from) = &self.machines[m].directory.last_append;
         let length = self.machines[m].disk.length(name).unwrap_or(0);
         if file == name { length.min(*from) } else { length }
     }
@@ -65,7 +65,7 @@ impl World {
             return;
         }
         self.counts.flips += 1;
-        self.machines[m].damaged.insert(name.to_owned());
+        self.machines[m].directory.damaged.insert(name.to_owned());
         let member = MemberRef::Number(m);
         self.record_action(None, Action::Damage { member, file: name.to_owned(), offset, damage });
         self.log(Some(m), Class::Disk, || match damage {

@@ -87,7 +87,7 @@ impl World {
         let process = machine.process.as_mut().expect("it is running");
         match done {
             Done::Appended { through } => {
-                machine.last_append.clone_from(&process.append_at);
+                machine.directory.last_append.clone_from(&process.append_at);
                 process.feed_spare_queue();
                 self.checker.logs[m].on_durable(through.0);
                 self.complete(m, Completion::Persisted(through.0));

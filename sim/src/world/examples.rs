@@ -51,7 +51,7 @@ impl WorldExample {
         let play = || (self.play)(&mut world);
         match std::panic::catch_unwind(AssertUnwindSafe(play)) {
             Ok(()) => world.failed.map(|violation| (violation.check, violation.what)),
-            Err(panic) => Some(("panic", crate::run::text_of(&*panic))),
+            Err(panic) => Some(("panic", crate::threads::panic_message(&*panic))),
         }
     }
 }

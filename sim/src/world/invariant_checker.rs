@@ -524,12 +524,12 @@ impl World {
                 }
             }
             Note::SnapshotReceiving { index, .. } => {
-                self.machines[m].receiving = Some(*index);
-                self.machines[m].has_received = true;
+                self.machines[m].directory.receiving = Some(*index);
+                self.machines[m].directory.has_received = true;
             }
             Note::CheckpointWritten { index } => {
                 self.counts.checkpoints += 1;
-                let receiving = self.machines[m].receiving.take_if(|received| received == index);
+                let receiving = self.machines[m].directory.receiving.take_if(|received| received == index);
                 let (probability, why) = (
                     self.plan.crashes.after_received,
                     "after a received snapshot, to which its log does not refer yet",

@@ -135,12 +135,7 @@ pub struct PendingCrash {
 pub struct Machine {
     pub disk: SimDisk,
     pub process: Option<Process>,
-    /// File and offset of the last append on disk. Damage to it cannot be distinguished from a torn write.
-    pub last_append: (String, u64),
-    /// Files that were damaged.
-    pub damaged: BTreeSet<String>,
-    /// A process refused the damaged directory, so the machine stays down.
-    pub is_refused: bool,
+    pub directory: Directory,
     /// Its member was added to a running cluster.
     pub joins: bool,
     /// Its first process has started, or will start soon.
@@ -149,8 +144,6 @@ pub struct Machine {
     pub is_known: bool,
     /// The machine is switched off permanently.
     pub is_off: bool,
-    /// Its disk was lost, with entries that the member had acknowledged.
-    pub is_wiped: bool,
     /// Newest state version that any program on this machine supported.
     pub supported_version_max: u32,
     /// It stays down until a script starts it, or until the recovery phase.
@@ -176,9 +169,22 @@ pub struct Machine {
     pub space_at_ns: Option<u64>,
     /// Its clocks, and the revisions that the member recorded with them.
     pub journal: Journal,
-    /// The index of the snapshot that it is receiving.
+}
+
+/// What has happened to the data directory of a machine, which decides what its recovery may report.
+#[derive(Default)]
+pub struct Directory {
+    /// File and offset of the last append on disk. Damage to it cannot be distinguished from a torn write.
+    pub last_append: (String, u64),
+    /// Files that were damaged.
+    pub damaged: BTreeSet<String>,
+    /// A process refused the damaged directory, so the machine stays down.
+    pub is_refused: bool,
+    /// The disk was lost, with entries that the member had acknowledged.
+    pub is_wiped: bool,
+    /// The index of the snapshot that the member is receiving.
     pub receiving: Option<LogIndex>,
-    /// Whether it has ever received a snapshot.
+    /// Whether the member has ever received a snapshot.
     pub has_received: bool,
 }
 
@@ -187,14 +193,11 @@ impl Machine {
         Machine {
             disk: SimDisk::new(seed, faults),
             process: None,
-            last_append: (String::new(), 0),
-            damaged: BTreeSet::new(),
-            is_refused: false,
+            directory: Directory::default(),
             joins: false,
             has_started: true,
             is_known: true,
             is_off: false,
-            is_wiped: false,
             supported_version_max: 0,
             stays_down: false,
             event_counters: [OccurrenceCounter::default(); 5],
@@ -207,8 +210,6 @@ impl Machine {
             state_bytes_max: 0,
             space_at_ns: None,
             journal: Journal::default(),
-            receiving: None,
-            has_received: false,
         }
     }
 

@@ -106,9 +106,9 @@ impl World {
         let member_table = self.checker.configs.member_table();
         let can_run = |m: &usize| {
             let machine = &self.machines[*m];
-            !machine.is_refused
+            !machine.directory.is_refused
                 && !machine.is_off
-                && !machine.is_wiped
+                && !machine.directory.is_wiped
                 && member_table.get(self.ids[*m]).is_some()
         };
         (0..self.machines.len()).filter(can_run)
@@ -240,7 +240,7 @@ impl World {
                 self.marks.hit(Mark::MemberRemoved);
                 self.marks.hit_if(
                     Mark::WipedMemberRemoved,
-                    self.number_of(*id).is_some_and(|m| self.machines[m].is_wiped),
+                    self.number_of(*id).is_some_and(|m| self.machines[m].directory.is_wiped),
                 );
             }
             Change::Update { .. } => {}
@@ -254,7 +254,7 @@ impl World {
         let Some(m) = self.number_of(id) else { return };
         let floor = self.checker.promotions.get(&m).copied().unwrap_or(0);
         let last = self.checker.logs[m].last();
-        if !self.machines[m].is_wiped && last * 10 < floor * 9 {
+        if !self.machines[m].directory.is_wiped && last * 10 < floor * 9 {
             self.fail("members", format!("m{m} is promoted with {last} entries, but all voters had {floor}"));
         }
     }
@@ -273,7 +273,7 @@ impl World {
     /// members.
     pub(super) fn settle_members(&mut self) {
         for m in 0..self.machines.len() {
-            if self.machines[m].is_wiped {
+            if self.machines[m].directory.is_wiped {
                 self.switch_off(m, "because its disk was lost");
             } else if self.checker.configs.member_table().get(self.ids[m]).is_some() {
                 self.schedule_first_start(m, 1);
@@ -296,7 +296,7 @@ impl World {
     /// Handles a member that stops by itself. This is correct if it was removed, lost its disk, or does not support a
     /// later version of the state.
     pub(super) fn on_halt(&mut self, m: usize, why: &str) {
-        if self.machines[m].is_wiped && reports_data_loss(why) {
+        if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }
         if why.contains(STATE_IS_NEWER) {
@@ -339,7 +339,7 @@ impl World {
     pub(super) fn observe_member_note(&mut self, m: usize, note: &Note) {
         match note {
             Note::Published { .. } => {
-                self.machines[m].is_known = !self.machines[m].is_wiped;
+                self.machines[m].is_known = !self.machines[m].directory.is_wiped;
                 self.machines[m].journal.begin(self.now_ns);
             }
             Note::Removed if self.checker.configs.is_removed(self.ids[m]) => {

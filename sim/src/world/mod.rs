@@ -10,7 +10,7 @@ mod clients;
 mod clocks;
 mod commands;
 mod compactions;
-pub(crate) mod counts;
+mod counts;
 mod damage;
 mod disk_queues;
 mod event;

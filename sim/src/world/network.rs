@@ -293,7 +293,7 @@ impl World {
         }
         self.marks.hit_if(Mark::MessageOfRemovedMember, self.checker.configs.is_removed(self.ids[from]));
         let run = process.run;
-        if self.machines[to].is_wiped && !self.may_reach_wiped(to, &sent.message) {
+        if self.machines[to].directory.is_wiped && !self.may_reach_wiped(to, &sent.message) {
             self.record_end(sent.recorded, DeliveryResult::NotRunning);
             return self.lose(from, to, &sent.message);
         }

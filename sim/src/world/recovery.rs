@@ -277,7 +277,7 @@ impl World {
 
     /// Checks that all requests after the last restart were answered successfully, as there were no faults.
     pub(super) fn check_end(&mut self) {
-        if self.machines.len() == 1 && self.machines[0].is_refused {
+        if self.machines.len() == 1 && self.machines[0].directory.is_refused {
             return;
         }
         self.check_converged();

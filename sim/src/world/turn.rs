@@ -134,7 +134,7 @@ impl World {
         });
         self.perform_all(m, &mut effects.list);
         effects.list.clear();
-        if self.machines[m].is_wiped {
+        if self.machines[m].directory.is_wiped {
             self.check_wiped_member(m);
         }
         let Some(process) = &mut self.machines[m].process else { return };

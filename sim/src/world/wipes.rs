@@ -42,7 +42,7 @@ impl World {
     pub(super) fn may_be_wiped(&self, m: usize) -> bool {
         let has_disk = |other: usize| {
             let machine = &self.machines[other];
-            other != m && !machine.is_off && !machine.is_wiped
+            other != m && !machine.is_off && !machine.directory.is_wiped
         };
         let known = |other: usize| self.checker.logs[other].durable_hard().commit.0;
         let others = (0..self.machines.len()).filter(|other| has_disk(*other));
@@ -81,11 +81,11 @@ impl World {
         let seed = derive(derive(self.plan.seed, m as u64), self.now_ns);
         let machine = &mut self.machines[m];
         machine.disk = SimDisk::new(seed, faults);
-        machine.last_append = (String::new(), 0);
+        machine.directory.last_append = (String::new(), 0);
         machine.revision_history.clear();
         // What it had acknowledged still counts: committed entries are on other disks too.
         self.checker.wiped_logs.insert(m, std::mem::take(&mut self.checker.logs[m]));
-        (machine.is_wiped, machine.joins, machine.is_known) = (true, true, false);
+        (machine.directory.is_wiped, machine.joins, machine.is_known) = (true, true, false);
         match returns_ns {
             Some(pause_ns) => self.schedule_after(pause_ns, Event::Start { member: m as u32 }),
             None => machine.is_off = true,

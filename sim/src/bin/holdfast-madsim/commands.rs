@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use holdfast_sim::mutants::{scenarios, workspace};
 use holdfast_sim::ring2::random_run::replay_random_seed;
 use holdfast_sim::ring2::runner::{Ring2Runner, exit_code};
 use holdfast_sim::ring2::scenario_run::{ScenarioReport, replay_scenario, run_scenario};
 use holdfast_sim::ring2::support;
-use holdfast_sim::run::parse_seed;
+use holdfast_sim::rng::parse_seed;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::workspace::{scenarios, workspace};
 
 /// Simulation of the whole server (ring 2).
 #[derive(Parser)]

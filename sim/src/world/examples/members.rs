@@ -66,7 +66,7 @@ fn configurations() -> Vec<WorldExample> {
         }),
         valid("a learner that was promoted has lost its disk since", |w| {
             w.checker.promotions.insert(0, 1000);
-            w.machines[0].is_wiped = true;
+            w.machines[0].directory.is_wiped = true;
             w.check_caught_up(w.ids[0]);
         }),
     ]
@@ -126,11 +126,11 @@ fn halts() -> Vec<WorldExample> {
         }),
         refused("halt", "a member stops because its disk was lost, but it was not", |w| w.on_halt(0, LOST)),
         valid("a member stops because its disk was lost", |w| {
-            w.machines[0].is_wiped = true;
+            w.machines[0].directory.is_wiped = true;
             w.on_halt(0, LOST);
         }),
         refused("halt", "a member whose disk was lost stops for another reason", |w| {
-            w.machines[0].is_wiped = true;
+            w.machines[0].directory.is_wiped = true;
             w.on_halt(0, "");
         }),
         refused("version", "a member stops for a later state version that does not exist", |w| {
@@ -274,7 +274,7 @@ fn final_responses() -> Vec<WorldExample> {
             w.check_end();
         }),
         refused("no_progress", "a final request was not sent, and a directory was refused", |w| {
-            w.machines[0].is_refused = true;
+            w.machines[0].directory.is_refused = true;
             w.final_requests_left.push_back((0, put("a", "1")));
             w.check_end();
         }),

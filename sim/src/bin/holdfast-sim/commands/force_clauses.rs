@@ -24,7 +24,7 @@ impl ForceClauses {
             });
         };
         // Nested transactions recurse.
-        holdfast_sim::run::on_threads(1, test);
+        holdfast_sim::threads::on_threads(1, &test);
         ExitCode::SUCCESS
     }
 }

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::mutants::{MutationRun, Ring, workspace};
+use holdfast_sim::mutants::{MutationRun, Ring};
+use holdfast_sim::workspace::workspace;
 
 use super::parse_seed;
 

@@ -1,0 +1,52 @@
+//! Finds the workspace, and the scenarios in it.
+
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use crate::scenario::Scenario;
+
+/// The folders of `scenarios` whose files must pass with any seed.
+const FOLDERS: [&str; 3] = ["fast", "history", "lab"];
+
+/// A folder or scenario that cannot be read.
+#[derive(Debug)]
+pub struct Unreadable {
+    pub path: PathBuf,
+    pub what: String,
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.path.display(), self.what)
+    }
+}
+
+/// The root of the workspace. Cargo sets the folder of this package at run time, so that a moved checkout works.
+pub fn workspace() -> PathBuf {
+    let package = std::env::var_os("CARGO_MANIFEST_DIR")
+        .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
+    package.parent().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
+}
+
+/// All scenarios that must pass with any seed, with paths relative to the workspace.
+pub fn scenarios(workspace: &Path) -> Result<Vec<Scenario>, Unreadable> {
+    let mut scenarios = Vec::new();
+    for folder in FOLDERS {
+        let folder = Path::new("scenarios").join(folder);
+        let absolute = workspace.join(&folder);
+        let names: io::Result<Vec<_>> =
+            fs::read_dir(&absolute).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+        let mut names =
+            names.map_err(|error| Unreadable { path: absolute.clone(), what: error.to_string() })?;
+        names.sort();
+        for name in names.iter().filter(|name| name.to_string_lossy().ends_with(".toml")) {
+            let mut scenario = Scenario::read(&absolute.join(name)).map_err(|error| Unreadable {
+                what: format!("line {}: {}", error.line, error.what),
+                path: error.path,
+            })?;
+            scenario.path = folder.join(name);
+            scenarios.push(scenario);
+        }
+    }
+    Ok(scenarios)
+}
