@@ -1,8 +1,9 @@
 //! Finds a real etcd for comparisons: a given binary, an installed one, or one built from its published Go modules.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use crate::foreign::{go, lock_go};
 use crate::process::Program;
 
 /// The version whose behaviour this server has.
@@ -55,21 +56,23 @@ fn find(binary: &str, variable: &str, module: &str) -> Result<PathBuf, String> {
 
 /// Builds `module` with Go in a separate directory. The first build takes about a minute.
 fn build(directory: &Path, binary: &str, module: &str) -> Result<PathBuf, String> {
+    let (_lock, path) = (lock_go(), directory.join(binary));
+    // Another test may have built it in the meantime.
+    if path.is_file() {
+        return Ok(path);
+    }
     let work = directory.join(format!("build-{binary}"));
     std::fs::create_dir_all(&work).map_err(|e| e.to_string())?;
     std::fs::write(work.join("go.mod"), "module compare\n").map_err(|e| e.to_string())?;
     let go = |args: &[&str]| -> Result<(), String> {
-        let mut command = Command::new("go");
-        command.args(args).current_dir(&work).env("GOFLAGS", "-mod=mod").stdin(Stdio::null());
-        let output = command.output().map_err(|e| format!("go: {e}"))?;
+        let output = go(&work, args).stdin(Stdio::null()).output().map_err(|e| format!("go: {e}"))?;
         let text = String::from_utf8_lossy(&output.stderr);
         output.status.success().then_some(()).ok_or_else(|| format!("go {}: {text}", args.join(" ")))
     };
     go(&["get", &format!("{module}@{VERSION}")])?;
-    let path = directory.join(binary);
     // Built under another name and renamed, because concurrent tests must not see an incomplete file.
     let partial = directory.join(format!("{binary}.{}", std::process::id()));
-    go(&["build", "-o", &partial.to_string_lossy(), module])?;
+    go(&["build", "-mod=mod", "-o", &partial.to_string_lossy(), module])?;
     std::fs::rename(&partial, &path).map_err(|e| e.to_string())?;
     Ok(path)
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Timeout for a program. Test machines are slow and shared.
@@ -57,21 +58,36 @@ pub fn build(command: Command, directory: &Path) -> Result<(), String> {
     Ok(())
 }
 
+/// Waits until no other test builds with Go. All Go programs contain gRPC and etcd's client, which concurrent builds
+/// would each compile, while a later build finds them in the cache.
+pub fn lock_go() -> MutexGuard<'static, ()> {
+    static GO: Mutex<()> = Mutex::new(());
+    GO.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A command of Go that runs in `directory`. Builds are faster without information for debuggers.
+pub fn go(directory: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new("go");
+    command.args(args).current_dir(directory).env("GOFLAGS", "-gcflags=all=-dwarf=false -ldflags=-w");
+    // The compiler collects garbage less often.
+    command.env("GOGC", "400");
+    command
+}
+
 /// Builds the programs of a Go module, and returns the directory that contains them.
 /// Errors: Go is not installed, or the required modules cannot be downloaded.
 pub fn build_go(module: &Path, scratch: &Path) -> Result<PathBuf, String> {
     find("go", "version")?;
-    let go = |args: &[&str]| {
-        let mut command = Command::new("go");
-        command.args(args).current_dir(module);
-        command
-    };
+    let _lock = lock_go();
     // Only etcd's client must be downloaded.
-    let (ended, output) = run(go(&["mod", "download"]), &scratch.join("download"), WITHIN);
+    let (ended, output) = run(go(module, &["mod", "download"]), &scratch.join("download"), WITHIN);
     if !ended.is_some_and(|status| status.success()) {
         return Err(format!("the modules cannot be downloaded: {output}"));
     }
     let programs = scratch.join("programs");
-    build(go(&["build", "-o", &format!("{}/", programs.display()), "./..."]), &scratch.join("build"))?;
+    build(
+        go(module, &["build", "-o", &format!("{}/", programs.display()), "./..."]),
+        &scratch.join("build"),
+    )?;
     Ok(programs)
 }

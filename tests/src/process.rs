@@ -1,12 +1,13 @@
 //! A server process on the loopback interface with its own data directory, which can be killed and started again.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::rings;
@@ -68,14 +69,21 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
         .find(|dir| dir.join("deps").is_dir())
         .expect("test binaries are in a directory `deps`");
     let path = if kind == "--example" { directory.join("examples").join(name) } else { directory.join(name) };
+    // Even if nothing has changed, cargo takes a third of a second.
+    static BUILT: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+    let mut built = BUILT.lock().expect("an earlier build has failed");
+    if !built.insert(path.clone()) {
+        return path;
+    }
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "-q", kind, name]);
+    cargo.args(["build", kind, name]);
     // The selected packages decide on the features of their dependencies. Tests select what `cargo test` has selected,
-    // and so use its builds; benchmarks measure the program that users build.
+    // and so use its builds (examples add the dependencies of tests);
+    // benchmarks measure the program that users build.
     if directory.file_name().is_some_and(|name| name == "release") {
         cargo.args(["--release", "-p", package]);
     } else {
-        cargo.arg("--workspace");
+        cargo.args(["-q", "--workspace", "--examples"]);
     }
     // The outer cargo sets these variables for its own package. Build scripts that depend on them would run again, and
     // ring, with everything that depends on it, would be rebuilt whenever the two alternate.

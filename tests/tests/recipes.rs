@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_tests::foreign::{WITHIN, build, build_go, find, run};
+use holdfast_tests::foreign::{WITHIN, build, build_go, find, go, run};
 use holdfast_tests::process::{Program, Server, built, built_example};
 
 /// Each script with its output.
@@ -196,9 +196,7 @@ fn check_mistake() -> Result<(), String> {
 fn recipes_in_go_survive_faults() {
     check_faults("Go", |scratch| {
         build_go(&recipes().join("go"), scratch)?;
-        let mut command = Command::new("go");
-        command.args(["test", "-count=1", "-vet=off", "-p=1", "./..."]).current_dir(recipes().join("go"));
-        Ok(command)
+        Ok(go(&recipes().join("go"), &["test", "-count=1", "-vet=off", "-p=1", "./..."]))
     });
 }
 
