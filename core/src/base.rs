@@ -203,6 +203,31 @@ impl KeyRange {
         matches!(&self.end, RangeEnd::Before(end) if end <= &self.start)
     }
 
+    /// The parts of this range before and after `gap`, which has to be wider than a single key.
+    pub(crate) fn without(&self, gap: &KeyRange) -> [Option<KeyRange>; 2] {
+        if self.is_single() {
+            return [(!gap.contains(&self.start)).then(|| self.clone()), None];
+        }
+        let end = if self.is_before_end(&gap.start) {
+            RangeEnd::Before(gap.start.clone())
+        } else {
+            self.end.clone()
+        };
+        let before = KeyRange { start: self.start.clone(), end };
+        let after =
+            gap.end_key().map(|key| KeyRange { start: key.max(&self.start).clone(), end: self.end.clone() });
+        [Some(before), after].map(|part| part.filter(|part| !part.is_empty()))
+    }
+
+    /// The first key after a range that is wider than a single key; `None` if the range has no end.
+    pub(crate) fn end_key(&self) -> Option<&Bytes> {
+        match &self.end {
+            RangeEnd::Single => unreachable!("the range is wider than a single key"),
+            RangeEnd::Before(end) => Some(end),
+            RangeEnd::Unbounded => None,
+        }
+    }
+
     /// Whether the range is one key.
     pub fn is_single(&self) -> bool {
         self.end == RangeEnd::Single

@@ -11,7 +11,7 @@ use crate::mvcc::Mvcc;
 use crate::range::{RangeRun, read_revision};
 use crate::request::*;
 use crate::status::Status;
-use crate::txn::{ReadTxnRun, RevokeRun, TxnRun, is_read_only};
+use crate::txn::{ReadTxnRun, RevokeRun, TxnRun, complete_deletion, is_read_only};
 
 pub struct Kv {
     pub mvcc: Mvcc,
@@ -124,7 +124,7 @@ impl Kv {
         loop {
             let mut work = self.slice();
             if let Some(changed) = run.step(&mut self.mvcc, &mut self.leases, &mut work) {
-                assert_eq!(self.leases.remove(LeaseId(id)).map(|keys| keys.len()), Some(0));
+                assert!(self.keys_of(id).is_empty() && self.leases.remove(LeaseId(id)).is_some());
                 return changed;
             }
         }
@@ -133,6 +133,7 @@ impl Kv {
     /// Compacts, until all old records are removed.
     pub fn compact(&mut self, revision: i64) {
         self.mvcc.compact(revision);
+        while !complete_deletion(&mut self.mvcc, &mut self.leases, &mut 1000) {}
         while !self.mvcc.compact_step(&mut 1000) {}
     }
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 
-use crate::base::{Key, LeaseId, LogIndex};
+use crate::base::{Key, KeyRange, LeaseId, LogIndex};
 use crate::status::Status;
 
 /// The longest TTL that a client can request, in seconds.
@@ -47,6 +47,8 @@ pub fn ttl_min_s(election_ticks: u64, heartbeat_ns: u64) -> i64 {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leases {
     by_id: BTreeMap<LeaseId, Lease>,
+    /// A deleted range whose keys are being detached. They already count as detached.
+    hidden: Option<KeyRange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,28 +158,39 @@ impl Leases {
         self.by_id.get_mut(&id).is_some_and(|lease| lease.keys.remove(key))
     }
 
+    /// Leaves the keys of a deleted range out of all listings, until they are detached and the range is `None` again.
+    pub(crate) fn set_hidden(&mut self, range: Option<KeyRange>) {
+        self.hidden = range;
+    }
+
     /// The keys of a lease, ascending. A revocation deletes them in this order on every member.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Key> {
-        self.by_id.get(&id).into_iter().flat_map(|lease| lease.keys.iter())
+        std::iter::successors(self.first_key(id), move |key| self.key_after(id, Some(key)))
     }
 
     /// The smallest key of a lease. A revocation that takes many turns calls this again after each deletion.
     pub fn first_key(&self, id: LeaseId) -> Option<&Key> {
-        self.by_id.get(&id)?.keys.first()
+        self.next_key(id, Bound::Unbounded)
     }
 
     /// The next key of a lease after `after`, or its first one. For listings that take many turns.
     pub fn key_after(&self, id: LeaseId, after: Option<&Key>) -> Option<&Key> {
-        let keys = &self.by_id.get(&id)?.keys;
-        match after {
-            Some(after) => keys.range::<Key, _>((Bound::Excluded(after), Bound::Unbounded)).next(),
-            None => keys.first(),
-        }
+        self.next_key(id, after.map_or(Bound::Unbounded, |after| Bound::Excluded(after)))
     }
 
     /// The first key of a lease at or after `from`.
     pub fn key_from(&self, id: LeaseId, from: &[u8]) -> Option<&Key> {
-        self.by_id.get(&id)?.keys.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).next()
+        self.next_key(id, Bound::Included(from))
+    }
+
+    fn next_key(&self, id: LeaseId, from: Bound<&[u8]>) -> Option<&Key> {
+        let keys = &self.by_id.get(&id)?.keys;
+        let first_from = |from: Bound<&[u8]>| keys.range::<[u8], _>((from, Bound::Unbounded)).next();
+        let key = first_from(from)?;
+        match &self.hidden {
+            Some(hidden) if hidden.contains(key) => first_from(Bound::Included(hidden.end_key()?)),
+            _ => Some(key),
+        }
     }
 
     /// Removes a lease and returns the keys that are still attached, ascending; `None` if there is no such lease.

@@ -17,6 +17,7 @@ use crate::read::{Query, Read, ReadContext, Reads};
 use crate::request::{Alarm, Credentials, Request, Response};
 use crate::state::State;
 use crate::status::Status;
+use crate::txn::complete_deletion;
 use crate::watch::WatchHub;
 use auto_compaction::AutoCompactor;
 use checkpointing::Checkpointing;
@@ -133,7 +134,8 @@ impl Node {
             self.read(turn);
             // 9. Deliver watch events.
             self.deliver(turn);
-            // 10. Remove compacted history.
+            // 10. Write the tombstones of a large deletion, and remove compacted history.
+            self.write_tombstones();
             self.compact(turn);
             // 11. Write a checkpoint, of this member's state or of one that a leader sends.
             let is_whole = self.is_state_whole();
@@ -370,6 +372,15 @@ impl Node {
         turn.effects.extend(out.into_iter().map(|(stream, response)| Effect::Deliver { stream, response }));
     }
 
+    fn write_tombstones(&mut self) {
+        if self.state.kv.is_deleting() {
+            // A tombstone costs about twice as much as a visited key.
+            let mut work = self.config.limits.work_max.div_ceil(2);
+            complete_deletion(&mut self.state.kv, &mut self.state.leases, &mut work);
+            self.track_size();
+        }
+    }
+
     /// Continues a compaction: first computes the hash of the data to be compacted, then removes revisions, unless a
     /// reader still needs them.
     fn compact(&mut self, turn: &mut Turn<'_>) {
@@ -424,6 +435,7 @@ impl Node {
             || self.reads.has_work()
             || self.watch.has_work(&self.state.kv)
             || self.integrity.hashes.is_running()
+            || self.state.kv.is_deleting()
             || self.is_compaction_runnable()
             || self.checkpoint.has_work()
             || leadership.is_some_and(|leadership| leadership.deadlines.wants_reset())

@@ -21,7 +21,7 @@ pub use class::{
     txn_cost_bytes,
 };
 pub use read::ReadTxnRun;
-pub use write::RevokeRun;
+pub use write::{RevokeRun, complete_deletion};
 
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;

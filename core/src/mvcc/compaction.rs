@@ -83,7 +83,7 @@ impl Mvcc {
         if record.main > compact_revision {
             return true;
         }
-        if record.is_tombstone() {
+        if record.is_tombstone() || self.is_hidden(record.key, compact_revision) {
             return false;
         }
         let newest = || self.index.get(record.key, &self.history)?.at(compact_revision);
@@ -91,10 +91,10 @@ impl Mvcc {
     }
 
     /// Continues to remove old records. Returns true when none is left. `work`: one unit for each visited key or
-    /// subtree, and one for each removed record.
+    /// subtree, and one for each removed record. Nothing is removed while `is_deleting`.
     pub fn compact_step(&mut self, work: &mut u32) -> bool {
         while self.is_compacting() {
-            if *work == 0 {
+            if *work == 0 || self.is_deleting() {
                 return false;
             }
             let target = self.compaction.revision;

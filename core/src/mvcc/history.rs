@@ -34,18 +34,30 @@ impl History {
         self.bytes
     }
 
-    /// Adds the newest record.
+    /// Adds the newest record, or the next one in a gap.
     pub fn push(&mut self, record: &RecordRef) {
         let rev = record.rev();
-        let newest = self.chunks.iter().rev().find_map(Chunk::last);
+        let mut end = match self.starts.last() {
+            Some(last) if rev < *last => self.chunk_at(rev).expect("a gap follows a chunk") + 1,
+            _ => self.chunks.len(),
+        };
+        let newest = self.chunks[..end].iter().rev().find_map(Chunk::last);
         assert!(newest.is_none_or(|newest| newest < rev), "revisions ascend");
-        if !self.chunks.last().is_some_and(|last| last.has_space(record)) {
-            self.chunks.push(Chunk::default());
-            self.starts.push(rev);
+        if !self.chunks[..end].last().is_some_and(|last| last.has_space(record)) {
+            self.chunks.insert(end, Chunk::default());
+            self.starts.insert(end, rev);
+            end += 1;
         }
-        let last = self.chunks.last_mut().expect("there is one now");
-        last.push(record);
-        self.bytes += last.last_memory_bytes();
+        let chunk = &mut self.chunks[end - 1];
+        chunk.push(record);
+        self.bytes += chunk.last_memory_bytes();
+    }
+
+    /// Begins a chunk for the records from `rev` on, so that earlier ones can still be added. At least one has to be,
+    /// and no record may be removed until the gap is filled.
+    pub fn leave_gap_before(&mut self, rev: Rev) {
+        self.chunks.push(Chunk::default());
+        self.starts.push(rev);
     }
 
     /// The record at `rev`.

@@ -13,6 +13,7 @@ mod changes;
 mod chunk;
 mod compaction;
 mod compaction_hashes;
+mod deletion;
 mod estimate;
 mod hash;
 mod history;
@@ -36,12 +37,13 @@ use crate::base::{Key, KeyRange, LeaseId};
 use changes::Change;
 use compaction::Compaction;
 pub use compaction_hashes::{CompactionHash, CompactionHashes};
+use deletion::Deletion;
 pub use hash::HashRun;
 use history::History;
 use index::{Index, IndexPosition};
 use record::Rev;
 pub use record::{Record, RecordRef, ValueRef};
-use walk::WalkItem;
+use walk::{Walk, WalkItem};
 
 /// The store.
 ///
@@ -52,6 +54,7 @@ pub struct Mvcc {
     index: Index,
     history: History,
     compaction: Compaction,
+    deletion: Option<Deletion>,
     /// The last finished main revision.
     revision: i64,
     /// Number of changes in the open revision; `None` if none is open.
@@ -84,6 +87,7 @@ impl Mvcc {
             index: Index::default(),
             history: History::default(),
             compaction: Compaction::finished(compact_revision),
+            deletion: None,
             revision,
             open: None,
         }
@@ -135,8 +139,9 @@ impl Mvcc {
         changes > 0
     }
 
-    /// Sets `key`, and returns its previous record if the key existed.
+    /// Sets `key`, which must be writable, and returns its previous record if the key existed.
     pub fn put(&mut self, key: &[u8], value: &[u8], lease: LeaseId) -> Option<RecordRef<'_>> {
+        assert!(self.is_writable(key), "a put follows the tombstone of its key");
         let Rev { main, sub } = self.next_rev();
         let position = self.index.locate(key, &self.history);
         let before = self.newest_at(&position);
@@ -148,18 +153,17 @@ impl Mvcc {
     /// Deletes `key`, and returns its previous record; `None` if the key did not exist.
     pub fn delete(&mut self, key: &[u8]) -> Option<RecordRef<'_>> {
         let position = self.index.locate(key, &self.history);
-        if !position.found || !self.index.changes(&position).newest().live {
+        if !position.found || !self.index.changes(&position).newest().live || !self.is_writable(key) {
             return None;
         }
-        let Rev { main, sub } = self.next_rev();
-        let (value, lease) = (ValueRef::EMPTY, LeaseId(0));
-        self.add(&position, &RecordRef { main, sub, key, value, create: 0, version: 0, lease })
+        let rev = self.next_rev();
+        self.add(&position, &RecordRef::tombstone(rev, key))
     }
 
     /// The record of `key` at revision `rev`, if the key existed then.
     pub fn get(&self, key: &[u8], rev: i64) -> Option<RecordRef<'_>> {
         let change = self.index.get(key, &self.history)?.live_at(rev)?;
-        Some(self.record(change))
+        (!self.is_hidden(key, rev)).then(|| self.record(change))
     }
 
     /// Visits the keys of `range` that exist at revision `rev`, in order, from `from` on. Returns `None` at the end of
@@ -173,21 +177,21 @@ impl Mvcc {
         work: &mut u32,
         visit: &mut dyn FnMut(RecordRef) -> ControlFlow<()>,
     ) -> Option<Resume> {
-        let (bound, after) = bound_of(from);
-        let mut walk = self.index.walk(range, bound, after, &self.history);
-        while let Some(item) = walk.next(|child| child.live == 0 && child.main_max <= rev) {
-            if *work == 0 {
-                return Some(Resume { key: item.bound(&self.history), after: false });
+        self.walk_visible(range, rev, from, |mut walk| {
+            while let Some(item) = walk.next(|child| child.live == 0 && child.main_max <= rev) {
+                if *work == 0 {
+                    return Some(Resume { key: item.bound(&self.history), after: false });
+                }
+                *work -= 1;
+                let WalkItem::Key(changes) = item else { continue };
+                let Some(change) = changes.live_at(rev) else { continue };
+                let record = self.record(change);
+                if visit(record).is_break() {
+                    return Some(Resume { key: Key::from(record.key), after: true });
+                }
             }
-            *work -= 1;
-            let WalkItem::Key(changes) = item else { continue };
-            let Some(change) = changes.live_at(rev) else { continue };
-            let record = self.record(change);
-            if visit(record).is_break() {
-                return Some(Resume { key: Key::from(record.key), after: true });
-            }
-        }
-        None
+            None
+        })
     }
 
     /// Adds the number of keys in `range` that exist at revision `rev` to `total`, from `from` on. Returns `None` when
@@ -201,19 +205,38 @@ impl Mvcc {
         work: &mut u32,
         total: &mut i64,
     ) -> Option<Resume> {
-        let (bound, after) = bound_of(from);
-        let mut walk = self.index.walk(range, bound, after, &self.history);
-        while let Some(item) = walk.next(|child| child.main_max <= rev) {
-            if *work == 0 {
-                return Some(Resume { key: item.bound(&self.history), after: false });
+        self.walk_visible(range, rev, from, |mut walk| {
+            while let Some(item) = walk.next(|child| child.main_max <= rev) {
+                if *work == 0 {
+                    return Some(Resume { key: item.bound(&self.history), after: false });
+                }
+                *work -= 1;
+                *total += match item {
+                    WalkItem::Subtree(child) => child.live as i64,
+                    WalkItem::Key(changes) => i64::from(changes.live_at(rev).is_some()),
+                };
             }
-            *work -= 1;
-            *total += match item {
-                WalkItem::Subtree(child) => child.live as i64,
-                WalkItem::Key(changes) => i64::from(changes.live_at(rev).is_some()),
-            };
+            None
+        })
+    }
+
+    /// Passes `read` a walk over each part of `range` that is not hidden at revision `rev`, until it returns where to
+    /// continue.
+    fn walk_visible(
+        &self,
+        range: &KeyRange,
+        rev: i64,
+        from: Option<&Resume>,
+        mut read: impl FnMut(Walk) -> Option<Resume>,
+    ) -> Option<Resume> {
+        let (bound, after) = bound_of(from);
+        let mut read_part = |part: &KeyRange| {
+            read(self.index.walk(part, bound, after && *bound >= *part.start, &self.history))
+        };
+        match self.hidden_range(rev) {
+            None => read_part(range),
+            Some(hidden) => range.without(hidden).iter().flatten().find_map(read_part),
         }
-        None
     }
 
     /// The records of finished revisions from (`from_main`, `from_sub`) on, in the order of (main, sub), except for
@@ -221,12 +244,16 @@ impl Mvcc {
     pub fn history(&self, from_main: i64, from_sub: u32) -> impl Iterator<Item = RecordRef<'_>> {
         let last = self.revision;
         let from = Rev { main: from_main, sub: from_sub };
-        self.history.iter_from(from).take_while(move |record| record.main <= last)
+        let mut written = self.history.iter_from(from);
+        let mut completed =
+            self.deletion.as_ref().map(|deletion| Box::new(deletion.records_from(from, self)));
+        let next = move || completed.as_mut().map_or_else(|| written.next(), Iterator::next);
+        std::iter::from_fn(next).take_while(move |record| record.main <= last)
     }
 
     /// Number of existing keys, including the changes of the open revision.
     pub fn live_keys(&self) -> u64 {
-        self.index.live()
+        self.index.live() - self.deletion.as_ref().map_or(0, Deletion::missing_count)
     }
 
     /// Estimated memory of all records, including old revisions.
@@ -248,7 +275,7 @@ impl Mvcc {
         rev
     }
 
-    /// Adds the newest record to both views, and returns the previous one if the key existed.
+    /// Adds the newest record of a key to both views, and returns the previous one if the key existed.
     fn add(&mut self, position: &IndexPosition, record: &RecordRef) -> Option<RecordRef<'_>> {
         let before = position.found.then(|| self.index.changes(position).newest()).filter(|old| old.live);
         let change = Change { main: record.main, sub: record.sub, live: !record.is_tombstone() };

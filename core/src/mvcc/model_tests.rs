@@ -161,10 +161,30 @@ impl World {
         }
     }
 
+    /// Deletes a range at once in the store, and key by key in the model.
+    fn delete_range(&mut self) {
+        let (range, main, sub) = (self.key_range(), self.mvcc.revision() + 1, self.mvcc.changes());
+        let Some(count) = self.mvcc.delete_large_range(&range, 0) else { return };
+        let records = self.model.range(&range, main);
+        assert_eq!(count as usize, records.len());
+        for (record, sub) in records.iter().zip(sub..) {
+            self.model.delete(&record.key, (main, sub));
+            self.unremoved.delete(&record.key);
+        }
+    }
+
+    fn write_tombstones(&mut self, mut work: u32) {
+        self.mvcc.write_tombstones(&mut work, &mut |before| assert!(!before.is_tombstone()));
+    }
+
     fn change(&mut self) {
+        // The more keys there are, the rarer this is, so that the index grows to several leaves.
+        if self.rng.random_ratio(1, 10 + self.keys / 4) {
+            return self.delete_range();
+        }
         let key = self.key();
         let rev = (self.mvcc.revision() + 1, self.mvcc.changes());
-        if self.rng.random_bool(0.65) {
+        if self.rng.random_bool(0.65) && self.mvcc.is_writable(&key) {
             // Some values are long enough that readers share them.
             let length = [20, 20, 20, 1000][self.rng.random_range(0..4)];
             let value = Value::from(vec![b'v'; self.rng.random_range(0..length)]);
@@ -213,14 +233,15 @@ impl World {
         }
     }
 
-    /// Continues the reads and the removal of compacted records.
+    /// Continues the reads, a deletion, and the removal of compacted records.
     fn continue_reads(&mut self) {
         let (mvcc, rng) = (&self.mvcc, &mut self.rng);
         self.readers.retain_mut(|reader| !reader.step(mvcc, rng));
         let slice = self.rng.random_range(0..20);
+        self.write_tombstones(slice / 8);
         let mut work = slice;
         let done = self.mvcc.compact_step(&mut work);
-        assert!(done || work == 0, "the removal stops early only if the work is used up");
+        assert!(done || work == 0 || self.mvcc.is_deleting(), "the removal stops without a reason");
         assert_eq!(done, !self.mvcc.is_compacting());
     }
 
@@ -258,7 +279,9 @@ impl World {
 
     fn check_sums(&self) {
         check_index(&self.mvcc.index, &self.mvcc.history, self.mvcc.compact_revision());
-        self.mvcc.history.check();
+        if !self.mvcc.is_deleting() {
+            self.mvcc.history.check();
+        }
         let live = self.model.range(&KeyRange::all(), i64::MAX);
         assert_eq!(self.mvcc.live_keys(), live.len() as u64);
     }
@@ -272,6 +295,7 @@ impl World {
     /// After the removal is complete, exactly the expected records are left, here and in a restored store.
     fn check_finished(&mut self) {
         let restored = self.restored();
+        self.write_tombstones(u32::MAX);
         while !self.mvcc.compact_step(&mut 7) {}
         let expected = self.model.after_compaction(self.mvcc.compact_revision());
         assert!(!restored.is_compacting());

@@ -69,7 +69,11 @@ impl Record {
     }
 }
 
-impl RecordRef<'_> {
+impl<'a> RecordRef<'a> {
+    pub(super) fn tombstone(Rev { main, sub }: Rev, key: &'a [u8]) -> RecordRef<'a> {
+        RecordRef { main, sub, key, value: ValueRef::EMPTY, create: 0, version: 0, lease: LeaseId(0) }
+    }
+
     /// Whether the change was a deletion.
     pub fn is_tombstone(&self) -> bool {
         self.version == 0

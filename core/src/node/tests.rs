@@ -360,7 +360,7 @@ fn reads_do_not_wait_for_a_long_delete() {
         world.put(&format!("key-{i:02}"), b"v");
     }
     let all = || Bytes::from_static(b"\0");
-    let delete = DeleteRangeRequest { key: all(), range_end: all(), prev_kv: false };
+    let delete = DeleteRangeRequest { key: all(), range_end: all(), prev_kv: true };
     let mut inputs = vec![Input::Client {
         waiter: WaiterId(1000),
         credentials: Credentials::None,

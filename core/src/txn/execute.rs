@@ -3,7 +3,7 @@
 use std::vec::IntoIter;
 
 use super::plan::TxnStep;
-use super::write::{DeleteRun, put_key};
+use super::write::{DeleteRun, complete_deletion, put_key};
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;
 use crate::range::RangeRun;
@@ -47,6 +47,11 @@ impl Executor {
             self.current = None;
             if self.steps.as_slice().is_empty() {
                 return Some(self.responses.take_root());
+            }
+            if matches!(self.steps.as_slice(), [TxnStep::Put(put), ..] if !mvcc.is_writable(&put.key))
+                && !complete_deletion(mvcc, leases, work)
+            {
+                return None;
             }
             *work = work.checked_sub(1)?;
             match self.steps.next()? {

@@ -48,7 +48,20 @@ fn detach(leases: &mut Leases, lease: LeaseId, key: &[u8]) {
     }
 }
 
-/// A DeleteRange that is being executed: finds a batch of keys, deletes them, and finds the next batch.
+/// Continues to write the tombstones of a large range, and to detach its keys. Returns true when none is left.
+pub fn complete_deletion(mvcc: &mut Mvcc, leases: &mut Leases, work: &mut u32) -> bool {
+    mvcc.write_tombstones(work, &mut |before| {
+        // The key may have no lease, or one that was revoked after the deletion.
+        leases.detach(before.lease, before.key);
+    });
+    if !mvcc.is_deleting() {
+        leases.set_hidden(None);
+    }
+    !mvcc.is_deleting()
+}
+
+/// A DeleteRange that is being executed: finds a batch of keys, deletes them, and finds the next batch. If that would
+/// take more than one turn and the response needs only their number, the work is left to `complete_deletion`.
 #[derive(Debug)]
 pub(super) struct DeleteRun {
     range: KeyRange,
@@ -80,6 +93,14 @@ impl DeleteRun {
         leases: &mut Leases,
         work: &mut u32,
     ) -> Option<DeleteRangeResponse> {
+        let has_begun = self.from.is_some() || self.is_all_found;
+        if !has_begun
+            && !self.prev_kv
+            && let Some(count) = mvcc.delete_large_range(&self.range, *work)
+        {
+            leases.set_hidden(Some(self.range.clone()));
+            (self.deleted, self.is_all_found) = (count.into(), true);
+        }
         loop {
             while !self.batch.as_slice().is_empty() {
                 *work = work.checked_sub(1)?;

@@ -179,3 +179,32 @@ fn large_delete_is_sliced_and_becomes_visible_at_once() {
     assert!(steps >= 100, "5000 keys are found and deleted in {steps} steps of 100");
     assert_eq!((kv.keys().len(), kv.keys_of(1).len(), kv.mvcc.revision()), (0, 0, before + 1));
 }
+
+#[test]
+fn large_delete_without_previous_values_is_visible_before_its_tombstones_are_written() {
+    let request = DeleteRangeRequest { key: bytes("01"), range_end: bytes("19"), prev_kv: false };
+    let [mut early, mut late] = [u32::MAX, 100].map(|mut work| {
+        let mut kv = Kv::new();
+        kv.grant(1);
+        for n in 0..20_000 {
+            kv.put_leased(&format!("{n:05}"), "v", i64::from(n % 500 == 0));
+        }
+        let response = TxnRun::delete_range(request.clone()).step(&mut kv.mvcc, &mut kv.leases, &mut work);
+        assert!(matches!(response, Some(Ok(Response::DeleteRange(response))) if response.deleted == 18_000));
+        kv.put("other", "v");
+        kv
+    });
+    for _ in 0..3 {
+        assert!(late.mvcc.is_deleting() && !early.mvcc.is_deleting());
+        assert_eq!(late.keys(), early.keys());
+        assert_eq!(late.keys_of(1), ["00000", "00500", "19000", "19500"]);
+        for sub in (0..19_000).step_by(997) {
+            assert!(late.mvcc.history(20_002, sub).eq(early.mvcc.history(20_002, sub)), "from {sub}");
+        }
+        assert!(!super::complete_deletion(&mut late.mvcc, &mut late.leases, &mut 5000));
+    }
+    assert_eq!(late.put("18999", "again"), early.put("18999", "again"));
+    assert!(!late.mvcc.is_deleting(), "a put in the range completes the deletion");
+    assert_eq!((late.history(), late.mvcc.bytes()), (early.history(), early.mvcc.bytes()));
+    assert_eq!(late.leases, early.leases);
+}

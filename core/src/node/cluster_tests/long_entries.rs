@@ -15,7 +15,7 @@ fn leader_is_not_replaced_while_a_long_entry_is_applied() {
         cluster.call(leader, Request::Txn(TxnRequest { success, ..TxnRequest::default() })).expect("filled");
     }
     let (key, range_end) = (Bytes::from_static(b"a"), Bytes::from_static(b"b"));
-    cluster.send(leader, Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false }));
+    cluster.send(leader, Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: true }));
     let puts: Vec<_> =
         (0..9_000).map(|n| cluster.send(leader, Request::Put(put(format!("c-{n}"))))).collect();
     cluster.until("a response to the last put", |cluster| cluster.replies.contains_key(&puts[8_999]));

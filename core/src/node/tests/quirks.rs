@@ -235,7 +235,7 @@ fn overloaded(revokes_max: usize) -> World {
         world.put(&format!("k{i:02}"), b"");
     }
     let (key, range_end) = (Bytes::from_static(b"k"), Bytes::from_static(b"l"));
-    let delete = DeleteRangeRequest { key, range_end, ..Default::default() };
+    let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
     let (waiter, credentials) = (WaiterId(0), Credentials::None);
     let mut inputs = vec![Input::Client { waiter, credentials, request: Request::DeleteRange(delete) }];
     while world.node.consensus.committed() == world.node.state().applied {
