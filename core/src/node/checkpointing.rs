@@ -21,6 +21,9 @@ pub(super) struct Checkpointing {
     newest: LogIndex,
     /// Bytes of the log after the newest checkpoint, as of the last tick.
     log_bytes: u64,
+    /// The size of the state, with which the log is compared. It does not fall until a compaction is complete. Otherwise
+    /// most checkpoints would start just after one has begun, hold it up, and copy what it is about to remove.
+    state_bytes: u64,
     /// After a failure: when to try again.
     retry_at: Instant,
 }
@@ -45,6 +48,7 @@ impl Checkpointing {
             is_step_pending: false,
             newest,
             log_bytes: 0,
+            state_bytes: 0,
             retry_at: now,
         }
     }
@@ -123,10 +127,12 @@ impl Checkpointing {
         consensus: &mut Consensus,
         is_whole: bool,
     ) {
+        let floor_bytes = if state.kv.is_compacting() { self.state_bytes } else { 0 };
+        self.state_bytes = state.kv.bytes().max(floor_bytes);
         if self.is_step_pending {
             return;
         }
-        let threshold = config.limits.checkpoint_log_bytes_min.max(state.kv.bytes());
+        let threshold = config.limits.checkpoint_log_bytes_min.max(self.state_bytes);
         let is_due = self.log_bytes > threshold
             && turn.now >= self.retry_at
             && state.applied > self.newest

@@ -16,7 +16,8 @@ use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
 use crate::recover;
 use crate::request::{
-    CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Secret,
+    CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, Secret,
+    TxnRequest,
 };
 use crate::wal::{Identity, Layout, LayoutConfig};
 
@@ -433,4 +434,21 @@ fn request_abandoned_before_the_member_serves_is_not_proposed() {
     world.serve();
     assert!(world.replies.remove(&WaiterId(2)).is_some_and(|result| result.is_ok()));
     assert_eq!((world.get("left"), world.get("waits")), (None, Some(Vec::new())));
+}
+
+#[test]
+fn checkpoint_that_a_compaction_makes_due_starts_after_it() {
+    let limits = Limits { work_max: 10, checkpoint_log_bytes_min: 50_000, ..Limits::default() };
+    let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
+    world.serve();
+    let put = |n| RequestOp::Put(PutRequest { key: format!("key-{n}").into(), ..PutRequest::default() });
+    for _ in 0..40 {
+        let txn = TxnRequest { success: (0..100).map(put).collect(), ..TxnRequest::default() };
+        world.call(Request::Txn(txn)).expect("a valid transaction");
+    }
+    world.run(vec![Input::Tick]);
+    world.call(Request::Compact(CompactRequest { revision: 41, physical: true })).expect("a valid revision");
+    world.notes.retain(|note| matches!(note, Note::Compacted { .. } | Note::CheckpointWritten { .. }));
+    let notes = &world.notes[..];
+    assert!(matches!(notes, [Note::Compacted { .. }, Note::CheckpointWritten { .. }]), "{notes:?}");
 }
