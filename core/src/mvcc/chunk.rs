@@ -253,11 +253,12 @@ impl Chunk {
             return self.slots.len();
         }
         let wanted = ((rev.main - first.main) as u32, rev.sub);
-        let guess = match (last.main - first.main) as u64 {
-            // A revision with many changes can fill whole chunks.
-            0 => (rev.sub - first.sub) as usize,
-            span => estimate::guess(u64::from(wanted.0), span, self.slots.len() - 1),
-        };
+        let span = (last.main - first.main) as u64;
+        let mut guess = estimate::guess(u64::from(wanted.0), span, self.slots.len() - 1);
+        // The changes of one revision follow each other, unless some were removed.
+        if self.slots[guess].offset == wanted.0 {
+            guess = (guess + rev.sub as usize).saturating_sub(self.slots[guess].sub as usize);
+        }
         let is_before = |at| {
             let Slot { offset, sub, .. } = self.slots[at];
             (offset, sub) < wanted
