@@ -4,7 +4,9 @@
 use std::io;
 
 use bytes::Bytes;
-use holdfast_core::recover::{Listed, Source};
+#[cfg(not(madsim))]
+use holdfast_core::recover::Listed;
+use holdfast_core::recover::Source;
 
 use super::Disk;
 

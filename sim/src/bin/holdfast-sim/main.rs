@@ -4,7 +4,9 @@
 mod commands;
 
 #[cfg(not(madsim))]
-use commands::main;
+fn main() -> std::process::ExitCode {
+    commands::main()
+}
 
 /// Cargo also builds this program for the tests of ring 2, whose build contains no ring 1.
 #[cfg(madsim)]
