@@ -18,6 +18,7 @@ pub mod core_response;
 pub mod dial;
 #[cfg(not(madsim))]
 pub mod gateway;
+pub mod headers;
 pub mod journal;
 pub mod listen;
 pub mod peer;

@@ -20,7 +20,7 @@ mod websocket;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -55,6 +55,9 @@ const JSON_BYTES_PER_BYTE: usize = 8;
 const USER_NAME_IGNORED: &str =
     "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
+/// The methods by their routes. A member that receives no JSON never loads their descriptors.
+static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(methods);
+
 type Response<B> = http::Response<Either<B, Body>>;
 type BoxedResponse<B> = Pin<Box<dyn Future<Output = Result<Response<B>, Infallible>> + Send>>;
 type Forwarded<B, F> = future::MapOk<F, fn(http::Response<B>) -> Response<B>>;
@@ -68,8 +71,8 @@ pub struct Gateway<S> {
 
 #[derive(Debug)]
 struct Settings {
-    /// Methods by their route; empty with `--enable-grpc-gateway=false`.
-    methods: HashMap<&'static str, Method>,
+    /// `--enable-grpc-gateway`.
+    is_enabled: bool,
     access: Access,
     /// Used to check whether authentication is enabled.
     core_handle: CoreHandle,
@@ -80,8 +83,7 @@ struct Settings {
 impl<S> Gateway<S> {
     /// `core_handle` belongs to the same node as `services`.
     pub fn new(services: S, access: Access, is_enabled: bool, core_handle: &CoreHandle) -> Gateway<S> {
-        let methods = if is_enabled { methods() } else { HashMap::new() };
-        let settings = Settings { methods, access, core_handle: core_handle.clone(), serves_grpc: true };
+        let settings = Settings { is_enabled, access, core_handle: core_handle.clone(), serves_grpc: true };
         Gateway { services, settings: Arc::new(settings) }
     }
 
@@ -133,7 +135,7 @@ where
     B: HttpBody<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
     async fn respond(mut self, mut request: http::Request<Incoming>) -> Response<B> {
-        let target = Target::of(request.uri().path(), !self.settings.methods.is_empty());
+        let target = Target::of(request.uri().path(), self.settings.is_enabled);
         let path_error = (target == Target::Invalid).then_some("400 Bad Request");
         if let Some(text) = path_error.or_else(|| host_header_error(&request)) {
             return bad_request(text).map(Either::Right);
@@ -209,8 +211,7 @@ where
         tokio::spawn(async move {
             // The client may have disconnected before it received the response.
             let Ok(socket) = hyper::upgrade::on(&mut request).await else { return };
-            let is_client_streaming =
-                self.settings.methods.get(&*path).is_some_and(|method| method.is_client_streaming);
+            let is_client_streaming = METHODS.get(&*path).is_some_and(|method| method.is_client_streaming);
             let bytes_max = self.bytes_max();
             let respond = |body| async move {
                 let mut call = http::Request::new(body);
@@ -227,7 +228,7 @@ where
     }
 
     async fn respond_in_json(&self, path: &str, request: http::Request<Body>) -> http::Response<Body> {
-        let Some(method) = self.settings.methods.get(path) else {
+        let Some(method) = METHODS.get(path) else {
             return error_response(&Status::not_found("Not Found"));
         };
         if request.method() != Verb::POST {

@@ -4,11 +4,13 @@
 //! those of grpc-go are replaced. For a successful call, this costs only one look-up of a header.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::{FutureExt, TryFutureExt};
 use http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
@@ -19,6 +21,7 @@ use super::large_response;
 use super::socket::OverTls;
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
+use crate::headers;
 use crate::journal::Journal;
 use crate::proto::etcdserverpb::{
     auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
@@ -106,29 +109,29 @@ impl HttpRouter {
         HttpRouter { servers: None, plain }
     }
 
-    /// Serves one request.
-    async fn respond(self, mut request: http::Request<Body>) -> Result<Response, Infallible> {
-        let Some(servers) = self.servers.filter(|_| is_grpc(&request)) else {
-            return Ok(match clean_path(request.uri().path()) {
-                Some(path) => temporary_redirect(&path, request.uri().query()),
-                None => (self.plain)(request.map(drop)).await,
-            });
+    /// Begins to serve a request. The future does not contain it, so that it is not copied with the future.
+    fn respond(&self, mut request: http::Request<Body>) -> Call {
+        let at_once = |response: Response| -> Call { Box::pin(ready(Ok(response))) };
+        let Some(servers) = self.servers.as_ref().filter(|_| is_grpc(&request)) else {
+            return match clean_path(request.uri().path()) {
+                Some(path) => at_once(temporary_redirect(&path, request.uri().query())),
+                None => Box::pin((self.plain)(request.map(drop)).map(Ok)),
+            };
         };
         set_certified_user(&mut request);
         match_request_compression(request.headers_mut());
         let uri = request.uri().clone();
-        let (service, method) = match split_path(uri.path()) {
-            Ok(target) => target,
-            Err(status) => return Ok(status.into_http()),
+        let service = match split_path(uri.path()) {
+            Ok((service, _)) => service,
+            Err(status) => return at_once(status.into_http()),
         };
         let Some(call) = servers.call(service, request) else {
-            return Ok(Status::unimplemented(format!("unknown service {service}")).into_http());
+            return at_once(Status::unimplemented(format!("unknown service {service}")).into_http());
         };
-        let Ok(mut response) = call.await.map(large_response::with_large_body);
-        if let Some(status) = grpc_go_status(response.headers(), service, method) {
-            response = status.into_http();
-        }
-        Ok(response)
+        Box::pin(call.map_ok(move |response| match grpc_go_status(response.headers(), uri.path()) {
+            Some(status) => status.into_http(),
+            None => large_response::with_large_body(response),
+        }))
     }
 }
 
@@ -159,7 +162,7 @@ impl<B: RequestBody> Service<http::Request<B>> for HttpRouter {
     }
 
     fn call(&mut self, request: http::Request<B>) -> Call {
-        Box::pin(self.clone().respond(request.map(Body::new)))
+        self.respond(request.map(Body::new))
     }
 }
 
@@ -188,7 +191,9 @@ impl Servers {
 fn set_certified_user<B>(request: &mut http::Request<B>) {
     let user = request.extensions_mut().remove::<OverTls>().and_then(|over_tls| over_tls.user);
     let headers = request.headers_mut();
-    headers.remove(CERTIFIED_USER);
+    if headers::find(headers, CERTIFIED_USER).is_some() {
+        headers.remove(CERTIFIED_USER);
+    }
     if let Some(value) = user.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
         headers.insert(CERTIFIED_USER, value);
     }
@@ -197,7 +202,9 @@ fn set_certified_user<B>(request: &mut http::Request<B>) {
 /// Makes tonic compress the response only if the client compresses its requests, as in etcd. Any Go client that links
 /// gzip accepts compressed responses, but compressing them costs more time than it saves.
 fn match_request_compression(headers: &mut HeaderMap) {
-    if !headers.contains_key("grpc-encoding") {
+    if headers::find(headers, "grpc-accept-encoding").is_some()
+        && headers::find(headers, "grpc-encoding").is_none()
+    {
         headers.remove("grpc-accept-encoding");
     }
 }
@@ -249,10 +256,11 @@ pub fn split_path(path: &str) -> Result<(&str, &str), Status> {
 
 /// The status that grpc-go would have returned where tonic refused a call itself; `None` for all other responses. Only
 /// responses without messages have a status in their headers. Others have it in their trailers.
-pub fn grpc_go_status(headers: &HeaderMap, service: &str, method: &str) -> Option<Status> {
-    let code = headers.get(Status::GRPC_STATUS)?;
+pub fn grpc_go_status(headers: &HeaderMap, path: &str) -> Option<Status> {
+    let code = headers::find(headers, "grpc-status")?;
     match Code::from_bytes(code.as_bytes()) {
         Code::Unimplemented if !headers.contains_key(Status::GRPC_MESSAGE) => {
+            let (service, method) = split_path(path).ok()?;
             let text = format!("unknown method {method} for service {service}");
             Some(Status::unimplemented(text))
         }

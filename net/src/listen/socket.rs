@@ -3,11 +3,11 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, TryFutureExt};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -159,9 +159,21 @@ pub async fn serve<S, B>(
 {
     let router: Router = Arc::new(move |request| {
         let response = router.clone().call(request);
-        Box::pin(async { response.await.map(|response| response.map(tonic::body::Body::new)) })
+        Box::pin(response.map_ok(|response| response.map(tonic::body::Body::new)))
     });
-    serve_router(listener, security, router, options, Box::pin(closed)).await;
+    serve_boxed(listener, security, router, options, Box::pin(closed)).await;
+}
+
+/// A future is compiled in the crate that polls it, unless it is boxed. The box keeps HTTP in this crate, which is
+/// optimised for speed.
+fn serve_boxed(
+    listener: Listener,
+    security: Security,
+    router: Router,
+    options: Options,
+    closed: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, ()> {
+    Box::pin(serve_router(listener, security, router, options, closed))
 }
 
 async fn serve_router(
@@ -169,7 +181,7 @@ async fn serve_router(
     security: Security,
     router: Router,
     options: Options,
-    mut closed: Pin<Box<dyn Future<Output = ()> + Send + '_>>,
+    mut closed: BoxFuture<'_, ()>,
 ) {
     let builder = builder(&options);
     let (interval, ping_timeout) = options.keepalive();

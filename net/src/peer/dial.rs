@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use prometheus::IntCounter;
@@ -71,7 +72,12 @@ enum Ended {
 }
 
 /// Keeps one connection to a member open until its outbox is closed. The host name is looked up for every attempt.
-pub async fn dial(mut dial: Dial) {
+/// The box keeps the code in this crate, which is optimised for speed.
+pub fn dial(dial: Dial) -> BoxFuture<'static, ()> {
+    Box::pin(keep_connected(dial))
+}
+
+async fn keep_connected(mut dial: Dial) {
     let mut failures: u32 = 0;
     let mut url_number = 0;
     let mut report_at = Instant::now();

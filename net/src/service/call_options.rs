@@ -12,6 +12,7 @@ use tonic::metadata::MetadataMap;
 
 use super::refusal::refusal;
 use crate::core_handle::CoreHandle;
+use crate::headers;
 
 /// Streams that require a leader end after this number of election timeouts without one.
 const LEADERLESS_ELECTIONS_MAX: u32 = 3;
@@ -46,16 +47,17 @@ impl CallOptions {
     }
 
     fn read(metadata: &MetadataMap) -> Result<CallOptions, Status> {
-        let deadline = match metadata.get("grpc-timeout") {
+        let deadline = match headers::find(metadata.as_ref(), "grpc-timeout") {
             None => None,
             Some(text) => Some(parse_timeout(text.as_bytes()).ok_or_else(malformed_timeout)?),
         };
-        if let Some(version) = metadata.get("client-api-version")
+        if let Some(version) = headers::find(metadata.as_ref(), "client-api-version")
             && std::str::from_utf8(version.as_bytes()).is_err()
         {
             return Err(refusal(status::Status::InvalidClientApiVersion));
         }
-        let needs_leader = metadata.get("hasleader").is_some_and(|flag| flag.as_bytes() == b"true");
+        let needs_leader =
+            headers::find(metadata.as_ref(), "hasleader").is_some_and(|flag| flag.as_bytes() == b"true");
         Ok(CallOptions { deadline, needs_leader })
     }
 

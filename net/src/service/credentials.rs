@@ -3,6 +3,8 @@
 use holdfast_core::request::{Credentials, Secret};
 use tonic::metadata::MetadataMap;
 
+use crate::headers;
+
 /// The metadata in which gRPC clients and clients of the JSON gateway send their token. The first field takes
 /// precedence.
 /// Source: etcd 3.7.4 `api/v3rpc/rpctypes/metadatafields.go`, `server/auth/store.go` (AuthInfoFromCtx).
@@ -20,7 +22,7 @@ const GATEWAY: &str = "grpcgateway-accept";
 /// Returns the token in the metadata of a request. If there is none, returns the user of the client certificate. The
 /// node checks the credentials. While authentication is disabled, it ignores them, even if the token is invalid.
 pub fn credentials(metadata: &MetadataMap) -> Credentials {
-    let Some(field) = FIELDS.iter().find_map(|field| metadata.get(*field)) else {
+    let Some(field) = FIELDS.iter().find_map(|field| headers::find(metadata.as_ref(), field)) else {
         return certificate_user(metadata);
     };
     let bytes = field.as_bytes();
@@ -30,7 +32,7 @@ pub fn credentials(metadata: &MetadataMap) -> Credentials {
 
 /// Returns the user of the client certificate. Source: etcd 3.7.4 `server/auth/store.go` (AuthInfoFromTLS).
 fn certificate_user(metadata: &MetadataMap) -> Credentials {
-    let user = metadata.get(CERTIFIED_USER).filter(|_| !metadata.contains_key(GATEWAY));
+    let user = headers::find(metadata.as_ref(), CERTIFIED_USER).filter(|_| !metadata.contains_key(GATEWAY));
     let user = user.and_then(|user| String::from_utf8(user.as_bytes().to_vec()).ok());
     user.map_or(Credentials::None, Credentials::Certificate)
 }

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use holdfast_net::headers;
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use prometheus::{Histogram, IntCounter, IntCounterVec};
@@ -161,7 +162,7 @@ impl<S> Layer<S> for CountCalls {
     type Service = Counted<S>;
 
     fn layer(&self, service: S) -> Counted<S> {
-        Counted { service, calls: self.clone() }
+        Counted { service, calls: Arc::new(self.clone()) }
     }
 }
 
@@ -169,7 +170,8 @@ impl<S> Layer<S> for CountCalls {
 #[derive(Clone, Debug)]
 pub struct Counted<S> {
     service: S,
-    calls: CountCalls,
+    /// Shared, because the service is cloned for each call.
+    calls: Arc<CountCalls>,
 }
 
 impl<S, In, Out> Service<http::Request<In>> for Counted<S>
@@ -267,7 +269,7 @@ impl Drop for CallGuard {
 /// Returns the API version that a client reports. Any other text becomes `unknown`, because clients could otherwise
 /// create any number of labels.
 fn client_version(headers: &http::HeaderMap) -> &str {
-    let version = headers.get("client-api-version").and_then(|version| version.to_str().ok());
+    let version = headers::find(headers, "client-api-version").and_then(|version| version.to_str().ok());
     let is_version = |text: &&str| {
         (1..=8).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
     };
@@ -275,7 +277,7 @@ fn client_version(headers: &http::HeaderMap) -> &str {
 }
 
 fn status_code(headers: &http::HeaderMap) -> Option<usize> {
-    let code = headers.get("grpc-status")?.to_str().ok()?.parse::<usize>().ok()?;
+    let code = headers::find(headers, "grpc-status")?.to_str().ok()?.parse::<usize>().ok()?;
     Some(if code < CODES.len() { code } else { UNKNOWN })
 }
 

@@ -43,7 +43,7 @@ impl ProxyRouter {
             return Ok((self.plain)(request.map(drop)).await);
         }
         let path = request.uri().path().to_owned();
-        let (service, method) = match split_path(&path) {
+        let (service, _) = match split_path(&path) {
             Ok(target) => target,
             Err(status) => return Ok(status.into_http()),
         };
@@ -57,7 +57,7 @@ impl ProxyRouter {
             }
             _ => return Ok(Status::unimplemented(format!("unknown service {service}")).into_http()),
         };
-        Ok(grpc_go_status(response.headers(), service, method).map_or(response, Status::into_http))
+        Ok(grpc_go_status(response.headers(), &path).map_or(response, Status::into_http))
     }
 
     /// Forwards a call to the cluster. Each of these methods has one request message, and any number of responses.
