@@ -69,7 +69,7 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
         .find(|dir| dir.join("deps").is_dir())
         .expect("test binaries are in a directory `deps`");
     let path = if kind == "--example" { directory.join("examples").join(name) } else { directory.join(name) };
-    // Even if nothing has changed, cargo takes a third of a second.
+    // Even if nothing has changed, cargo reads all manifests and fingerprints.
     static BUILT: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let mut built = BUILT.lock().expect("an earlier build has failed");
     if !built.insert(path.clone()) {
@@ -78,8 +78,8 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", kind, name]);
     // The selected packages decide on the features of their dependencies. Tests select what `cargo test` has selected,
-    // and so use its builds (examples add the dependencies of tests);
-    // benchmarks measure the program that users build.
+    // and so use its builds; with examples, that includes the dependencies of tests. Benchmarks measure the program that
+    // users build.
     if directory.file_name().is_some_and(|name| name == "release") {
         cargo.args(["--release", "-p", package]);
     } else {

@@ -204,7 +204,8 @@ fn log_recovery(found: &Found) {
     );
 }
 
-fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) -> Config {
+/// The settings of the core for these flags.
+pub fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) -> Config {
     let heartbeat_ns = nanos(config.heartbeat_interval);
     let election_ticks = config.election_ticks();
     Config {

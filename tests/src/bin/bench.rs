@@ -14,8 +14,8 @@ use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::benches::report::Results;
 use holdfast_tests::benches::{
-    FINISH_WITHIN, Figures, SETTLE, compact_now, distance, events, joining, kubernetes, large, outage,
-    restart, secure, small,
+    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, joining, kubernetes, large,
+    outage, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -37,6 +37,8 @@ const RANGE_CLIENTS: u32 = 10;
 const RANGE_LIMIT: i64 = 1000;
 /// Number of keys that gets read.
 const GET_KEYS: u32 = 10_000;
+/// Time after a response in which a server may still write tombstones or a checkpoint.
+const AFTERMATH: Duration = Duration::from_secs(3);
 /// More than any benchmark needs; etcd's default is 2 GiB.
 const QUOTA: &str = "--quota-backend-bytes=16000000000";
 
@@ -79,6 +81,8 @@ enum Bench {
     Put,
     /// Puts by a single client, and by 1,000 clients on 100 connections.
     Clients,
+    /// Puts in the core alone, which limits a member on a machine with many processors.
+    Core,
     /// Linearizable gets of single keys by 64 clients on 10 connections.
     Get,
     /// The same on one connection.
@@ -130,9 +134,13 @@ enum Bench {
 }
 
 impl Bench {
-    /// Whether it can measure the empty server, which shows the limit of the machine.
-    fn has_limit(self) -> bool {
-        matches!(self, Bench::Put | Bench::Clients | Bench::Get | Bench::Connection)
+    /// Whether it can measure this program. The empty server shows the limit of the machine.
+    fn measures(self, program: &Program) -> bool {
+        match program {
+            Program::Holdfast(_) => true,
+            Program::Etcd(_) => !matches!(self, Bench::Core),
+            Program::Empty(_) => matches!(self, Bench::Put | Bench::Clients | Bench::Get | Bench::Connection),
+        }
     }
 }
 
@@ -162,7 +170,13 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Snapshot => snapshot(server, cli).await,
         Bench::Kubernetes => kubernetes::writes(server).await,
         Bench::Large => large::large(server, length).await,
-        Bench::Three | Bench::Killed | Bench::Stopped | Bench::Far | Bench::Joined | Bench::Tls => {
+        Bench::Core
+        | Bench::Three
+        | Bench::Killed
+        | Bench::Stopped
+        | Bench::Far
+        | Bench::Joined
+        | Bench::Tls => {
             unreachable!("these benchmarks start their own servers")
         }
     }
@@ -172,6 +186,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
 async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> Figures {
     let length = Duration::from_secs(cli.seconds);
     match bench {
+        Bench::Core => core_alone::puts(cli.keys),
         Bench::Three => three(program, cli, parent).await,
         Bench::Killed => outage::killed(program, parent).await,
         Bench::Stopped => outage::stopped(program, parent).await,
@@ -309,11 +324,13 @@ async fn memory(server: &Server, cli: &Cli) -> Figures {
     figures
 }
 
-/// Duration and CPU time of `work`, and the worst latencies of other clients in the meantime.
+/// Duration of `work`, and the CPU time and the worst latencies of other clients during it and its aftermath.
 async fn measure_with_probe(server: &Server, work: impl Future<Output = ()>) -> Figures {
     let (probe, before, started) = (Probe::start(&server.endpoint()), server.cpu_s(), Instant::now());
     work.await;
-    let (took, cpu_s) = (started.elapsed(), server.cpu_s() - before);
+    let took = started.elapsed();
+    tokio::time::sleep(AFTERMATH).await;
+    let cpu_s = server.cpu_s() - before;
     let worst = probe.end().await;
     vec![
         ("wall ms", took.as_secs_f64() * 1e3),
@@ -481,10 +498,7 @@ async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut 
     let parent = cli.directory.clone().unwrap_or_else(std::env::temp_dir);
     let (name, mut figures) = (format!("{bench:?}").to_lowercase(), BTreeSet::new());
     for _ in 0..cli.runs {
-        for program in programs {
-            if matches!(program, Program::Empty(_)) && !bench.has_limit() {
-                continue;
-            }
+        for program in programs.iter().filter(|program| bench.measures(program)) {
             for (at, (figure, value)) in run_once(bench, program, cli, &parent).await.into_iter().enumerate()
             {
                 results.add(&name, figure, program.name(), value);

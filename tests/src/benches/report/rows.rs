@@ -83,6 +83,12 @@ pub const SECTIONS: &[Section] = &[
                 Goal::TimesAtLeast(3.0),
             ),
             row("clients", "1,000 clients: CPU us/put", "– CPU for each, µs", Goal::ShareAtMost(0.24)),
+            row(
+                "core",
+                "puts/s",
+                "writes a second of the core alone, without network and disk",
+                Goal::AtLeast(500_000.0),
+            ),
             row("get", "calls/s", "reads a second, 64 clients, 10 connections", Goal::TimesAtLeast(3.0)),
             row("get", "server CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.27)),
             row("connection", "gets/s", "reads a second, 64 clients, 1 connection", Goal::TimesAtLeast(2.0)),
@@ -205,12 +211,7 @@ pub const SECTIONS: &[Section] = &[
                 "deletion of 1M keys in one request: worst read, ms",
                 Goal::AtMost(50.0),
             ),
-            row(
-                "delete",
-                "worst put ms meanwhile",
-                "– worst write, which waits for earlier log entries, ms",
-                Goal::AtMost(50.0),
-            ),
+            row("delete", "worst put ms meanwhile", "– worst write of another key, ms", Goal::AtMost(50.0)),
             row("stream", "wall ms", "RangeStream of 1M keys, ms", Goal::None),
             row("stream", "RSS MB grown by", "– added memory, MB", Goal::AtMost(64.0)),
             row(
