@@ -164,8 +164,8 @@ pub async fn serve<S, B>(
     serve_boxed(listener, security, router, options, Box::pin(closed)).await;
 }
 
-/// A future is compiled in the crate that polls it, unless it is boxed. The box keeps HTTP in this crate, which is
-/// optimised for speed.
+/// A future is compiled in the crate that polls it, unless it is boxed. The box keeps HTTP out of the server's crate,
+/// which is compiled last and takes longest.
 fn serve_boxed(
     listener: Listener,
     security: Security,

@@ -72,7 +72,7 @@ enum Ended {
 }
 
 /// Keeps one connection to a member open until its outbox is closed. The host name is looked up for every attempt.
-/// The box keeps the code in this crate, which is optimised for speed.
+/// Without the box, the future would be compiled in the server's crate, which is compiled last and takes longest.
 pub fn dial(dial: Dial) -> BoxFuture<'static, ()> {
     Box::pin(keep_connected(dial))
 }
