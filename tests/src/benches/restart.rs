@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{FINISH_WITHIN, Figures, compact_now};
+use super::{FINISH_WITHIN, Figures, SETTLE, compact_now};
 use crate::client::Client;
 use crate::load;
 use crate::process::{Program, Server};
@@ -86,4 +86,11 @@ pub async fn restart(server: &mut Server, keys: u32) -> Figures {
         ("ms to first read, before", before.0),
         ("CPU s to first read, before", before.1),
     ]
+}
+
+/// Puts `keys` keys, and kills the server.
+pub async fn after_filling(server: &mut Server, keys: u32) -> Figures {
+    load::fill(&server.endpoint(), (0..keys).collect(), 0).await;
+    tokio::time::sleep(SETTLE).await;
+    vec![("RSS MB", server.rss_mb()), ("ms to first read", kill_and_read(server, keys).await.0)]
 }

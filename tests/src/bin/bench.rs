@@ -67,6 +67,9 @@ struct Cli {
     /// Parent of the data directories. Its disk affects the results.
     #[arg(long)]
     directory: Option<PathBuf>,
+    /// A build of holdfast to measure, such as that of a package or of an earlier commit (default: this workspace).
+    #[arg(long)]
+    server: Option<PathBuf>,
     /// Measure only holdfast.
     #[arg(long)]
     alone: bool,
@@ -99,6 +102,8 @@ enum Bench {
     Memory,
     /// Time from SIGKILL to the first linearizable read, right after a checkpoint and right before the next.
     Restart,
+    /// Resident memory with ten times as many keys, and the time from SIGKILL to the first linearizable read.
+    Tenfold,
     /// A compaction of as many old revisions as keys.
     Compact,
     /// One DeleteRange of all keys, and the latency of other requests meanwhile.
@@ -160,6 +165,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Range => range(server, cli).await,
         Bench::Memory => memory(server, cli).await,
         Bench::Restart => restart::restart(server, cli.keys).await,
+        Bench::Tenfold => restart::after_filling(server, 10 * cli.keys).await,
         Bench::Compact => compact(server, cli).await,
         Bench::Delete => delete(server, cli).await,
         Bench::Revoke => revoke(server, cli).await,
@@ -527,7 +533,7 @@ fn write_report(newer: Results) {
 async fn main() {
     let mut cli = Cli::parse();
     assert!(cli.runs > 0 && cli.keys > 0, "nothing to measure");
-    let mut programs = vec![Program::holdfast()];
+    let mut programs = vec![cli.server.clone().map_or_else(Program::holdfast, Program::Holdfast)];
     if !cli.alone {
         match real_etcd() {
             Ok(etcd) => programs.push(etcd),
