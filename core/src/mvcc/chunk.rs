@@ -1,6 +1,7 @@
 //! A chunk of history: consecutive records, one after the other in one allocation.
 
 use super::record::{RecordRef, Rev};
+use super::slot::{Distance, Slot, SlotState};
 use super::{estimate, packed};
 use crate::base::Value;
 
@@ -11,6 +12,9 @@ pub(super) const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of records in a chunk.
 const CHUNK_RECORDS_MAX: usize = 1024;
 
+/// Slots for which capacity is added at least. Doubling it would leave a third of them unused.
+const SLOTS_GROWTH_MIN: usize = 8;
+
 /// Removed bytes and removed records before a chunk is packed: at most an eighth of the history is unused.
 const REMOVED_BYTES_MAX: usize = CHUNK_BYTES_MAX / 8;
 const REMOVED_RECORDS_MAX: usize = CHUNK_RECORDS_MAX / 8;
@@ -19,31 +23,8 @@ const REMOVED_RECORDS_MAX: usize = CHUNK_RECORDS_MAX / 8;
 /// capacity.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 
-/// Where a record is. It stays when the record is removed, so that searching still works until the chunk is packed.
-#[derive(Clone, Copy, Debug)]
-struct Slot {
-    /// Main revision, minus that of the first record.
-    offset: u32,
-    /// Number of the change within its main revision.
-    sub: u32,
-    /// Where its encoding starts in `bytes`. It ends where the next one starts.
-    start: u16,
-    state: SlotState,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SlotState {
-    /// The value is in the encoding.
-    Packed,
-    /// The value is in `Chunk::shared`.
-    Shared,
-    Removed,
-}
-
-const _: () = assert!(size_of::<Slot>() == 12);
-
 /// Records in order of their revisions, some of them removed.
-/// Shape: strictly ascending, within `SPAN_MAX` main revisions.
+/// Shape: strictly ascending, each within a `Distance` of the first.
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
     slots: Vec<Slot>,
@@ -56,10 +37,17 @@ pub(super) struct Chunk {
     ends: Option<(Rev, Rev)>,
 }
 
-/// Maximum difference between the main revisions of a chunk.
-const SPAN_MAX: i64 = u32::MAX as i64;
-
 impl Chunk {
+    /// An empty chunk with the capacity for records like these. Growing to it would copy each of them once more.
+    pub fn successor(&self) -> Chunk {
+        let bytes = if self.bytes.len() > CHUNK_BYTES_MAX / 2 { CHUNK_BYTES_MAX } else { 0 };
+        Chunk {
+            slots: Vec::with_capacity(self.slots.len()),
+            bytes: Vec::with_capacity(bytes),
+            ..Chunk::default()
+        }
+    }
+
     /// Number of records that have not been removed.
     pub fn record_count(&self) -> usize {
         self.slots.len() - self.removed_count
@@ -90,7 +78,7 @@ impl Chunk {
     pub fn has_space_for(&self, tail: &Chunk) -> bool {
         self.record_count() + tail.record_count() <= CHUNK_RECORDS_MAX
             && self.record_bytes() + tail.record_bytes() <= CHUNK_BYTES_MAX
-            && tail.last().is_none_or(|last| self.spans_to(last))
+            && (0..tail.slots.len()).all(|at| self.spans_to(tail.rev(at)))
     }
 
     /// Whether less than half of the chunk is used.
@@ -99,7 +87,7 @@ impl Chunk {
     }
 
     fn spans_to(&self, rev: Rev) -> bool {
-        self.first().is_none_or(|first| rev.main - first.main <= SPAN_MAX)
+        self.first().is_none_or(|first| Distance::between(first, rev).is_some())
     }
 
     pub fn push(&mut self, record: &RecordRef) {
@@ -117,7 +105,7 @@ impl Chunk {
 
     fn memory_bytes(&self, at: usize) -> u64 {
         let encoded = self.encoded(at);
-        let shared = match self.slots[at].state {
+        let shared = match self.slots[at].state() {
             SlotState::Shared => self.shared[packed::shared_number(encoded)].len(),
             SlotState::Packed | SlotState::Removed => 0,
         };
@@ -137,9 +125,12 @@ impl Chunk {
     fn push_slot(&mut self, rev: Rev, state: SlotState) {
         let first = self.first().unwrap_or(rev);
         self.ends = Some((first, rev));
-        let offset = (rev.main - first.main) as u32;
+        let distance = Distance::between(first, rev).expect("a full chunk accepts no record");
         let start = u16::try_from(self.bytes.len()).expect("a full chunk accepts no record");
-        self.slots.push(Slot { offset, sub: rev.sub, start, state });
+        if self.slots.len() == self.slots.capacity() {
+            self.slots.reserve_exact(SLOTS_GROWTH_MIN.max(self.slots.len() / 8));
+        }
+        self.slots.push(Slot::new(distance, state, start));
     }
 
     pub fn get(&self, rev: Rev) -> Option<RecordRef<'_>> {
@@ -157,10 +148,11 @@ impl Chunk {
     /// its value is shared.
     pub fn remove(&mut self, rev: Rev) -> Option<u64> {
         let at = self.find(rev)?;
-        let state = std::mem::replace(&mut self.slots[at].state, SlotState::Removed);
+        let state = self.slots[at].state();
         if state == SlotState::Removed {
             return None;
         }
+        self.slots[at] = self.slots[at].removed();
         self.removed_count += 1;
         self.removed_bytes += self.encoded_range(at).len();
         let mut memory_bytes = self.memory_bytes(at);
@@ -178,9 +170,7 @@ impl Chunk {
 
     /// Whether enough has been removed to pack the chunk.
     pub fn is_sparse(&self) -> bool {
-        self.removed_bytes >= REMOVED_BYTES_MAX
-            || self.removed_count >= REMOVED_RECORDS_MAX
-            || self.removed_count == self.slots.len()
+        self.removed_bytes >= REMOVED_BYTES_MAX || self.removed_count >= REMOVED_RECORDS_MAX
     }
 
     /// Removes the unused parts and appends the records of `tail`. Afterwards no memory is reserved for more.
@@ -198,7 +188,7 @@ impl Chunk {
 
     fn take_records(&mut self, mut from: Chunk) {
         for at in 0..from.slots.len() {
-            let state = from.slots[at].state;
+            let state = from.slots[at].state();
             if state == SlotState::Removed {
                 continue;
             }
@@ -214,13 +204,12 @@ impl Chunk {
     }
 
     fn rev(&self, at: usize) -> Rev {
-        let first = self.first().expect("a chunk with slots has a first one");
-        Rev { main: first.main + i64::from(self.slots[at].offset), sub: self.slots[at].sub }
+        self.slots[at].distance().after(self.first().expect("a chunk with slots has a first one"))
     }
 
     /// The record in a slot; `None` if it was removed.
     fn record(&self, at: usize) -> Option<RecordRef<'_>> {
-        let shared = match self.slots[at].state {
+        let shared = match self.slots[at].state() {
             SlotState::Packed => None,
             SlotState::Shared => Some(&self.shared[..]),
             SlotState::Removed => return None,
@@ -233,8 +222,8 @@ impl Chunk {
     }
 
     fn encoded_range(&self, at: usize) -> std::ops::Range<usize> {
-        let end = self.slots.get(at + 1).map_or(self.bytes.len(), |next| next.start as usize);
-        self.slots[at].start as usize..end
+        let end = self.slots.get(at + 1).map_or(self.bytes.len(), |next| next.start());
+        self.slots[at].start()..end
     }
 
     /// The slot at exactly `rev`.
@@ -252,18 +241,15 @@ impl Chunk {
         if rev > last {
             return self.slots.len();
         }
-        let wanted = ((rev.main - first.main) as u32, rev.sub);
+        let wanted = Distance::at_least(first, rev);
         let span = (last.main - first.main) as u64;
-        let mut guess = estimate::guess(u64::from(wanted.0), span, self.slots.len() - 1);
+        let mut guess = estimate::guess(wanted.mains(), span, self.slots.len() - 1);
         // The changes of one revision follow each other, unless some were removed.
-        if self.slots[guess].offset == wanted.0 {
-            guess = (guess + rev.sub as usize).saturating_sub(self.slots[guess].sub as usize);
+        let guessed = self.slots[guess].distance();
+        if guessed.mains() == wanted.mains() {
+            guess = (guess + wanted.sub() as usize).saturating_sub(guessed.sub() as usize);
         }
-        let is_before = |at| {
-            let Slot { offset, sub, .. } = self.slots[at];
-            (offset, sub) < wanted
-        };
-        estimate::position(guess, self.slots.len(), is_before)
+        estimate::position(guess, self.slots.len(), |at| self.slots[at].distance() < wanted)
     }
 }
 
@@ -291,6 +277,7 @@ impl<'a> Iterator for Records<'a> {
 #[cfg(test)]
 mod tests {
     use super::super::record::ValueRef;
+    use super::super::slot::{SPAN_MAX, SUB_MAX};
     use super::*;
     use crate::base::LeaseId;
 
@@ -310,12 +297,13 @@ mod tests {
     #[test]
     fn search_finds_every_revision_of_uneven_chunks() {
         let even: Vec<_> = (0..CHUNK_RECORDS_MAX as i64).map(|n| (2 * n + 4, 0)).collect();
-        let skewed: Vec<_> = (0..200).map(|n| (n * n * n * n + 1, 0)).collect();
+        let skewed: Vec<_> = (0..200).map(|n| (n * n * n + 1, 0)).collect();
         let one_main: Vec<_> = (0..300).map(|n| (7, 3 * n)).collect();
         let mixed: Vec<_> = (0..500).map(|n| (n / 60 * 1000 + 5, n as u32 % 60)).collect();
         let late: Vec<_> =
             (0..100).map(|n| (n + if n > 50 { SPAN_MAX - 100 } else { 9 }, n as u32 % 2)).collect();
-        for revs in [even, skewed, one_main, mixed, late] {
+        let high_subs = vec![(7, 3 * SUB_MAX), (7, 4 * SUB_MAX), (8, SUB_MAX), (9, 0)];
+        for revs in [even, skewed, one_main, mixed, late, high_subs] {
             let chunk = chunk(&revs);
             for (at, &(main, sub)) in revs.iter().enumerate() {
                 assert_eq!(chunk.position(Rev { main, sub }), at);
@@ -328,11 +316,13 @@ mod tests {
     }
 
     #[test]
-    fn chunk_is_full_when_an_offset_would_overflow() {
+    fn chunk_is_full_when_a_distance_would_overflow() {
         let mut front = chunk(&[(5, 0)]);
         assert!(front.has_space(&record(5 + SPAN_MAX, 0)));
         assert!(!front.has_space(&record(6 + SPAN_MAX, 0)));
         assert!(!front.has_space_for(&chunk(&[(7, 0), (6 + SPAN_MAX, 0)])));
+        assert!(front.has_space(&record(6, SUB_MAX)) && !front.has_space(&record(6, SUB_MAX + 1)));
+        assert!(!front.has_space_for(&chunk(&[(7, SUB_MAX), (7, SUB_MAX + 1), (8, 0)])));
         front.pack(chunk(&[(7, 0), (5 + SPAN_MAX, 0)]));
         assert_eq!(front.get(Rev { main: 5 + SPAN_MAX, sub: 0 }), Some(record(5 + SPAN_MAX, 0)));
     }

@@ -28,8 +28,15 @@ pub(super) struct Compaction {
 #[derive(Debug)]
 struct Pass {
     target: i64,
-    /// Where the pass continues; `None`: at the first key.
-    resume: Option<Resume>,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// Records are removed, from this key on; `None`: from the first key.
+    Removing(Option<Resume>),
+    /// Their space is freed.
+    Packing,
 }
 
 impl Compaction {
@@ -98,15 +105,18 @@ impl Mvcc {
                 return false;
             }
             let target = self.compaction.revision;
-            let Pass { target, resume } =
-                self.compaction.pass.take().unwrap_or(Pass { target, resume: None });
-            match self.find_obsolete(target, resume, work) {
-                Some(found) => {
-                    let position = self.index.locate(&found.key, &self.history);
-                    let resume = Some(self.trim(&position, NODE_MAX, target, work));
-                    self.compaction.pass = Some(Pass { target, resume });
-                }
-                None => self.compaction.finished = target,
+            let Pass { target, stage } =
+                self.compaction.pass.take().unwrap_or(Pass { target, stage: Stage::Removing(None) });
+            if let Stage::Removing(resume) = stage
+                && let Some(found) = self.find_obsolete(target, resume, work)
+            {
+                let position = self.index.locate(&found.key, &self.history);
+                let stage = Stage::Removing(Some(self.trim(&position, NODE_MAX, target, work)));
+                self.compaction.pass = Some(Pass { target, stage });
+            } else if self.history.pack(work) {
+                self.compaction.finished = target;
+            } else {
+                self.compaction.pass = Some(Pass { target, stage: Stage::Packing });
             }
         }
         true
@@ -116,6 +126,7 @@ impl Mvcc {
     pub(super) fn trim_restored(&mut self, key: &[u8]) {
         let position = self.index.locate(key, &self.history);
         self.trim(&position, 1, self.compaction.revision, &mut u32::MAX.clone());
+        self.history.pack(&mut u32::MAX.clone());
     }
 
     /// Finds the next key that has records to remove; `None` if there is none. Also stops when `work` is used up.

@@ -2,8 +2,10 @@
 //!
 //! Cost: a record takes about 20 bytes besides its key and value, in a chunk of 64 KiB. An append writes into a chunk
 //! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few neighbors,
-//! and then reads the record. The space of removed records is freed when an eighth of the chunk is unused, by copying the
-//! others. A long value is freed immediately.
+//! and then reads the record. A long value is freed when its record is removed, and a chunk with its last record. After a
+//! compaction, each chunk of which an eighth is unused is packed, by copying its other records.
+
+use std::collections::BTreeSet;
 
 use super::changes::Changes;
 use super::chunk::{Chunk, Records};
@@ -12,6 +14,9 @@ use super::record::{RecordRef, Rev};
 
 /// How far away a chunk can be that is joined with another one. There are only empty ones between them.
 const JOIN_DISTANCE_MAX: usize = 8;
+
+/// Units of work for packing a chunk.
+const PACK_WORK: u32 = 100;
 
 /// All changes that have not been compacted.
 /// Shape: revisions are strictly ascending over all chunks.
@@ -24,6 +29,8 @@ pub(super) struct History {
     starts: Vec<Rev>,
     /// Number of empty chunks, without the last one.
     empty_count: usize,
+    /// A revision in each chunk that waits for `pack`.
+    sparse: BTreeSet<Rev>,
     /// Estimated memory of all records.
     bytes: u64,
 }
@@ -44,7 +51,7 @@ impl History {
         let newest = self.chunks[..end].iter().rev().find_map(Chunk::last);
         assert!(newest.is_none_or(|newest| newest < rev), "revisions ascend");
         if !self.chunks[..end].last().is_some_and(|last| last.has_space(record)) {
-            self.chunks.insert(end, Chunk::default());
+            self.chunks.insert(end, self.chunks[..end].last().map_or_else(Chunk::default, Chunk::successor));
             self.starts.insert(end, rev);
             end += 1;
         }
@@ -79,13 +86,35 @@ impl History {
     /// Removes the record at `rev`. Returns false if there is none.
     pub fn remove(&mut self, rev: Rev) -> bool {
         let Some(at) = self.chunk_at(rev) else { return false };
+        let was_sparse = self.chunks[at].is_sparse();
         let Some(bytes) = self.chunks[at].remove(rev) else { return false };
         self.bytes -= bytes;
-        if self.chunks[at].is_sparse() {
-            self.chunks[at].pack(Chunk::default());
-            self.join(at);
+        if self.chunks[at].record_count() == 0 {
+            self.pack_chunk(at);
+        } else if self.chunks[at].is_sparse() && !was_sparse {
+            self.sparse.insert(rev);
         }
         true
+    }
+
+    /// Continues to free the space of removed records. Returns true when no chunk is sparse. If a compaction did not
+    /// remove all of its records first, it would copy many of them several times.
+    pub fn pack(&mut self, work: &mut u32) -> bool {
+        while *work > 0
+            && let Some(rev) = self.sparse.pop_first()
+        {
+            // The chunk may have been emptied, or joined with another one.
+            if let Some(at) = self.chunk_at(rev).filter(|at| self.chunks[*at].is_sparse()) {
+                self.pack_chunk(at);
+                *work = work.saturating_sub(PACK_WORK);
+            }
+        }
+        self.sparse.is_empty()
+    }
+
+    fn pack_chunk(&mut self, at: usize) {
+        self.chunks[at].pack(Chunk::default());
+        self.join(at);
     }
 
     /// Records from `rev` on, in order.
@@ -144,8 +173,8 @@ impl History {
     pub fn check(&self) -> (usize, usize) {
         let (mut newest, mut copy) = (None, History::default());
         for (at, (chunk, start)) in self.chunks.iter().zip(&self.starts).enumerate() {
-            let is_last = at + 1 == self.chunks.len();
-            assert!(is_last || !chunk.is_sparse() || chunk.record_count() == 0, "a sparse chunk is packed");
+            let waits = || self.sparse.iter().any(|rev| self.chunk_at(*rev) == Some(at));
+            assert!(!chunk.is_sparse() || waits(), "a sparse chunk will be packed");
             let Some(first) = chunk.first() else { continue };
             assert!(newest < Some(*start) && *start <= first, "a chunk starts after the previous one");
             assert!(
@@ -223,6 +252,8 @@ mod tests {
         for main in (1..=count).filter(|main| main % 64 != 0) {
             assert!(history.remove(Rev { main, sub: 0 }));
         }
+        assert_eq!(history.check().0, before, "no record is copied until all are removed");
+        while !history.pack(&mut 1) {}
         let (chunks, records) = history.check();
         assert_eq!(records as i64, count / 64);
         assert!(before > 90 && chunks <= 6, "{chunks} of {before} chunks for the records of two");

@@ -21,6 +21,7 @@ mod index;
 mod node;
 mod packed;
 mod record;
+mod slot;
 mod sorted;
 mod walk;
 
