@@ -6,7 +6,7 @@
 
 use super::changes::{Change, Changes};
 use super::history::History;
-use super::node::{Child, HEIGHT_MAX, Node, child_position};
+use super::node::{Child, HEIGHT_MAX, Node, child_position, guessed_child_position};
 use super::sorted::Sorted;
 use super::walk::Walk;
 use crate::base::{Key, KeyRange};
@@ -18,6 +18,8 @@ pub(super) struct Index {
     root: Child,
     /// Number of inner levels.
     height: usize,
+    /// The way to the key that was changed last. The next one is often near it.
+    last_steps: [u16; HEIGHT_MAX],
 }
 
 /// The position of a key in the index, or where it would be. Valid until the index changes.
@@ -46,7 +48,7 @@ impl IndexPosition {
 impl Default for Index {
     fn default() -> Index {
         let root = Child { first: Key::from([]), live: 0, main_max: 0, node: Node::Leaf(Sorted::default()) };
-        Index { root, height: 0 }
+        Index { root, height: 0, last_steps: [0; HEIGHT_MAX] }
     }
 }
 
@@ -76,7 +78,7 @@ impl Index {
         loop {
             match node {
                 Node::Inner(children) => {
-                    let at = child_position(children, key);
+                    let at = guessed_child_position(children, key, self.last_steps[level].into());
                     steps[level] = at as u16;
                     level += 1;
                     node = &children.items()[at].node;
@@ -111,6 +113,7 @@ impl Index {
     /// Adds a change of a key that is in the index.
     pub fn push(&mut self, position: &IndexPosition, change: Change) {
         let was_live = self.changes(position).newest().live;
+        self.last_steps = position.steps;
         let mut child = &mut self.root;
         let mut steps = position.steps.iter();
         loop {
@@ -131,6 +134,7 @@ impl Index {
     /// Adds a key that is not in the index, with its first change.
     pub fn insert(&mut self, position: &IndexPosition, key: &[u8], change: Change, history: &History) {
         assert!(!position.found, "the key is not in the index yet");
+        self.last_steps = position.steps;
         let (steps, slot) = (&position.steps[..self.height], position.slot());
         let Some(right) = self.root.insert(steps, slot, key, change, history) else { return };
         let left = std::mem::replace(&mut self.root, Index::default().root);

@@ -71,6 +71,12 @@ pub(super) fn child_position(children: &Sorted<Child>, key: &[u8]) -> usize {
     children.search(key, &()).unwrap_or_else(|next| next.saturating_sub(1))
 }
 
+/// Like `child_position`, and faster if the result is `guess`.
+pub(super) fn guessed_child_position(children: &Sorted<Child>, key: &[u8], guess: usize) -> usize {
+    let begins_after = |at: usize| children.items().get(at).is_none_or(|child| *key < *child.first);
+    if !begins_after(guess) && begins_after(guess + 1) { guess } else { child_position(children, key) }
+}
+
 impl Child {
     /// A subtree of `node`, which must not be empty.
     fn new(node: Node, history: &History) -> Child {
@@ -107,7 +113,8 @@ impl Child {
     ) -> Option<Child> {
         self.add(u64::from(change.live), change.main);
         // Only possible at the left edge of the tree.
-        let is_first = self.node.len() == 0 || *key < *self.first;
+        let is_at_start = steps.first().map_or(slot, |step| usize::from(*step)) == 0;
+        let is_first = is_at_start && (self.node.len() == 0 || *key < *self.first);
         if is_first {
             self.first = Key::from(key);
         }

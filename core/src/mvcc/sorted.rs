@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use super::estimate;
+
 /// Items for which capacity is added at a time. Doubling it would leave a third of the index unused.
 const GROWTH: usize = 8;
 
@@ -62,7 +64,7 @@ impl<T: Keyed> Sorted<T> {
     pub fn search(&self, key: &[u8], keys: &T::Keys) -> Result<usize, usize> {
         let head = head_of(key, self.prefix.len());
         let low = self.heads.partition_point(|other| *other < head);
-        let equal = self.heads[low..].iter().take_while(|other| **other == head).count();
+        let equal = estimate::position(1, self.len() - low, |at| self.heads[low + at] == head);
         let at = match self.items[low..low + equal].binary_search_by(|item| item.key(keys).cmp(key)) {
             Ok(at) => return Ok(low + at),
             Err(at) => low + at,
@@ -113,8 +115,8 @@ impl<T: Keyed> Sorted<T> {
     pub fn split_off(&mut self, keep: usize, keys: &T::Keys) -> Sorted<T> {
         let (heads, items) = (self.heads.split_off(keep), self.items.split_off(keep));
         let mut others = Sorted { prefix: self.prefix.clone(), heads, items };
-        self.heads.shrink_to_fit();
-        self.items.shrink_to_fit();
+        // With `shrink_to_fit`, the allocator would keep each block whose greater half is still used.
+        (self.heads, self.items) = (self.heads.drain(..).collect(), self.items.drain(..).collect());
         self.lengthen_prefix(keys);
         others.lengthen_prefix(keys);
         others
