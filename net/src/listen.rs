@@ -23,6 +23,8 @@ mod peer;
 #[cfg(madsim)]
 mod simulated;
 #[cfg(not(madsim))]
+mod small_call;
+#[cfg(not(madsim))]
 mod socket;
 
 #[cfg(not(madsim))]

@@ -10,19 +10,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, Either};
 use futures_util::{FutureExt, TryFutureExt};
 use http::{HeaderMap, HeaderValue, StatusCode, Version, header};
+use prost::Message;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::Service;
 use tonic::{Code, Status};
 
-use super::large_response;
 use super::socket::OverTls;
+use super::{large_response, small_call};
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
 use crate::headers;
 use crate::journal::Journal;
+use crate::proto::etcdserverpb::kv_server::Kv;
+use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::proto::etcdserverpb::{
     auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
     maintenance_server::MaintenanceServer, watch_server::WatchServer,
@@ -58,6 +62,10 @@ pub struct HttpRouter {
 }
 
 struct Servers {
+    /// The services whose frequent calls `small_call` reads, and the limit of their messages.
+    kv_service: KvService,
+    lease_service: LeaseService,
+    message_bytes_max: usize,
     kv: KvServer<KvService>,
     watch: WatchServer<WatchService>,
     lease: LeaseServer<LeaseService>,
@@ -89,6 +97,9 @@ impl HttpRouter {
             };
         }
         let servers = Servers {
+            kv_service: KvService::new(core_handle.clone()),
+            lease_service: LeaseService::new(core_handle.clone()),
+            message_bytes_max: limit,
             kv: server!(KvServer(KvService)),
             watch: server!(WatchServer(WatchService)),
             lease: server!(LeaseServer(LeaseService)),
@@ -111,7 +122,6 @@ impl HttpRouter {
 
     /// Begins to serve a request. The future does not contain it, so that it is not copied with the future.
     fn respond(&self, mut request: http::Request<Body>) -> Call {
-        let at_once = |response: Response| -> Call { Box::pin(ready(Ok(response))) };
         let Some(servers) = self.servers.as_ref().filter(|_| is_grpc(&request)) else {
             return match clean_path(request.uri().path()) {
                 Some(path) => at_once(temporary_redirect(&path, request.uri().query())),
@@ -119,20 +129,23 @@ impl HttpRouter {
             };
         };
         set_certified_user(&mut request);
-        match_request_compression(request.headers_mut());
-        let uri = request.uri().clone();
-        let service = match split_path(uri.path()) {
-            Ok((service, _)) => service,
-            Err(status) => return at_once(status.into_http()),
-        };
-        let Some(call) = servers.call(service, request) else {
-            return at_once(Status::unimplemented(format!("unknown service {service}")).into_http());
-        };
-        Box::pin(call.map_ok(move |response| match grpc_go_status(response.headers(), uri.path()) {
-            Some(status) => status.into_http(),
-            None => large_response::with_large_body(response),
-        }))
+        if headers::find(request.headers(), "grpc-encoding").is_some() {
+            return servers.call(request);
+        }
+        match request.uri().path() {
+            "/etcdserverpb.KV/Range" => servers.call_small(request, |all, call| all.kv_service.range(call)),
+            "/etcdserverpb.KV/Put" => servers.call_small(request, |all, call| all.kv_service.put(call)),
+            "/etcdserverpb.KV/Txn" => servers.call_small(request, |all, call| all.kv_service.txn(call)),
+            "/etcdserverpb.Lease/LeaseGrant" => {
+                servers.call_small(request, |all, call| all.lease_service.lease_grant(call))
+            }
+            _ => servers.call(request),
+        }
     }
+}
+
+fn at_once(response: Response) -> Call {
+    Box::pin(ready(Ok(response)))
 }
 
 /// The body of a request.
@@ -166,9 +179,49 @@ impl<B: RequestBody> Service<http::Request<B>> for HttpRouter {
     }
 }
 
+/// A method of a service with one request and one response.
+type Method<In, Out> =
+    for<'a> fn(&'a Servers, tonic::Request<In>) -> BoxFuture<'a, Result<tonic::Response<Out>, Status>>;
+
 impl Servers {
+    /// Serves a call of `method`, through tonic only if its request is not small.
+    fn call_small<In, Out>(self: &Arc<Servers>, request: http::Request<Body>, method: Method<In, Out>) -> Call
+    where
+        In: Message + Default + 'static,
+        Out: Message + 'static,
+    {
+        let servers = Arc::clone(self);
+        Box::pin(async move {
+            let call = match small_call::read(request, servers.message_bytes_max).await {
+                Ok(request) => Either::Left(method(&servers, request)),
+                Err(request) => Either::Right(servers.call(request)),
+            };
+            match call {
+                Either::Left(call) => Ok(large_response::with_large_body(small_call::respond(call.await))),
+                Either::Right(call) => call.await,
+            }
+        })
+    }
+
+    /// Serves a call through tonic.
+    fn call(&self, mut request: http::Request<Body>) -> Call {
+        match_request_compression(request.headers_mut());
+        let uri = request.uri().clone();
+        let service = match split_path(uri.path()) {
+            Ok((service, _)) => service,
+            Err(status) => return at_once(status.into_http()),
+        };
+        let Some(call) = self.call_service(service, request) else {
+            return at_once(Status::unimplemented(format!("unknown service {service}")).into_http());
+        };
+        Box::pin(call.map_ok(move |response| match grpc_go_status(response.headers(), uri.path()) {
+            Some(status) => status.into_http(),
+            None => large_response::with_large_body(response),
+        }))
+    }
+
     /// `None`: the service is unknown.
-    fn call(&self, service: &str, request: http::Request<Body>) -> Option<Call> {
+    fn call_service(&self, service: &str, request: http::Request<Body>) -> Option<Call> {
         Some(match service {
             "etcdserverpb.KV" => self.kv.clone().call(request),
             "etcdserverpb.Watch" => self.watch.clone().call(request),
