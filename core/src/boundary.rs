@@ -327,12 +327,12 @@ pub struct Limits {
     /// Units of work (about one visited key each) in one turn, separately for applying, reading, watching and
     /// compacting.
     pub work_max: u32,
-    /// Bytes in one chunk of a checkpoint file, or of a snapshot for another member.
+    /// Bytes in one chunk of a checkpoint file, of a snapshot for another member, or of a file that recovery reads.
     pub checkpoint_piece_bytes_max: usize,
     /// A new checkpoint is written when the log since the last one takes more bytes on disk than this and than the data
     /// itself.
     pub checkpoint_log_bytes_min: u64,
-    /// Bytes of applied entries that stay in memory for followers.
+    /// Bytes of applied entries that stay in memory for followers, also after a restart.
     pub log_tail_bytes_max: u64,
     /// Like `log_tail_bytes_max`, but while a connected follower still needs the entries. A follower that lags further
     /// receives the whole state instead. With the lower limit alone, a slow follower would receive the state again and

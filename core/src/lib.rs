@@ -10,6 +10,7 @@ pub mod auth;
 pub mod backup;
 pub mod base;
 pub mod boundary;
+mod byte_queue;
 pub mod check;
 pub mod checkpoint;
 pub mod cluster_version;

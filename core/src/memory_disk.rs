@@ -39,15 +39,16 @@ impl MemoryDisk {
         }
     }
 
+    pub fn list(&self) -> Vec<Listed> {
+        self.0.iter().map(|(path, bytes)| Listed { path: path.clone(), len: bytes.len() as u64 }).collect()
+    }
+
+    pub fn read(&self, path: &str, offset: u64, len: u64) -> Result<Bytes, String> {
+        let bytes = self.0.get(path).ok_or("no such file")?;
+        Ok(Bytes::copy_from_slice(&bytes[offset as usize..(offset + len) as usize]))
+    }
+
     pub fn recover(&self) -> Result<Recovered, RecoverError<String>> {
-        let listing: Vec<Listed> = self
-            .0
-            .iter()
-            .map(|(path, bytes)| Listed { path: path.clone(), len: bytes.len() as u64 })
-            .collect();
-        Recovered::read(&listing, STATE_VERSION, |path, offset, len| {
-            let bytes = self.0.get(path).ok_or("no such file")?;
-            Ok(Bytes::copy_from_slice(&bytes[offset as usize..(offset + len) as usize]))
-        })
+        Recovered::read(&self.list(), STATE_VERSION, |path, offset, len| self.read(path, offset, len))
     }
 }

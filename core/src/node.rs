@@ -25,6 +25,7 @@ use cluster::ClusterView;
 use identity::Authentication;
 use integrity::Integrity;
 use lead::Leadership;
+use peers::detect_newer_run;
 use pending::{Event, Pending};
 use proposals::{ClientCommand, Proposals};
 use publish::Phase;
@@ -249,6 +250,10 @@ impl Node {
     /// Serves clients from now on, because the boot record is durable. The replayed log entries are then durable too, so
     /// responses may depend on them.
     fn start_serving(&mut self, turn: &mut Turn<'_>) {
+        detect_newer_run(turn, self.state.seen.epoch(self.config.id()), self.proposals.epoch);
+        if turn.is_halted {
+            return;
+        }
         self.cluster.ping(turn, &self.consensus, &self.state.members);
         for input in self.pending.take_booted() {
             self.route_input(turn, input);

@@ -4,26 +4,26 @@
 //! The program around the core lists the directory and reads the files. All decisions are made here, so that the
 //! simulator tests the same code on damaged disks. Nothing on the disk is changed.
 
+mod catch_up;
+mod reader;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use source::{Listed, ReadWith, Source};
+
 use std::fmt;
-use std::mem::take;
 
 use bytes::Bytes;
 
 use crate::base::{LogIndex, Term};
-use crate::checkpoint::{self, Checkpoints, Fault, Header, Reader};
-use crate::snapshot::StateDecoder;
+use crate::boundary::Limits;
+use crate::checkpoint::{self, Checkpoints, Fault};
+use crate::disk::round_up;
 use crate::state::{STATE_IS_NEWER, State};
-use crate::wal::{self, Damage, Dropped, Identity, Layout, LayoutConfig, Replay, Replayed, Resume};
-
-/// Bytes of a checkpoint that are read at a time.
-const CHUNK_BYTES: u64 = 4 << 20;
-
-/// A file in the member directory: its path, with `/`, and its length.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
-    pub path: String,
-    pub len: u64,
-}
+use crate::wal::{self, Damage, Dropped, Identity, Layout, LayoutConfig, Replayed, Resume};
+use catch_up::CatchUp;
+use reader::FileReader;
 
 /// The result of recovery.
 pub struct Recovered {
@@ -35,7 +35,8 @@ pub struct Recovered {
 /// The recovered state and log of a member.
 pub struct Found {
     pub identity: Identity,
-    /// The newest valid checkpoint.
+    /// The state, with the index and term of the newest valid checkpoint. `Recovered::read_and_apply` may have applied
+    /// later entries to the state; if it started without a checkpoint, index and term are 0.
     pub checkpoint: Option<(State, LogIndex, Term)>,
     pub log: Replayed,
     /// Damaged checkpoints. An older one, or the whole log, replaces them.
@@ -98,46 +99,6 @@ impl<E: fmt::Display> fmt::Display for RecoverError<E> {
 
 impl<E: fmt::Debug + fmt::Display> std::error::Error for RecoverError<E> {}
 
-/// Reads the files of a directory.
-pub trait Source {
-    type Error;
-
-    /// Reads exactly these bytes of a file.
-    fn read(&mut self, path: &str, offset: u64, len: u64) -> Result<Bytes, Self::Error>;
-
-    /// Reads a file in chunks. Passes each of them through `parse` to `take`, in order, and at the end `None`. Ends early
-    /// if `take` returns false. `parse` may run on another thread, ahead of `take`.
-    fn pipe<T: Send + 'static>(
-        &mut self,
-        file: &Listed,
-        chunk_bytes: u64,
-        mut parse: impl FnMut(Option<Bytes>) -> T + Send + 'static,
-        mut take: impl FnMut(T) -> bool,
-    ) -> Result<(), Self::Error> {
-        let mut offset = 0;
-        while offset < file.len {
-            let len = chunk_bytes.min(file.len - offset);
-            if !take(parse(Some(self.read(&file.path, offset, len)?))) {
-                return Ok(());
-            }
-            offset += len;
-        }
-        take(parse(None));
-        Ok(())
-    }
-}
-
-/// Reads with a function.
-struct ReadWith<F>(F);
-
-impl<E, F: FnMut(&str, u64, u64) -> Result<Bytes, E>> Source for ReadWith<F> {
-    type Error = E;
-
-    fn read(&mut self, path: &str, offset: u64, len: u64) -> Result<Bytes, E> {
-        (self.0)(path, offset, len)
-    }
-}
-
 impl Recovered {
     /// Recovers from the files in `listing`. `version_max`: the newest supported state version. `read(path, offset,
     /// len)` returns exactly these bytes.
@@ -149,12 +110,26 @@ impl Recovered {
         Recovered::read_from(listing, version_max, &mut ReadWith(read))
     }
 
-    /// The same, with a source that can read ahead.
+    /// Like `read`, with a source that can read ahead.
     pub fn read_from<S: Source>(
         listing: &[Listed],
         version_max: u32,
         source: &mut S,
     ) -> Result<Recovered, RecoverError<S::Error>> {
+        let limits = Limits { log_tail_bytes_max: u64::MAX, ..Limits::default() };
+        Recovered::read_and_apply(listing, version_max, &limits, source)
+    }
+
+    /// Like `read_from`, but if the log is longer than `log_tail_bytes_max`, applies its committed entries while it reads
+    /// them, and returns only that much of it. So the memory of a start does not grow with the log.
+    pub fn read_and_apply<S: Source>(
+        listing: &[Listed],
+        version_max: u32,
+        limits: &Limits,
+        source: &mut S,
+    ) -> Result<Recovered, RecoverError<S::Error>> {
+        let chunk_bytes = round_up(limits.checkpoint_piece_bytes_max.max(1) as u64);
+        let reader = &mut FileReader { source, chunk_bytes };
         let files = Files::sort(listing).map_err(|path| RecoverError::UnknownFile { path })?;
         let mut valid: Vec<LogIndex> = files.checkpoints.iter().map(|(index, _)| *index).collect();
         if files.segments.is_empty() {
@@ -165,11 +140,11 @@ impl Recovered {
                 }
             };
         }
-        let (mut newest, mut skipped) = (None, Vec::new());
+        let (mut newest, mut state, mut skipped) = (None, State::new(), Vec::new());
         for (index, file) in files.checkpoints.iter().rev() {
-            match read_checkpoint(file, version_max, source)? {
-                Ok((header, state)) => {
-                    newest = Some((file.path.clone(), header, state));
+            match reader.checkpoint(file, version_max)? {
+                Ok((header, restored)) => {
+                    (newest, state) = (Some((file.path.clone(), header)), restored);
                     break;
                 }
                 Err(fault) => {
@@ -178,23 +153,24 @@ impl Recovered {
                 }
             }
         }
-        let checkpoint_index = newest.as_ref().map_or(LogIndex(0), |(_, header, _)| header.index);
-        let log = files.read_log(checkpoint_index, source)?;
-        let identity = log.identity;
-        if let Some((path, header, _)) = &newest
+        let (index, term) = (state.applied, state.applied_term);
+        let mut catch_up = CatchUp::new(state, version_max, limits.log_tail_bytes_max);
+        let log = reader.log(&files, &mut catch_up)?;
+        let (identity, state) = (log.identity, catch_up.into_state());
+        if let Some((path, header)) = &newest
             && header.identity != identity
         {
             let (path, found) = (path.clone(), header.identity);
             return Err(RecoverError::Identity { path, expected: identity, found });
         }
-        let is_log_complete = log.entries.first().is_none_or(|entry| entry.index == LogIndex(1));
+        let is_log_complete = log.entries.first().is_none_or(|entry| entry.index.0 - 1 <= state.applied.0);
         if let Some((path, fault)) = skipped.last()
             && newest.is_none()
             && !is_log_complete
         {
             return Err(RecoverError::Checkpoint { path: path.clone(), fault: *fault });
         }
-        let checkpoint = newest.map(|(_, header, state)| (state, header.index, header.term));
+        let checkpoint = (newest.is_some() || state.applied > index).then_some((state, index, term));
         let found = Found { identity, checkpoint, log, skipped };
         Ok(Recovered { found: Some(found), checkpoints: Checkpoints::new(valid, files.temporaries) })
     }
@@ -211,6 +187,11 @@ impl Found {
             && *hard == wal::HardState::default()
     }
 
+    /// The index of the newest valid checkpoint; 0 if there is none.
+    pub fn checkpoint_index(&self) -> LogIndex {
+        self.checkpoint.as_ref().map_or(LogIndex(0), |(_, index, _)| *index)
+    }
+
     /// An incomplete write at the end of the log, which the previous run left.
     pub fn dropped(&self) -> Option<&Dropped> {
         self.log.dropped.as_ref()
@@ -221,64 +202,6 @@ impl Found {
 pub fn layout(identity: Identity, config: LayoutConfig, found: Option<&Found>) -> Layout {
     let resume = found.map_or_else(Resume::default, |found| found.log.resume.clone());
     Layout::new(identity, config, resume)
-}
-
-/// A part of a checkpoint file: its valid records with their offsets, and what follows them. `Ok(None)`: the next part.
-struct Parsed {
-    records: Vec<(u64, checkpoint::Record)>,
-    then: Result<Option<Header>, Fault>,
-}
-
-/// Returns a function that parses the chunks of a checkpoint file, and `None` after the last one.
-fn checkpoint_parser() -> impl FnMut(Option<Bytes>) -> Parsed + Send + 'static {
-    let mut reader = Reader::new();
-    move |chunk| {
-        let mut records = Vec::new();
-        let then = match chunk {
-            Some(bytes) => {
-                let mut collect = |record, offset| {
-                    records.push((offset, record));
-                    Ok(())
-                };
-                reader.feed_at(&bytes, &mut collect).map(|()| None)
-            }
-            None => take(&mut reader).finish().map(Some),
-        };
-        Parsed { records, then }
-    }
-}
-
-/// A checkpoint, or why it is damaged.
-type Checkpoint = Result<(Header, State), Fault>;
-
-fn read_checkpoint<S: Source>(
-    file: &Listed,
-    version_max: u32,
-    source: &mut S,
-) -> Result<Checkpoint, RecoverError<S::Error>> {
-    let mut decoder = StateDecoder::new(version_max);
-    let mut header = Ok(None);
-    let restore = |Parsed { records, then }| {
-        let restored = records.into_iter().try_for_each(|(offset, record)| {
-            let added = decoder.record(record.kind, record.bytes);
-            added.map_err(|error| Fault::Content { what: error.0, offset })
-        });
-        header = restored.and(then);
-        header.is_ok()
-    };
-    source
-        .pipe(file, CHUNK_BYTES, checkpoint_parser(), restore)
-        .map_err(|error| RecoverError::Read { path: file.path.clone(), error })?;
-    let header = match header {
-        Ok(header) => header.expect("the parser returns it after the last chunk"),
-        // The file is not damaged, so an older checkpoint must not replace it.
-        Err(Fault::Content { what: STATE_IS_NEWER, .. }) => {
-            return Err(RecoverError::NewerState { path: file.path.clone() });
-        }
-        Err(fault) => return Ok(Err(fault)),
-    };
-    let state = decoder.finish(&header).map_err(|error| Fault::Content { what: error.0, offset: file.len });
-    Ok(state.map(|state| (header, state)))
 }
 
 /// The files in a directory, by kind.
@@ -319,55 +242,4 @@ impl Files {
         files.checkpoints.sort();
         Ok(files)
     }
-
-    /// Reads the log. A valid checkpoint contains the entries up to `checkpoint_index`, so the log before it is skipped:
-    /// it is only kept for the case that the checkpoint is damaged.
-    fn read_log<S: Source>(
-        &self,
-        checkpoint_index: LogIndex,
-        source: &mut S,
-    ) -> Result<Replayed, RecoverError<S::Error>> {
-        if checkpoint_index > LogIndex(0) {
-            let heads = self.segments.iter().map(|(_, file)| {
-                source
-                    .read(&file.path, 0, file.len.min(wal::SEGMENT_HEAD_LEN))
-                    .map_err(|error| RecoverError::Read { path: file.path.clone(), error })
-            });
-            let heads = heads.collect::<Result<Vec<_>, _>>()?;
-            let needless = wal::needless_segments(&heads, checkpoint_index);
-            if needless > 0
-                && let Ok(log) = self.replay(checkpoint_index, &heads[..needless], source)
-                && log.continues(checkpoint_index)
-            {
-                return Ok(log);
-            }
-        }
-        self.replay(checkpoint_index, &[], source)
-    }
-
-    /// Reads the segments except for the first ones, whose heads are in `skipped`.
-    fn replay<S: Source>(
-        &self,
-        checkpoint_index: LogIndex,
-        skipped: &[Bytes],
-        source: &mut S,
-    ) -> Result<Replayed, RecoverError<S::Error>> {
-        let mut replay = Replay::behind(checkpoint_index);
-        for ((_, file), head) in self.segments.iter().zip(skipped) {
-            replay.skip(&file.path, file.len, head).map_err(RecoverError::Log)?;
-        }
-        for (_, file) in &self.segments[skipped.len()..] {
-            let bytes = source
-                .read(&file.path, 0, file.len)
-                .map_err(|error| RecoverError::Read { path: file.path.clone(), error })?;
-            replay.feed(&file.path, bytes).map_err(RecoverError::Log)?;
-        }
-        let (spares, temporaries) = (self.spares.clone(), self.log_temporaries.clone());
-        let log = replay.finish(spares, temporaries).map_err(RecoverError::Log)?;
-        Ok(log.expect("there is a segment"))
-    }
 }
-
-#[cfg(test)]
-#[path = "recover_tests.rs"]
-mod tests;

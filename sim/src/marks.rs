@@ -87,6 +87,8 @@ marks! {
     WriteThroughFollower,
     /// A restarted member loaded a checkpoint that it had written before.
     CheckpointRestored,
+    /// A restarted member applied entries while it read its log.
+    AppliedDuringRecovery,
     /// A client changed to another member.
     ClientMoved,
     /// A watch was resumed on another member.

@@ -9,6 +9,7 @@ use std::fmt;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::base::{ClusterId, LogIndex, MemberId, Term};
+use crate::byte_queue::ByteQueue;
 use crate::wal::Identity;
 
 const MAGIC: &[u8; 8] = b"HFASTCKP";
@@ -160,7 +161,7 @@ fn record_crc(len: u32, kind: u8, bytes: &[u8]) -> u32 {
 /// Decodes a checkpoint that is read in chunks of any size.
 #[derive(Debug, Default)]
 pub struct Reader {
-    pending: BytesMut,
+    pending: ByteQueue,
     header: Option<Header>,
     offset: u64,
     records: u64,
@@ -179,21 +180,19 @@ impl Reader {
         bytes: &[u8],
         take: &mut dyn FnMut(Record) -> Result<(), &'static str>,
     ) -> Result<(), Fault> {
-        self.feed_at(bytes, &mut |record, _| take(record))
+        self.feed_at(Bytes::copy_from_slice(bytes), &mut |record, _| take(record))
     }
 
-    /// The same, with the offset of each record in the file.
+    /// Reads the next bytes of the file without copying them. `take` receives each complete record with its offset.
     pub fn feed_at(
         &mut self,
-        bytes: &[u8],
+        bytes: Bytes,
         take: &mut dyn FnMut(Record, u64) -> Result<(), &'static str>,
     ) -> Result<(), Fault> {
-        self.pending.extend_from_slice(bytes);
+        self.pending.push(bytes);
         if self.header.is_none() {
-            if self.pending.len() < HEADER_LEN {
-                return Ok(());
-            }
-            let head = self.pending.split_to(HEADER_LEN);
+            let Some(head) = self.pending.peek(HEADER_LEN) else { return Ok(()) };
+            self.pending.skip(HEADER_LEN);
             self.header = Some(decode_header(&head)?);
             self.crc = crc32c::crc32c(&head);
             self.offset = HEADER_LEN as u64;
@@ -227,23 +226,22 @@ impl Reader {
     }
 
     fn next_record(&mut self) -> Result<Option<Record>, Fault> {
-        let Some(mut head) = self.pending.get(..RECORD_HEADER_LEN) else { return Ok(None) };
+        let Some(mut head) = self.pending.peek(RECORD_HEADER_LEN) else { return Ok(None) };
         let (len, kind, crc) = (head.get_u32_le(), head.get_u8(), head.get_u32_le());
         let damaged = Fault::RecordDamaged { offset: self.offset };
         if len > RECORD_LEN_MAX {
             return Err(damaged);
         }
-        let end = RECORD_HEADER_LEN + len as usize;
-        let Some(body) = self.pending.get(RECORD_HEADER_LEN..end) else { return Ok(None) };
-        if record_crc(len, kind, body) != crc {
+        let Some(mut record) = self.pending.peek(RECORD_HEADER_LEN + len as usize) else { return Ok(None) };
+        if record_crc(len, kind, &record[RECORD_HEADER_LEN..]) != crc {
             return Err(damaged);
         }
         if kind != FOOTER {
-            self.crc = crc32c::crc32c_append(self.crc, &self.pending[..end]);
+            self.crc = crc32c::crc32c_append(self.crc, &record);
         }
-        let mut record = self.pending.split_to(end);
+        self.pending.skip(record.len());
         record.advance(RECORD_HEADER_LEN);
-        Ok(Some(Record { kind, bytes: record.freeze() }))
+        Ok(Some(Record { kind, bytes: record }))
     }
 
     fn check_footer(&self, mut footer: &[u8], offset: u64) -> Result<(), Fault> {

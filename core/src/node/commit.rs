@@ -4,9 +4,8 @@ use super::peers::detect_newer_run;
 use super::{Event, Node, Turn, View};
 use crate::apply::{Applied, Change};
 use crate::base::LogIndex;
-use crate::boundary::{Limits, Note};
+use crate::boundary::Note;
 use crate::conf::{ConfChangeKind, ConfCommand};
-use crate::raft::Keep;
 
 /// How long a removed member continues to send messages, from which the others learn that its removal is committed.
 const LEAVE_NS: u64 = 1_000_000_000;
@@ -19,11 +18,6 @@ const ELECTION_ROUNDS: u64 = 3;
 const REMOVAL_NOTICE_ELECTIONS_MAX: u64 = 60;
 
 impl Node {
-    pub(super) fn keep(&self) -> Keep {
-        let Limits { log_tail_bytes_max, log_lag_bytes_max, .. } = self.config.limits;
-        Keep { tail_bytes_max: log_tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
-    }
-
     /// Takes committed entries from consensus and applies them, up to the work limit of a turn.
     pub(super) fn apply_entries(&mut self, turn: &mut Turn<'_>) {
         let mut work = self.config.limits.work_max;
@@ -51,7 +45,7 @@ impl Node {
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied) {
         let Applied { index, term, id, result, change } = applied;
-        self.consensus.on_applied(index, term, self.keep());
+        self.consensus.on_applied(index, term, self.config.keep());
         if let Some(leadership) = &mut self.leadership {
             leadership.on_lease_change(&change, id.counter, turn.now);
         }

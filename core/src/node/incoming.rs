@@ -262,7 +262,7 @@ impl Node {
         assert!(state.applied > self.state.applied, "the applied index never decreases");
         self.state = *state;
         self.applier.reset();
-        self.consensus.on_applied(index, term, self.keep());
+        self.consensus.on_applied(index, term, self.config.keep());
         self.track_size();
         self.reads.on_state_replaced();
         self.integrity.hashes.clear();

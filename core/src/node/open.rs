@@ -22,7 +22,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::command::CommandHeader;
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::{Bootstrap, Members};
-use crate::raft::{BOOTSTRAP_TERM, Consensus, LogStart, RaftBoot, RaftConfig};
+use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::read::Reads;
 use crate::recover::Found;
 use crate::state::State;
@@ -70,6 +70,11 @@ impl Config {
     /// The id of this member.
     pub(super) fn id(&self) -> MemberId {
         self.identity.member_id
+    }
+
+    pub(super) fn keep(&self) -> Keep {
+        let Limits { log_tail_bytes_max, log_lag_bytes_max, .. } = self.limits;
+        Keep { tail_bytes_max: log_tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
     }
 
     pub(super) fn election_timeout_ns(&self) -> u64 {
@@ -159,6 +164,10 @@ impl Node {
     pub fn open(config: Config, boot: Boot, seed: u64, now: Instant) -> Result<Node, BootError> {
         let id = config.identity.member_id;
         let was_restarted = !matches!(boot, Boot::Fresh(_));
+        let checkpoint_index = match &boot {
+            Boot::Fresh(_) => LogIndex(0),
+            Boot::Existing(found, _) | Boot::ForceNewCluster(found) => found.checkpoint_index(),
+        };
         let (state, raft_boot) = start_from(boot, id, seed)?;
         if state.members.is_removed(id) {
             return Err(BootError::Removed { member_id: id });
@@ -180,14 +189,15 @@ impl Node {
             revisions_max: config.limits.watch_revisions_max,
             progress_interval_ns: config.watch_progress_ns,
         };
-        let consensus = Consensus::open(raft_config, raft_boot, seed);
+        let mut consensus = Consensus::open(raft_config, raft_boot, seed);
+        consensus.on_applied(state.applied, state.applied_term, config.keep());
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.revision());
         let auto_compactor = config.auto_compaction.map(compactor);
         Ok(Node {
             rng: ChaCha8Rng::seed_from_u64(seed),
             quota: Quota::new(state.kv.bytes()),
             replay,
-            checkpoint: Checkpointing::new(state.applied, now),
+            checkpoint: Checkpointing::new(checkpoint_index, now),
             state,
             authentication: Authentication::new(config.auth_token_ttl_ns, consensus.last_index()),
             consensus,
@@ -253,14 +263,19 @@ fn fresh(start: &Start, writer: FrameWriter, life: u64) -> Result<(State, RaftBo
     let truncated = (LogIndex(0), Term(0));
     let conf = ConfState::default();
     let (frames, hard_at) = (VecDeque::new(), Lsn(0));
-    let start = LogStart::Fresh;
-    Ok((State::new(), RaftBoot { truncated, entries, hard, conf, frames, hard_at, writer, start, life }))
+    let (start, applied) = (LogStart::Fresh, Vec::new());
+    Ok((
+        State::new(),
+        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life },
+    ))
 }
 
 fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
+    let checkpoint_index = found.checkpoint_index();
     let Found { checkpoint, mut log, .. } = found;
     let (frames, hard_at) = (std::mem::take(&mut log.frames), log.hard_at);
-    let (state, index, term) = checkpoint.unwrap_or_else(|| (State::new(), LogIndex(0), Term(0)));
+    let state = checkpoint.map_or_else(State::new, |(state, ..)| state);
+    let (index, term) = (state.applied, state.applied_term);
     let conf = conf_state(&state.members);
     if let Some(base) = log.base
         && base > index
@@ -269,6 +284,8 @@ fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
         return Err(BootError::LogStartsTooLate { needed: LogIndex(index.0 + 1), found });
     }
     let (mut hard, writer) = (log.hard, log.writer);
+    let is_applied = |entry: &&wal::Entry| checkpoint_index < entry.index && entry.index <= index;
+    let applied = log.entries.iter().filter(is_applied).cloned().collect();
     let (entries, start) = match log.after_checkpoint(index, term) {
         Some(entries) => (entries, LogStart::Continues),
         None => (Vec::new(), LogStart::OlderThanCheckpoint),
@@ -284,7 +301,7 @@ fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
         (hard.term, hard.vote) = (term, MemberId(0));
     }
     let truncated = (index, term);
-    Ok((state, RaftBoot { truncated, entries, hard, conf, frames, hard_at, writer, start, life }))
+    Ok((state, RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life }))
 }
 
 /// The part of the log that this run has to apply again.

@@ -45,6 +45,12 @@ pub fn committed_of(entry: Entry) -> Committed {
     Committed { index: LogIndex(entry.index), term: Term(entry.term), payload }
 }
 
+impl From<wal::Entry> for Committed {
+    fn from(entry: wal::Entry) -> Committed {
+        committed_of(to_raft_entry(entry))
+    }
+}
+
 /// The number and index of a confirmed read round.
 pub fn read_of(state: raft::ReadState) -> Option<(u64, LogIndex)> {
     let number: [u8; 8] = state.request_ctx.get(8..16)?.try_into().ok()?;

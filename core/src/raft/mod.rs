@@ -74,8 +74,10 @@ pub struct Keep {
 
 /// What Raft starts with: the contents of the log and the checkpoint.
 pub struct RaftBoot {
-    /// Index and term of the entry before `entries`: those of the checkpoint, or (0, 0).
+    /// Index and term of the entry before `entries`: the last one that the state contains, or (0, 0).
     pub truncated: (LogIndex, Term),
+    /// Entries up to `truncated` that followers may need.
+    pub applied: Vec<wal::Entry>,
     /// Entries after `truncated`.
     pub entries: Vec<wal::Entry>,
     pub hard: wal::HardState,
@@ -187,7 +189,7 @@ enum Install {
 impl Consensus {
     /// Starts Raft with the contents of the log, and buffers the boot record, on which everything else waits.
     pub fn open(config: RaftConfig, boot: RaftBoot, seed: u64) -> Consensus {
-        let RaftBoot { truncated, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
+        let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
         let changes = Changes::of(&entries, hard.commit);
         let mut storage = RaftStorage::new((truncated.0.0, truncated.1.0), to_raft_hard(&hard), conf);
         let mut durability = DurabilityTracker::new(writer, frames, hard_at, life);
@@ -198,6 +200,7 @@ impl Consensus {
             LogStart::Extended { kept } => durability.push(first(None, entries[kept..].to_vec())),
             LogStart::OlderThanCheckpoint => durability.push(first(Some(truncated), entries.clone())),
         }
+        storage.keep_applied(applied.into_iter().map(to_raft_entry));
         storage.append(entries.into_iter().map(to_raft_entry).collect());
         let raft_config = raft::Config {
             id: config.id.0,

@@ -30,6 +30,15 @@ impl RaftStorage {
         RaftStorage { truncated, entries: VecDeque::new(), bytes: 0, hard, conf, applied: truncated }
     }
 
+    /// Adds the entries that end with the last applied one to an empty log. Of the first one, only the term is kept.
+    pub fn keep_applied(&mut self, mut entries: impl Iterator<Item = Entry>) {
+        assert!(self.entries.is_empty(), "later entries are appended afterwards");
+        let Some(first) = entries.next() else { return };
+        self.truncated = (first.index, first.term);
+        self.append(entries.collect());
+        assert_eq!(self.last(), self.applied.0, "the log has no gap");
+    }
+
     /// Records that the state contains all entries up to this index and term.
     pub fn on_applied(&mut self, index: u64, term: u64) {
         self.applied = (index, term);

@@ -145,6 +145,11 @@ impl RawFrame {
         Some((Lsn(header.get_u64_le()), prev_crc))
     }
 
+    /// The length that the frame with this header has, without verification.
+    pub fn claimed_len(mut header: &[u8]) -> usize {
+        HEADER_LEN + header.get_u32_le().min(BODY_LEN_MAX) as usize
+    }
+
     /// Whether the frame at the start of `bytes` belongs to an append that started after `lsn`. The frame is not
     /// verified: this avoids checksums over frames that cannot matter.
     pub fn claims_batch_behind(bytes: &[u8], lsn: Lsn) -> bool {

@@ -8,6 +8,7 @@
 pub mod frame;
 pub mod layout;
 pub mod replay;
+mod scan;
 pub mod segment;
 
 pub use frame::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, RawFrame};

@@ -18,9 +18,10 @@ use bytes::Bytes;
 
 use super::frame::{self, Entry, FrameWriter, HardState, RawFrame};
 use super::layout::{Resume, Segment};
+use super::scan::{End, Scanned, SegmentScan};
 use super::segment::{FileKind, HeaderError, Identity, SegmentHeader, file_kind};
 use crate::base::{LogIndex, Lsn, Term};
-use crate::disk::{BLOCK_LEN, is_zero, round_up};
+use crate::disk::BLOCK_LEN;
 
 /// Why the log is refused. Nothing on the disk has been changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +122,8 @@ pub struct Replayed {
     pub hard: HardState,
     /// Index of the entry before `entries`; `None` while the log contains neither entries nor a snapshot marker.
     pub base: Option<LogIndex>,
-    /// The entries that have not been reclaimed, without gaps. Those that a checkpoint contains have no data.
+    /// The entries that have neither been reclaimed nor dropped (`Replay::drop_through`), without gaps. Those that a
+    /// checkpoint contains have no data.
     pub entries: Vec<Entry>,
     /// Frames with entries, oldest first.
     pub frames: VecDeque<EntryFrame>,
@@ -178,26 +180,16 @@ pub struct Replay {
     writer: Option<FrameWriter>,
     hard: HardState,
     hard_at: Lsn,
-    /// First frame of the last append, and its offset in the last segment; `None` while that segment has no frames.
-    last_append: Option<(Lsn, u64)>,
     frames: VecDeque<EntryFrame>,
-    entries: Vec<Entry>,
+    /// Length of all frames so far, with their padding.
+    read_bytes: u64,
+    entries: VecDeque<Entry>,
     /// Index of the entry before `entries`, once known.
     base: Option<LogIndex>,
     /// Entries up to this one are in a checkpoint. Only their index and term are kept.
     checkpoint_index: LogIndex,
-    /// Where the frames of the last segment end, with its bytes for the check for damage.
-    stop: Option<Stop>,
-}
-
-#[derive(Debug)]
-struct Stop {
-    file: String,
-    bytes: Bytes,
-    /// Offset at which the next frame is missing.
-    offset: u64,
-    /// Offset of the block at which appends continue.
-    resume: u64,
+    /// The last segment so far.
+    scan: Option<SegmentScan>,
 }
 
 impl Replay {
@@ -219,14 +211,21 @@ impl Replay {
     /// Reads the segment with the path `file` and the contents `bytes`.
     /// Errors: it is damaged, or not the next segment of this log.
     pub fn feed(&mut self, file: &str, bytes: Bytes) -> Result<(), Damage> {
-        let header = self.read_header(file, bytes.len() as u64, &bytes)?;
+        self.begin(file, bytes.len() as u64, &bytes)?;
+        self.feed_chunk(bytes)
+    }
+
+    /// Begins to read a segment, whose bytes must all be passed to `feed_chunk`. `len`: its length; `head`: its first
+    /// `SEGMENT_HEAD_LEN` bytes. Errors: its header is damaged, or it is not the next segment of this log.
+    pub fn begin(&mut self, file: &str, len: u64, head: &[u8]) -> Result<(), Damage> {
+        let header = self.read_header(file, len, head)?;
         let writer = self.writer.get_or_insert(FrameWriter::new(Lsn(header.first_lsn.0 - 1), header.chain));
         let expected = Lsn(writer.last().0 + 1);
         if header.first_lsn != expected || header.chain != writer.crc() {
             // Frames before this segment are missing, although they were durable when it was created.
-            return Err(match self.stop.take() {
-                Some(stop) if header.first_lsn > expected => {
-                    Damage { file: stop.file, offset: stop.offset, why: Why::Lost { lsn: expected } }
+            return Err(match self.scan.take() {
+                Some(scan) if header.first_lsn > expected => {
+                    Damage { offset: scan.end().offset, file: scan.file, why: Why::Lost { lsn: expected } }
                 }
                 _ => {
                     let why = Why::Chain { expected, found: header.first_lsn };
@@ -234,11 +233,55 @@ impl Replay {
                 }
             });
         }
-        let (offset, resume) = self.read_frames(file, &bytes)?;
-        let last = self.writer.as_ref().expect("set above").last();
-        self.segments.push_back(Segment { seq: header.seq, len: header.len, last });
-        self.stop = Some(Stop { file: file.to_owned(), bytes, offset, resume });
+        self.segments.push_back(Segment { seq: header.seq, len: header.len, last: writer.last() });
+        self.scan = Some(SegmentScan::new(file, len));
         Ok(())
+    }
+
+    /// Reads the next bytes of the segment. Errors: a frame has a correct checksum, but invalid contents.
+    pub fn feed_chunk(&mut self, chunk: Bytes) -> Result<(), Damage> {
+        let mut scan = self.scan.take().expect("`begin` was called");
+        scan.push(chunk);
+        while let Some(scanned) = scan.next(self.writer.expect("`begin` was called")) {
+            match scanned {
+                Scanned::Frame { frame, offset } => {
+                    self.take(&frame).map_err(|why| Damage { file: scan.file.clone(), offset, why })?;
+                    self.writer = Some(FrameWriter::new(frame.lsn, frame.crc));
+                    self.segments.back_mut().expect("`begin` was called").last = frame.lsn;
+                    self.read_bytes += frame.encoded_len() as u64;
+                }
+                Scanned::Padding { bytes } => {
+                    if let Some(frame) = self.frames.back_mut() {
+                        frame.bytes += bytes;
+                    }
+                    self.read_bytes += bytes;
+                }
+            }
+        }
+        self.scan = Some(scan);
+        Ok(())
+    }
+
+    /// The member whose log this is; `None` before the first segment.
+    pub fn identity(&self) -> Option<Identity> {
+        self.identity
+    }
+
+    /// The length of the frames so far, and the commit index that they contain.
+    pub fn progress(&self) -> (u64, LogIndex) {
+        (self.read_bytes, self.hard.commit)
+    }
+
+    /// The entry at `index`, if the frames so far contain it.
+    pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
+        self.entries.get(index.0.checked_sub(self.base?.0)?.checked_sub(1)? as usize)
+    }
+
+    /// Drops the entries up to `index`, because they are applied.
+    pub fn drop_through(&mut self, index: LogIndex) {
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= index) {
+            self.base = Some(entry.index);
+        }
     }
 
     /// Reads the header of the next segment, whose file has `len` bytes and begins with `head`.
@@ -279,43 +322,6 @@ impl Replay {
         Ok(())
     }
 
-    /// Reads frames while their numbers and checksums continue the chain. Returns where they end, and the block at
-    /// which appends continue.
-    fn read_frames(&mut self, file: &str, bytes: &Bytes) -> Result<(u64, u64), Damage> {
-        let mut offset = BLOCK_LEN;
-        self.last_append = None;
-        // Set if something other than a valid frame or padding follows a frame.
-        let mut torn_at = None;
-        loop {
-            let at = bytes.slice((offset as usize).min(bytes.len())..);
-            let writer = self.writer.expect("set by the header");
-            let next = RawFrame::read(&at)
-                .filter(|raw| raw.lsn.0 == writer.last().0 + 1 && raw.prev_crc == writer.crc());
-            match next {
-                Some(raw) => {
-                    let damage = |why| Damage { file: file.to_owned(), offset, why };
-                    self.take(&raw).map_err(damage)?;
-                    self.writer = Some(FrameWriter::new(raw.lsn, raw.crc));
-                    if self.last_append.is_none_or(|(first, _)| first != raw.batch) {
-                        self.last_append = Some((raw.batch, offset));
-                    }
-                    offset += raw.encoded_len() as u64;
-                    torn_at = None;
-                }
-                // The last frame of an append is followed by padding, or by the torn rest of an append that a later run
-                // dropped. In both cases, the next append starts on the next block.
-                None if !offset.is_multiple_of(BLOCK_LEN) => {
-                    torn_at = (!is_padding(&at, offset)).then_some(offset);
-                    if let Some(frame) = self.frames.back_mut() {
-                        frame.bytes += round_up(offset) - offset;
-                    }
-                    offset = round_up(offset);
-                }
-                None => return Ok((torn_at.unwrap_or(offset), offset)),
-            }
-        }
-    }
-
     /// Adds the contents of a frame.
     fn take(&mut self, raw: &RawFrame) -> Result<(), Why> {
         let frame = raw.decode().map_err(|error| Why::Content { what: error.0 })?;
@@ -350,7 +356,7 @@ impl Replay {
             } else {
                 self.entries.truncate((entry.index.0 - base.0 - 1) as usize);
             }
-            self.entries.push(entry);
+            self.entries.push_back(entry);
         }
         Ok(())
     }
@@ -362,42 +368,25 @@ impl Replay {
         spares: Vec<(u64, u64)>,
         temporaries: Vec<String>,
     ) -> Result<Option<Replayed>, Damage> {
-        let (Some(stop), Some(writer), Some(identity)) = (self.stop.take(), self.writer, self.identity)
+        let (Some(scan), Some(writer), Some(identity)) = (self.scan.take(), self.writer, self.identity)
         else {
             return Ok(None);
         };
-        let lost = Lsn(writer.last().0 + 1);
-        if is_proved_durable(&stop.bytes, stop.resume, lost) {
-            return Err(Damage { file: stop.file, offset: stop.offset, why: Why::Lost { lsn: lost } });
+        let (End { offset, resume, is_torn, is_proved_durable }, last_append) =
+            (scan.end(), scan.last_append());
+        let (file, lost) = (scan.file, Lsn(writer.last().0 + 1));
+        if is_proved_durable {
+            return Err(Damage { file, offset, why: Why::Lost { lsn: lost } });
         }
         let last = LogIndex(self.base.unwrap_or_default().0 + self.entries.len() as u64);
         if self.base.is_some() && self.hard.commit > last {
             let why = Why::CommitBeyondLog { commit: self.hard.commit, last };
-            return Err(Damage { file: stop.file, offset: stop.offset, why });
+            return Err(Damage { file, offset, why });
         }
-        let is_torn = stop.bytes.len() as u64 > stop.offset
-            && RawFrame::peek(&stop.bytes[stop.offset as usize..]) == Some((lost, writer.crc()));
-        let dropped = is_torn.then_some(Dropped { file: stop.file, offset: stop.offset, lsn: lost });
-        // Copied, since a slice would keep the whole segment in memory.
-        let last_append = self.last_append.map(|(_, from)| {
-            (from, Bytes::copy_from_slice(&stop.bytes[from as usize..stop.resume as usize]))
-        });
-        let segments = std::mem::take(&mut self.segments);
-        let resume = Resume { segments, offset: stop.resume, last_append, spares, temporaries };
-        let Replay { hard, hard_at, frames, entries, base, .. } = self;
+        let dropped = is_torn.then_some(Dropped { file, offset, lsn: lost });
+        let Replay { segments, hard, hard_at, frames, entries, base, .. } = self;
+        let resume = Resume { segments, offset: resume, last_append, spares, temporaries };
+        let entries = entries.into();
         Ok(Some(Replayed { identity, hard, base, entries, frames, hard_at, writer, resume, dropped }))
     }
-}
-
-/// Whether the rest of the block after a frame is zero.
-fn is_padding(bytes: &[u8], offset: u64) -> bool {
-    let rest = (round_up(offset) - offset) as usize;
-    is_zero(&bytes[..rest.min(bytes.len())])
-}
-
-/// Whether a later append, from offset `from` on, proves that frame `lsn` was durable. Appends start on blocks.
-fn is_proved_durable(bytes: &Bytes, from: u64, lsn: Lsn) -> bool {
-    (from as usize..bytes.len()).step_by(BLOCK_LEN as usize).any(|block| {
-        RawFrame::claims_batch_behind(&bytes[block..], lsn) && RawFrame::read(&bytes.slice(block..)).is_some()
-    })
 }

@@ -16,12 +16,29 @@ impl MemoryDisk {
         self.replay_after(LogIndex(0))
     }
 
+    /// Also checks that the result does not depend on the chunks in which the files arrive.
     fn replay_after(&self, checkpoint: LogIndex) -> Result<Option<Replayed>, Damage> {
+        let [whole, blocks, uneven] =
+            [usize::MAX, 4096, 997].map(|len| self.replay_in_chunks(checkpoint, len));
+        let summary = |result: &Result<Option<Replayed>, Damage>| {
+            let log = result.clone()?;
+            Ok::<_, Damage>(log.map(|log| (log.entries, log.frames, log.writer, log.resume, log.dropped)))
+        };
+        assert!(summary(&whole) == summary(&blocks) && summary(&whole) == summary(&uneven));
+        whole
+    }
+
+    fn replay_in_chunks(&self, checkpoint: LogIndex, len: usize) -> Result<Option<Replayed>, Damage> {
         let mut replay = Replay::behind(checkpoint);
         let mut spares = Vec::new();
         for (file, bytes) in &self.0 {
             match file_kind(file.strip_prefix("wal/").expect("all in one directory")) {
-                FileKind::Segment { .. } => replay.feed(file, Bytes::from(bytes.clone()))?,
+                FileKind::Segment { .. } => {
+                    replay.begin(file, bytes.len() as u64, bytes)?;
+                    bytes
+                        .chunks(len)
+                        .try_for_each(|chunk| replay.feed_chunk(Bytes::copy_from_slice(chunk)))?;
+                }
                 FileKind::Spare { number } => spares.push((number, bytes.len() as u64)),
                 kind => panic!("{file} is {kind:?}"),
             }

@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
+use bytes::Bytes;
+
 use super::log_writer::is_disk_full;
 use super::syscall_log::{LoggedFile, SyscallLog};
 
@@ -135,6 +137,16 @@ pub fn create_zeroed(
         rustix::fs::fadvise(file.file.file(), 0, None, rustix::fs::Advice::DontNeed)?;
     }
     Ok(())
+}
+
+/// Reads a part of a file that is written with `FlushMethod::Direct`. `offset` and `len` must be multiples of `ALIGNMENT`.
+pub fn read_directly(path: &Path, offset: u64, len: u64) -> io::Result<Bytes> {
+    let len = usize::try_from(len).map_err(io::Error::other)?;
+    let mut storage = vec![0; len + ALIGNMENT];
+    let start = storage.as_ptr().align_offset(ALIGNMENT);
+    let file = FlushMethod::Direct.options().write(false).read(true).open(path)?;
+    file.read_exact_at(&mut storage[start..start + len], offset)?;
+    Ok(Bytes::from(storage).slice(start..start + len))
 }
 
 /// Makes the names in a directory durable.

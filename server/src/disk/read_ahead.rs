@@ -1,5 +1,5 @@
-//! Reads the directory at a start. While one chunk of a checkpoint enters the state, a second thread reads and decodes the
-//! next ones.
+//! Reads the directory at a start. While one chunk of a file enters the state, a second thread reads and decodes the next
+//! ones.
 
 use std::io;
 

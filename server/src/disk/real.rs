@@ -7,12 +7,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast_core::disk::DiskOp;
+use holdfast_core::disk::{BLOCK_LEN, DiskOp};
 use holdfast_core::recover::Listed;
 use holdfast_core::{checkpoint, wal};
 
 use super::Disk;
-use super::durable::{AlignedBuffer, DurableFile, FlushMethod, create_zeroed, flush_directory};
+use super::durable::{
+    AlignedBuffer, DurableFile, FlushMethod, create_zeroed, flush_directory, read_directly,
+};
 use super::syscall_log::{LoggedFile, SyscallLog};
 
 /// Files in `DIR/member`. Writes to log segments bypass the page cache if the file system supports it; checkpoints are
@@ -146,6 +148,11 @@ impl Disk for RealDisk {
     }
 
     fn read(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
+        let is_aligned = offset.is_multiple_of(BLOCK_LEN) && len.is_multiple_of(BLOCK_LEN);
+        // The log is read only once, so a copy in the page cache would cost time and memory for nothing.
+        if is_log(path) && is_aligned && self.flush_method == FlushMethod::Direct {
+            return read_directly(&self.root.join(path), offset, len);
+        }
         let mut file = File::open(self.root.join(path))?;
         file.seek(SeekFrom::Start(offset))?;
         let mut bytes = Vec::with_capacity(usize::try_from(len).map_err(io::Error::other)?);

@@ -81,7 +81,7 @@ pub async fn open<D: Disk, C>(
     let disk = &host.disk;
     let listing = disk.list().map_err(StartError::List)?;
     let mut source = ReadAhead { disk, on_progress: || host.progress.advance() };
-    let recovered = Recovered::read_from(&listing, STATE_VERSION, &mut source);
+    let recovered = Recovered::read_and_apply(&listing, STATE_VERSION, &limits, &mut source);
     let Recovered { found, checkpoints } = recovered.map_err(StartError::Recover)?;
     let layout_of = |identity, found| recover::layout(identity, host.layout, found);
     let (identity, layout, boot, known) = match found {
@@ -193,12 +193,12 @@ fn log_recovery(found: &Found) {
             "dropped an incomplete write at the end of the log; it contained no acknowledged data"
         );
     }
-    let snapshot_index = found.checkpoint.as_ref().map_or(0, |(_, index, _)| index.0);
-    let last_index = found.log.entries.last().map_or(snapshot_index, |entry| entry.index.0);
+    let applied = found.checkpoint.as_ref().map_or(0, |(state, ..)| state.applied.0);
+    let last_index = found.log.entries.last().map_or(applied, |entry| entry.index.0);
     info!(
         "cluster-id" = format!("{:x}", found.identity.cluster_id),
         "local-member-id" = format!("{:x}", found.identity.member_id),
-        "snapshot-index" = snapshot_index,
+        "snapshot-index" = found.checkpoint_index().0,
         "last-index" = last_index,
         "restarting local member"
     );

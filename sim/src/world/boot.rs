@@ -1,6 +1,6 @@
 //! Starts and ends processes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use holdfast_core::admit::AdmitConfig;
@@ -11,7 +11,7 @@ use holdfast_core::checkpoint;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, BootError, Config, Node, Start};
-use holdfast_core::recover::{self, Listed, RecoverError, Recovered};
+use holdfast_core::recover::{self, Listed, ReadWith, RecoverError, Recovered, Source};
 use holdfast_core::wal::Identity;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
@@ -78,19 +78,24 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
     }
 }
 
-/// Reads a member directory as the server does.
+/// Reads a member directory, and returns all entries after the checkpoint.
 pub fn recover_disk(disk: &SimDisk, version_max: u32) -> Result<Recovered, RecoverError<&'static str>> {
-    let listing: Vec<Listed> = disk
-        .names()
+    Recovered::read_from(&listing(disk), version_max, &mut source(disk))
+}
+
+fn listing(disk: &SimDisk) -> Vec<Listed> {
+    disk.names()
         .map(|path| Listed { path: path.to_owned(), len: disk.length(path).expect("listed") })
-        .collect();
-    let mut open: Option<(String, Bytes)> = None;
-    Recovered::read(&listing, version_max, |path, offset, len| {
-        if open.as_ref().is_none_or(|(name, _)| name != path) {
-            open = Some((path.to_owned(), Bytes::from(disk.read(path).ok_or("no such file")?)));
+        .collect()
+}
+
+fn source(disk: &SimDisk) -> impl Source<Error = &'static str> {
+    let mut files = BTreeMap::<String, Bytes>::new();
+    ReadWith(move |path: &str, offset, len| {
+        if !files.contains_key(path) {
+            files.insert(path.to_owned(), disk.read(path).ok_or("no such file")?.into());
         }
-        let (_, bytes) = open.as_ref().expect("just read");
-        Ok(bytes.slice(offset as usize..(offset + len) as usize))
+        Ok(files[path].slice(offset as usize..(offset + len) as usize))
     })
 }
 
@@ -136,13 +141,28 @@ impl World {
             self.counts.restored_checkpoints += 1;
             self.marks.hit(Mark::CheckpointRestored);
         }
-        self.open(m, recovered);
+        // Half of the starts leave the whole log to the node. The others apply a long one first, as the server does.
+        if !self.rng_for("catch up", m as u64, self.machines[m].run_count).chance(0.5) {
+            return self.open(m, recovered);
+        }
+        let (disk, member) = (&self.machines[m].disk, self.plan.member(m));
+        let caught_up = Recovered::read_and_apply(
+            &listing(disk),
+            member.state_version,
+            &member.limits,
+            &mut source(disk),
+        );
+        match caught_up {
+            Ok(recovered) => self.open(m, recovered),
+            Err(error) => self.fail("recovery", format!("m{m} cannot apply a log that it can read: {error}")),
+        }
     }
 
     fn open(&mut self, m: usize, recovered: Recovered) {
         let config = config(&self.plan, m, self.ids[m]);
         let found = recovered.found.as_ref();
         let layout = recover::layout(config.identity, self.plan.member(m).layout, found);
+        let checkpoint_index = found.map_or(LogIndex(0), |found| found.checkpoint_index());
         let boot = match recovered.found {
             Some(found) => Boot::Existing(Box::new(found), self.start_config(m)),
             None => Boot::Fresh(self.start_config(m)),
@@ -199,15 +219,24 @@ impl World {
             effects: Effects::default(),
         });
         self.observe_release(m);
-        self.checker.begin_run(m, applied.0);
-        self.record_member_state(m);
-        if applied > LogIndex(0) {
-            self.take_digest(m);
-        }
+        self.observe_first_state(m, checkpoint_index, applied);
         self.restore_past_revisions(m);
         self.clean_up(m);
         self.schedule_tick(m);
         self.schedule_turn(m, self.now_ns);
+    }
+
+    /// Checks the state with which a node starts: a checkpoint, and the entries that recovery has applied after it.
+    fn observe_first_state(&mut self, m: usize, checkpoint_index: LogIndex, applied: LogIndex) {
+        self.checker.begin_run(m, applied.0);
+        self.marks.hit_if(Mark::AppliedDuringRecovery, applied > checkpoint_index);
+        for index in checkpoint_index.0 + 1..=applied.0 {
+            self.observe_applied(m, index);
+        }
+        self.record_member_state(m);
+        if applied > LogIndex(0) {
+            self.take_digest(m);
+        }
     }
 
     fn observe_release(&mut self, m: usize) {
