@@ -1,17 +1,28 @@
 //! Memory limits, and the return of freed memory to the operating system.
 //!
-//! mimalloc returns memory that has been free for a second. It checks this only when memory is allocated or freed, so
-//! an idle server would never return the memory that a compaction has freed. In a test with 1M keys of 256 bytes, which
-//! were overwritten three times and compacted, this was 1.8 times the size of the keys.
+//! By itself, mimalloc returns freed memory on whichever thread allocates next. An idle server would then never return
+//! what a compaction has freed, and a busy one would stop its core loop for it: 45 ms after a compaction of 1M revisions.
+//! So one thread does nothing else, and the others only pass it the pages that they have emptied.
 
+use std::ffi::c_long;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
 use rustix::io::Errno;
 use rustix::mm::{MlockAllFlags, mlockall};
+use tokio::runtime::Runtime;
 
-/// Interval between checks. The delay of mimalloc is also a second.
+/// Interval at which freed memory is returned.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// mimalloc's `mi_option_purge_delay`, for which its crate has no name: the time after which any thread returns memory.
+const PURGE_DELAY: mi_option_t = 15;
+const PURGE_DELAY_MS: c_long = 24 * 3600 * 1000;
+
+/// Whether `start_releasing` has started its thread.
+static IS_RELEASING: AtomicBool = AtomicBool::new(false);
 
 /// Locks the memory of this process, each page from its first use on, so that it is not swapped out (`--memory-mlock`).
 /// Errors: the system does not allow it.
@@ -65,26 +76,47 @@ fn limit_bytes(group: &str, root: &Path) -> Option<u64> {
     limits.min().filter(|limit| *limit < 1 << 60)
 }
 
-/// Starts a thread that returns freed memory at regular intervals. Unmapping takes time, so other threads must not do
-/// it.
+/// Starts the thread that returns freed memory to the operating system, and keeps the others from doing so.
 pub fn start_releasing() {
     let release = || {
         loop {
             std::thread::sleep(INTERVAL);
-            #[expect(unsafe_code, reason = "a C function without preconditions")]
-            // SAFETY: may be called at any time on any thread. `false` returns only memory that has been free for long
-            // enough.
-            unsafe {
-                libmimalloc_sys::mi_collect(false);
-            }
+            collect(true);
         }
     };
-    let spawned = std::thread::Builder::new().name("memory".into()).spawn(release);
-    if let Err(error) = spawned {
-        tracing::warn!(
+    if let Err(error) = std::thread::Builder::new().name("memory".into()).spawn(release) {
+        return tracing::warn!(
             error = error.to_string(),
             "cannot start the thread that returns freed memory; it will be returned later"
         );
+    }
+    #[expect(unsafe_code, reason = "a C function that sets a global option")]
+    // SAFETY: the only other thread sleeps, so none reads the option meanwhile.
+    unsafe {
+        mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
+    }
+    IS_RELEASING.store(true, Ordering::Relaxed);
+}
+
+/// Makes the thread of `runtime` pass its empty pages to the thread of `start_releasing`. Otherwise it would keep
+/// several megabytes after its last work.
+pub fn pass_empty_pages(runtime: &Runtime) {
+    if IS_RELEASING.load(Ordering::Relaxed) {
+        runtime.spawn(async {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                collect(false);
+            }
+        });
+    }
+}
+
+/// Frees the empty pages of this thread. `returns_memory`: also returns the freed pages of all threads to the system.
+fn collect(returns_memory: bool) {
+    #[expect(unsafe_code, reason = "a C function without preconditions")]
+    // SAFETY: may be called at any time on any thread.
+    unsafe {
+        mi_collect(returns_memory);
     }
 }
 
@@ -93,6 +125,15 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    /// Another release of mimalloc may number its options differently.
+    #[test]
+    fn purge_delay_is_the_option_whose_default_is_a_second() {
+        #[expect(unsafe_code, reason = "a C function that reads a global option")]
+        // SAFETY: no test sets an option.
+        let default_ms = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
+        assert_eq!(default_ms, 1000);
+    }
 
     #[test]
     fn smallest_limit_of_all_parent_groups_applies() {

@@ -29,6 +29,7 @@ use crate::config::Url;
 use crate::config::url::Scheme;
 use crate::http::peer_port::{PeerEndpoints, RequestSender};
 use crate::http::{Endpoints, HttpResponse, Surface};
+use crate::member::worker;
 
 /// Limit for connections that wait to be accepted. The system may enforce a lower one.
 const BACKLOG: i32 = 4096;
@@ -232,23 +233,17 @@ where
     for number in 0..*threads {
         let listeners: Vec<(Bound, Security)> =
             ports.iter().map(|port| port.try_clone(acceptor)).collect::<io::Result<_>>()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (router, closed, options) = (router(), closed.clone(), options.clone());
-        let (end, ended) = oneshot::channel();
-        std::thread::Builder::new().name(format!("grpc-{number}")).spawn(move || {
-            runtime.block_on(async {
-                let mut serving = tokio::task::JoinSet::new();
-                for (bound, security) in listeners {
-                    let listener = bound.open().expect("the socket is in non-blocking mode");
-                    let closing = until_true(closed.clone());
-                    serving.spawn(serve(listener, security, router.clone(), options.clone(), closing));
-                }
-                while serving.join_next().await.is_some() {}
-            });
-            // The receiver is gone if the process does not wait for a graceful end.
-            end.send(()).ok();
+        let worker = worker::start_with_sockets(&format!("grpc-{number}"), move || async move {
+            let mut serving = tokio::task::JoinSet::new();
+            for (bound, security) in listeners {
+                let listener = bound.open().expect("the socket is in non-blocking mode");
+                let closing = until_true(closed.clone());
+                serving.spawn(serve(listener, security, router.clone(), options.clone(), closing));
+            }
+            while serving.join_next().await.is_some() {}
         })?;
-        ends.push(ended);
+        ends.push(worker.ended);
     }
     Ok(ends)
 }

@@ -51,6 +51,7 @@ where
     T: Send + 'static,
     F: Future<Output = T> + Send + 'static,
 {
+    crate::host::memory::pass_empty_pages(&runtime);
     let (end, ended) = oneshot::channel();
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         // If the process is shutting down, the receiver may be gone.
