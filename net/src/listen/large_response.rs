@@ -31,6 +31,9 @@ use crate::wire::{self, Events, KeyValue, WatchResponse};
 /// Size of a chunk. A chunk can be longer, because a key and its value are always in the same one.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// Capacity of a chunk, with space for a usual key and value at its end. Growing it would copy the chunk.
+const CHUNK_CAPACITY_BYTES: usize = CHUNK_BYTES + CHUNK_BYTES / 4;
+
 /// The smallest response that is encoded in chunks. tonic encodes smaller ones.
 const LARGE_BYTES: usize = 4 * CHUNK_BYTES;
 
@@ -135,7 +138,7 @@ impl<S> ResponseFrames<S> {
     fn begin(&mut self, message: impl EncodeInChunks) -> Result<(), Status> {
         let bytes = message.encoded_len();
         check_length(bytes)?;
-        self.chunk.reserve(5 + bytes.min(CHUNK_BYTES));
+        self.chunk.reserve(5 + if bytes <= CHUNK_BYTES { bytes } else { 0 });
         self.chunk.put_u8(0);
         self.chunk.put_u32(u32::try_from(bytes).expect("the length was checked"));
         match bytes <= CHUNK_BYTES {
@@ -218,6 +221,7 @@ impl Parts {
         while chunk.len() < CHUNK_BYTES
             && let Some(part) = self.0.front_mut()
         {
+            chunk.reserve(CHUNK_CAPACITY_BYTES - chunk.len());
             if part.encode(chunk) {
                 self.0.pop_front();
             }
