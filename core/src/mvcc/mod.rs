@@ -3,7 +3,7 @@
 //! There are two views of the same changes. `history` contains the records in the order of the changes, packed into
 //! chunks; `index` finds the changes of a key and counts keys. Readers copy keys and short values, and share long ones.
 //!
-//! Cost with a million keys of 35 bytes and values of 256: a record takes 20 bytes besides them, and the index 30, so 340
+//! Cost with a million keys of 35 bytes and values of 256: a record takes 16 bytes besides them, and the index 23, so 330
 //! bytes a key. A put makes no allocation here, unless its value is long. It searches the index once and reads the
 //! previous record of the key. A count, or a page with its count, takes O(log keys) if nothing in the range has changed
 //! after the revision that is read. A compaction visits the parts of the index that have changed since the previous one,

@@ -83,7 +83,9 @@ impl<T: Keyed> Sorted<T> {
         if self.items.is_empty() {
             self.prefix = key.into();
         }
-        self.shorten_prefix(common_prefix(&self.prefix, key));
+        if !key.starts_with(&self.prefix) {
+            self.shorten_prefix(common_prefix(&self.prefix, key));
+        }
         if self.items.len() == self.items.capacity() {
             self.items.reserve_exact(GROWTH);
         }
