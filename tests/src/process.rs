@@ -357,8 +357,17 @@ impl Server {
 
     /// Resident memory in MB (10^6 bytes).
     pub fn rss_mb(&self) -> f64 {
+        self.memory_mb("VmRSS:")
+    }
+
+    /// The highest `rss_mb` since the process started.
+    pub fn peak_rss_mb(&self) -> f64 {
+        self.memory_mb("VmHWM:")
+    }
+
+    fn memory_mb(&self, field: &str) -> f64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("running");
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a running process");
+        let line = status.lines().find(|line| line.starts_with(field)).expect("a running process");
         let kib: f64 = line.split_whitespace().nth(1).expect("a value").parse().expect("a number");
         kib * 1024.0 / 1e6
     }

@@ -85,6 +85,7 @@ pub async fn restart(server: &mut Server, keys: u32) -> Figures {
         ("CPU s to first read, after", after.1),
         ("ms to first read, before", before.0),
         ("CPU s to first read, before", before.1),
+        ("peak RSS MB, before", server.peak_rss_mb()),
     ]
 }
 

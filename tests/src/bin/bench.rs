@@ -34,7 +34,7 @@ const CLIENTS: u32 = 64;
 const PROBES: u32 = 8;
 /// Number of concurrent clients that send ranges, whose responses have hundreds of kilobytes.
 const RANGE_CLIENTS: u32 = 10;
-const RANGE_LIMIT: i64 = 1000;
+const RANGE_LIMIT: u32 = 1000;
 /// Number of keys that gets read.
 const GET_KEYS: u32 = 10_000;
 /// Time after a response in which a server may still write tombstones or a checkpoint.
@@ -94,7 +94,7 @@ enum Bench {
     Others,
     /// Events for 1,000 watchers of one key, and for watchers of 1,000 prefixes.
     Events,
-    /// Ranges over all keys with a limit of 1000.
+    /// Ranges over all keys with a limit of 1000, and ranges that contain as many.
     Range,
     /// Resident memory of a server without keys and clients.
     Idle,
@@ -298,15 +298,29 @@ async fn get(server: &Server, cli: &Cli) -> Figures {
 
 async fn range(server: &Server, cli: &Cli) -> Figures {
     load::fill(&server.endpoint(), (0..cli.keys).collect(), 0).await;
-    let (length, before, keys) = (Duration::from_secs(cli.seconds), server.cpu_s(), cli.keys);
-    let call = move |mut client: Client, index: u32| async move {
-        let key = load::key(index.wrapping_mul(7919) % keys);
-        let (_, range_end) = load::all_keys();
-        let request = pb::RangeRequest { key, range_end, limit: RANGE_LIMIT, ..Default::default() };
-        client.kv.range(request).await.map(|_| ())
+    let (length, keys) = (Duration::from_secs(cli.seconds), cli.keys);
+    let read = async |is_bounded: bool| {
+        let call = move |mut client: Client, index: u32| async move {
+            let first = index.wrapping_mul(7919) % keys;
+            let range_end = if is_bounded { load::key(first + RANGE_LIMIT) } else { load::all_keys().1 };
+            let (key, limit) = (load::key(first), RANGE_LIMIT.into());
+            client
+                .kv
+                .range(pb::RangeRequest { key, range_end, limit, ..Default::default() })
+                .await
+                .map(|_| ())
+        };
+        let before = server.cpu_s();
+        let measured = load::closed_loops(&server.endpoint(), RANGE_CLIENTS, length, call).await;
+        (measured.per_second(), (server.cpu_s() - before) * 1e6 / measured.calls as f64)
     };
-    let measured = load::closed_loops(&server.endpoint(), RANGE_CLIENTS, length, call).await;
-    loop_figures(&measured, server.cpu_s() - before)
+    let (bounded, page) = (read(true).await, read(false).await);
+    vec![
+        ("1,000 keys: calls/s", bounded.0),
+        ("1,000 keys: CPU us/call", bounded.1),
+        ("page of all: calls/s", page.0),
+        ("page of all: CPU us/call", page.1),
+    ]
 }
 
 async fn memory(server: &Server, cli: &Cli) -> Figures {
