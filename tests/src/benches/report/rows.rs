@@ -93,8 +93,9 @@ pub const SECTIONS: &[Section] = &[
             row("get", "server CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.27)),
             row("connection", "gets/s", "reads a second, 64 clients, 1 connection", Goal::TimesAtLeast(2.0)),
             row("connection", "CPU us/get", "– CPU for each, µs", Goal::ShareAtMost(0.27)),
-            row("range", "calls/s", "reads of 1,000 of 1M keys a second", Goal::TimesAtLeast(3.0)),
-            row("range", "server CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.12)),
+            row("range", "1,000 keys: calls/s", "reads of 1,000 keys a second", Goal::TimesAtLeast(3.0)),
+            row("range", "1,000 keys: CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.12)),
+            row("range", "page of all: calls/s", "– as a page of 1M keys, with their count", Goal::None),
             row("large", "server CPU ms/read", "CPU for a read of 5 MB, ms", Goal::None),
             row(
                 "large",
@@ -249,6 +250,9 @@ pub const SECTIONS: &[Section] = &[
                 "– just before the next one, the worst moment, ms",
                 Goal::AtMost(500.0),
             ),
+            row("restart", "peak RSS MB, before", "– most memory during that start, MB", Goal::None),
+            row("tenfold", "RSS MB", "memory with 10M keys, MB", Goal::ShareAtMost(0.4)),
+            row("tenfold", "ms to first read", "– kill -9 to the first read, ms", Goal::AtMost(1000.0)),
         ],
     },
 ];
