@@ -3,47 +3,38 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use rand_chacha::ChaCha8Rng;
-
-use crate::admit::{AdmitConfig, Admitted, admit, raise_alarm};
-use crate::apply::Applier;
-use crate::base::{Instant, MemberId, WaiterId};
-use crate::boundary::{Effect, Effects, Input, Note};
-use crate::command::Action;
-use crate::mvcc::CompactionHash;
-use crate::peer::{Caller, PeerMessage};
+use crate::base::{Instant, MemberId};
+use crate::boundary::{Effect, Effects, Input};
+use crate::peer::PeerMessage;
 use crate::raft::Consensus;
-use crate::read::{Query, Read, ReadContext, Reads};
-use crate::request::{Alarm, Credentials, Request, Response};
+use crate::request::Secret;
 use crate::state::State;
-use crate::status::Status;
-use crate::txn::complete_deletion;
 use crate::watch::WatchHub;
 use auto_compaction::AutoCompactor;
 use checkpointing::Checkpointing;
 use cluster::ClusterView;
-use identity::Authentication;
 use integrity::Integrity;
 use lead::Leadership;
-use peers::detect_newer_run;
-use pending::{Event, Pending};
-use proposals::{ClientCommand, Proposals};
+use pending::Event;
+use proposals::Proposals;
 use publish::Phase;
-use quota::{Quota, is_full};
-use replay::Replay;
+use quota::is_full;
+use requests::Requests;
+use state_machine::StateMachine;
 use turn::Turn;
+use view::View;
 
+mod authentication;
 mod auto_compaction;
 mod checkpointing;
+mod clients;
 mod cluster;
 mod commit;
 mod figures;
-mod identity;
 mod incoming;
 mod integrity;
 mod lead;
 mod leases;
-mod membership;
 mod open;
 mod peers;
 mod pending;
@@ -51,9 +42,12 @@ mod proposals;
 mod publish;
 mod quota;
 mod replay;
+mod requests;
+mod state_machine;
 mod transfer;
 mod turn;
 mod versions;
+mod view;
 
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
 pub use figures::{DISK_STALLED, ElectionStatus, Gauges, Queues};
@@ -70,35 +64,17 @@ mod tests;
 pub struct Node {
     config: Config,
     phase: Phase,
-    /// Chooses the ids of new leases.
-    rng: ChaCha8Rng,
-    /// The replicated state, the entry that is partly applied to it, and the log.
-    state: State,
-    applier: Applier,
     consensus: Consensus,
-    /// The other members. `leadership` is `None` while this member does not lead.
+    machine: StateMachine,
+    /// The other members.
     cluster: ClusterView,
+    /// `None` while this member does not lead.
     leadership: Option<Leadership>,
-    /// The requests of clients and of other members, by what they wait for.
-    proposals: Proposals,
-    reads: Reads,
-    pending: Pending,
+    requests: Requests,
     watch: WatchHub,
-    authentication: Authentication,
-    /// Work that no request waits for.
     checkpoint: Checkpointing,
-    auto_compactor: Option<AutoCompactor>,
     integrity: Integrity,
-    quota: Quota,
-    replay: Replay,
-}
-
-/// What the parts of a node can read of each other.
-#[derive(Clone, Copy)]
-struct View<'a> {
-    config: &'a Config,
-    state: &'a State,
-    consensus: &'a Consensus,
+    auto_compactor: Option<AutoCompactor>,
 }
 
 impl Node {
@@ -112,14 +88,14 @@ impl Node {
         }
         let turn = &mut Turn::new(now, self.config.request_timeout_ns(), &mut effects.list);
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
-        self.cluster.connect(turn, &self.consensus, &self.replay.take_members());
+        self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
         // 2. Pass each input to the part that it concerns, in order of arrival.
         for input in inputs.drain(..) {
             if !turn.is_halted {
                 self.route_input(turn, input);
             }
         }
-        self.drop_abandoned(turn);
+        self.requests.drop_abandoned(turn);
         if !turn.is_halted {
             // 3. If this member leads, append the new commands to its log.
             self.log_proposals(turn);
@@ -136,11 +112,11 @@ impl Node {
             // 9. Deliver watch events.
             self.deliver(turn);
             // 10. Write the tombstones of a large deletion, and remove compacted history.
-            self.write_tombstones();
+            self.machine.write_tombstones(self.config.limits.work_max);
             self.compact(turn);
             // 11. Write a checkpoint, of this member's state or of one that a leader sends.
-            let is_whole = self.is_state_whole();
-            self.checkpoint.step(turn, &self.config, &self.state, &mut self.consensus, is_whole);
+            let is_whole = self.view().is_state_whole();
+            self.checkpoint.step(turn, &self.config, &self.machine.state, &mut self.consensus, is_whole);
             self.checkpoint.receive(turn, &mut self.consensus, self.config.limits.work_max);
             // 12. Send the state to followers that lag too far.
             self.send_snapshots(turn);
@@ -157,11 +133,10 @@ impl Node {
     /// Raises the alarm about this member's quota if an applied entry has exceeded it, and responds to clients whose
     /// requests were refused.
     fn raise_alarm(&mut self, turn: &mut Turn<'_>) {
-        let (member, quota_bytes) = (self.config.id(), self.config.admit.quota_bytes);
-        if is_full(&self.state, member) {
-            self.pending.on_event(turn, Event::NoSpaceAlarm);
+        if is_full(&self.machine.state, self.config.id()) {
+            self.requests.pending.on_event(turn, Event::NoSpaceAlarm);
         }
-        self.quota.raise_due_alarm(turn, quota_bytes, &self.state, member, &mut self.proposals);
+        self.machine.raise_due_alarm(turn, &self.config, &mut self.requests.proposals);
     }
 
     fn emit(&mut self, turn: &mut Turn<'_>) {
@@ -179,11 +154,12 @@ impl Node {
     /// Passes one input to the part that it concerns. Consecutive writes of clients are collected and proposed
     /// together, before any other input.
     fn route_input(&mut self, turn: &mut Turn<'_>, input: Input) {
-        if let Some(until) = self.delay_of(turn, &input) {
-            return self.pending.delay(input, until);
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
+        if let Some(until) = self.requests.delay_of(turn, view, &input) {
+            return self.requests.pending.delay(input, until);
         }
         if !matches!(input, Input::Client { .. } | Input::Abandon { .. }) {
-            self.drop_abandoned(turn);
+            self.requests.drop_abandoned(turn);
         }
         match input {
             Input::Client { waiter, credentials, request } => {
@@ -192,13 +168,13 @@ impl Node {
             Input::Abandon { waiter } => turn.abandoned.push(waiter),
             Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
             Input::PasswordHashed { job, hash } => {
-                let (caller, command) = self.authentication.on_password_hashed(job, hash);
-                self.propose_for_client(turn, caller, command);
+                let (caller, command) = self.requests.authentication.on_password_hashed(job, hash);
+                self.requests.propose(turn, view, caller, command);
             }
             Input::PasswordChecked { job, fits, entropy } => {
-                let checked = self.authentication.on_password_checked(turn, job, fits, entropy);
+                let checked = self.requests.authentication.on_password_checked(turn, job, fits, entropy);
                 if let Some((caller, command)) = checked {
-                    self.propose_for_client(turn, caller, command);
+                    self.requests.propose(turn, view, caller, command);
                 }
             }
             Input::Persisted { through } => {
@@ -225,207 +201,82 @@ impl Node {
                     compactor.recall(turn.now, &moments);
                 }
             }
-            Input::Tick => {
-                self.log_proposals(turn);
-                self.consensus.tick();
-                self.on_tick(turn);
-            }
+            Input::Tick => self.on_tick(turn),
         }
     }
 
-    /// Removes callers that no longer wait. One pass serves all of them: when a thousand clients time out together, a
-    /// pass for each would block the node.
-    fn drop_abandoned(&mut self, turn: &mut Turn<'_>) {
-        if turn.abandoned.is_empty() {
-            return;
+    /// Runs the timers of all parts, once in each heartbeat interval.
+    fn on_tick(&mut self, turn: &mut Turn<'_>) {
+        self.log_proposals(turn);
+        self.consensus.tick();
+        self.checkpoint.tick(&self.consensus);
+        self.requests.expire(turn, &View::new(&self.config, &self.machine, &self.consensus), &self.cluster);
+        self.transfer_from_stalled_disk(turn);
+        if let Some(leadership) = &mut self.leadership {
+            leadership.snapshots.tick(&mut self.consensus);
         }
-        turn.abandoned.sort_unstable();
-        let is_gone = |waiter: WaiterId| turn.abandoned.binary_search(&waiter).is_ok();
-        self.reads.abandon(is_gone);
-        self.proposals.abandon(is_gone);
-        self.pending.abandon(is_gone);
-        turn.abandoned.clear();
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
+        self.cluster.tick(turn, view.consensus, &view.state.members);
+        let may_report = self.cluster.is_ping_tick();
+        self.cluster.versions.tick(turn, view, &mut self.requests.proposals, may_report);
+        self.integrity.tick(turn, view, &self.cluster, &mut self.requests);
+        if let Some(compactor) = &mut self.auto_compactor {
+            compactor.tick(turn, view, &mut self.requests.proposals);
+        }
+        self.halt_if_removed(turn);
     }
 
     /// Serves clients from now on, because the boot record is durable. The replayed log entries are then durable too, so
     /// responses may depend on them.
     fn start_serving(&mut self, turn: &mut Turn<'_>) {
-        detect_newer_run(turn, self.state.seen.epoch(self.config.id()), self.proposals.epoch);
+        self.detect_newer_run(turn);
         if turn.is_halted {
             return;
         }
-        self.cluster.ping(turn, &self.consensus, &self.state.members);
-        for input in self.pending.take_booted() {
+        self.cluster.ping(turn, &self.consensus, &self.machine.state.members);
+        for input in self.requests.pending.take_booted() {
             self.route_input(turn, input);
         }
     }
 
-    fn on_client(
-        &mut self,
-        turn: &mut Turn<'_>,
-        waiter: WaiterId,
-        credentials: &Credentials,
-        request: Request,
-    ) {
-        let (deadline, caller) = (turn.deadline, Caller::Local(waiter));
-        if self.is_learner() && !request.is_served_by_learner() {
-            return self.reply(turn, caller, Err(Status::NotSupportedForLearner));
-        }
-        let authenticated = self.authentication.identify(turn.now, credentials, &self.state.auth);
-        let identity = authenticated.as_ref().map(Option::as_ref).map_err(|status| *status);
-        let admit_config = AdmitConfig { quota_bytes: self.quota_bytes(), ..self.config.admit.clone() };
-        let admitted = admit(request, identity, &admit_config, &self.state, &mut self.rng);
-        if admitted.as_ref().is_ok_and(|admitted| self.must_wait_for_disk(admitted)) {
-            return self.reply(turn, caller, Err(Status::DiskStalled));
-        }
-        let identity = authenticated.unwrap_or_default();
-        let read = |query: Query, identity| Read { caller, query, identity, deadline };
-        match admitted {
-            Ok(Admitted::Local(query)) => self.reads.local(read(query, identity)),
-            Ok(Admitted::Linearizable(query)) => self.reads.linearizable(read(query, identity)),
-            Ok(Admitted::Propose { action, physical }) => {
-                self.propose_for_client(turn, caller, ClientCommand { action, identity, physical });
-            }
-            Ok(Admitted::HashPassword { password, change }) => {
-                self.authentication.hash_password(turn, waiter, identity, password, change);
-            }
-            Ok(Admitted::Login { name, password }) => {
-                let caller = self.authentication.log_in(waiter, name, password);
-                self.reads.linearizable(Read { caller, query: Query::Barrier, identity: None, deadline });
-            }
-            Ok(Admitted::Conf(change)) => self.change_membership(turn, caller, identity, change),
-            Ok(Admitted::HandOver) => self.hand_over(turn, caller),
-            Ok(Admitted::MoveLeader { target }) => self.move_leader(turn, caller, target),
-            Ok(Admitted::Status) => {
-                let result = Ok(Response::Status(self.status()));
-                turn.effects.push(Effect::Reply { waiter, result });
-            }
-            Ok(Admitted::Defragment) => {
-                self.pending.wait(caller, Event::Defragmented, Ok(Response::Defragment), None);
-            }
-            Err(Status::NoSpace) => {
-                // A client that then lists the alarms has to find this one: tools disarm the alarms that they find.
-                // Source: etcd 3.7.4 server/etcdserver/api/v3rpc/quota.go (check).
-                if !is_full(&self.state, self.config.id()) {
-                    self.proposals.propose_own(turn, raise_alarm(self.config.id(), Alarm::NoSpace));
-                }
-                let timeout = Some((deadline, Status::NoSpace));
-                self.pending.wait(caller, Event::NoSpaceAlarm, Err(Status::NoSpace), timeout);
-            }
-            Err(status) => turn.effects.push(Effect::Reply { waiter, result: Err(status) }),
-        }
-    }
-
-    /// Proposes a command of a client, unless too many entries wait to be applied or the request is too large.
-    fn propose_for_client(&mut self, turn: &mut Turn<'_>, caller: Caller, command: ClientCommand) {
-        let is_revocation = matches!(command.action, Action::LeaseRevoke { .. });
-        let extra = if is_revocation { self.config.limits.revokes_max } else { 0 };
-        let bytes_max = self.config.admit.request_bytes_max;
-        let result = match self.is_overloaded(extra) {
-            true => Err(Status::TooManyRequests),
-            false => self.proposals.propose_for_client(turn, caller, command, &self.state.auth, bytes_max),
-        };
-        if let Err(status) = result {
-            self.reply(turn, caller, Err(status));
-        }
-    }
-
-    /// This member's quota. It is not enforced during a replay: until the compactions of earlier runs are repeated, the
-    /// data is larger than it was.
-    fn quota_bytes(&self) -> Option<u64> {
-        self.config.admit.quota_bytes.filter(|_| !self.is_replaying())
-    }
-
-    /// Whether more than `proposals_max + extra` committed entries wait to be applied.
-    fn is_overloaded(&self, extra: usize) -> bool {
-        let backlog = self.consensus.committed().0 - self.state.applied.0;
-        backlog > (self.config.limits.proposals_max + extra) as u64
-    }
-
-    /// Whether the response would have to wait for a stalled disk while another voter could serve the request.
-    fn must_wait_for_disk(&self, admitted: &Admitted) -> bool {
-        let needs_log = matches!(
-            admitted,
-            Admitted::Linearizable(_)
-                | Admitted::Propose { .. }
-                | Admitted::Conf(_)
-                | Admitted::Login { .. }
-                | Admitted::HashPassword { .. }
-        );
-        needs_log && self.consensus.is_stalled() && !self.consensus.is_sole_voter()
-    }
-
     fn read(&mut self, turn: &mut Turn<'_>) {
-        self.send_leader_requests(turn);
-        let mut work = self.config.limits.work_max;
-        let mut results = Vec::new();
-        let (state, hashes) = (&self.state, &self.integrity.hashes);
-        let context = ReadContext { now: turn.now, state, hashes, is_applying: self.applier.is_busy() };
-        self.reads.step(
-            &context,
-            self.leadership.as_mut().map(|leadership| &mut leadership.deadlines),
-            &mut work,
-            &mut results,
-        );
-        self.reply_all(turn, results);
+        self.requests.send_leader_requests(turn, &self.machine.state, &mut self.consensus);
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
+        let deadlines = self.leadership.as_mut().map(|leadership| &mut leadership.deadlines);
+        self.requests.execute_reads(turn, view, deadlines);
     }
 
     fn deliver(&mut self, turn: &mut Turn<'_>) {
         let mut work = self.config.limits.work_max;
         let mut out = Vec::new();
-        self.watch.step(turn.now, &self.state.kv, self.state.applied_term.0, &mut work, &mut out);
+        let state = &self.machine.state;
+        self.watch.step(turn.now, &state.kv, state.applied_term.0, &mut work, &mut out);
         turn.effects.extend(out.into_iter().map(|(stream, response)| Effect::Deliver { stream, response }));
     }
 
-    fn write_tombstones(&mut self) {
-        if self.state.kv.is_deleting() {
-            // A tombstone costs about twice as much as a visited key.
-            let mut work = self.config.limits.work_max.div_ceil(2);
-            complete_deletion(&mut self.state.kv, &mut self.state.leases, &mut work);
-            self.track_size();
-        }
-    }
-
-    /// Continues a compaction: first computes the hash of the data to be compacted, then removes revisions, unless a
-    /// reader still needs them.
+    /// Continues a compaction. If there is none, responds to the clients that wait for its end.
     fn compact(&mut self, turn: &mut Turn<'_>) {
-        let mut work = self.config.limits.work_max;
-        if let Some(compaction) = self.integrity.hashes.step(&self.state.kv, &mut work)
-            && !self.replay.has_compacted(compaction.revision)
-        {
-            let CompactionHash { revision, compact_revision, hash } = compaction;
-            turn.note(Note::CompactionHash { revision, compact_revision, hash });
-        }
-        if self.is_compaction_runnable() && self.state.kv.compact_step(&mut work) {
-            let revision = self.state.kv.compact_revision();
-            if !self.replay.has_compacted(revision) {
-                turn.note(Note::Compacted { revision });
-            }
-        }
-        if !self.state.kv.is_compacting() {
-            if let Some(reported_bytes) = self.replay.end_compacting() {
-                self.quota.size_bytes = reported_bytes.max(self.state.kv.bytes());
-            }
-            self.pending.on_event(turn, Event::Compacted);
-            if self.pending.on_event(turn, Event::Defragmented) {
-                self.quota.size_bytes = self.state.kv.bytes();
+        self.machine.compact(turn, self.config.limits.work_max, self.may_remove_history());
+        if !self.machine.state.kv.is_compacting() {
+            self.requests.pending.on_event(turn, Event::Compacted);
+            if self.requests.pending.on_event(turn, Event::Defragmented) {
+                self.machine.defragment();
             }
         }
     }
 
-    fn is_compaction_runnable(&self) -> bool {
-        let compact_revision = self.state.kv.compact_revision();
-        self.state.kv.is_compacting()
-            && !self.integrity.hashes.is_running()
+    /// Whether there is compacted history, and no part of the node still reads it.
+    fn may_remove_history(&self) -> bool {
+        let kv = &self.machine.state.kv;
+        kv.is_compacting()
             && !self.checkpoint.reads_state()
             && !self.leadership.as_ref().is_some_and(|leadership| leadership.snapshots.reads_state())
-            && self.watch.pinned_revision(&self.state.kv).is_none_or(|revision| revision > compact_revision)
-            && self.reads.pinned_revision().is_none_or(|revision| revision >= compact_revision)
+            && self.watch.pinned_revision(kv).is_none_or(|revision| revision > kv.compact_revision())
+            && self.requests.reads.pinned_revision().is_none_or(|revision| revision >= kv.compact_revision())
     }
 
-    /// Whether the state contains all of the entries up to its applied index, and nothing of later ones.
-    fn is_state_whole(&self) -> bool {
-        !self.applier.is_busy() && !self.consensus.is_installing()
+    fn view(&self) -> View<'_> {
+        View::new(&self.config, &self.machine, &self.consensus)
     }
 
     fn has_work(&self) -> bool {
@@ -436,25 +287,24 @@ impl Node {
         let may_change = !self.consensus.has_open_change();
         let leadership = self.leadership.as_ref().filter(|_| !self.consensus.is_transferring());
         self.consensus.has_ready()
-            || (may_apply && (self.applier.is_busy() || !self.consensus.output.committed.is_empty()))
-            || self.reads.has_work()
-            || self.watch.has_work(&self.state.kv)
-            || self.integrity.hashes.is_running()
-            || self.state.kv.is_deleting()
-            || self.is_compaction_runnable()
+            || (may_apply && (self.machine.is_applying() || !self.consensus.output.committed.is_empty()))
+            || self.requests.reads.has_work()
+            || self.watch.has_work(&self.machine.state.kv)
+            || self.machine.has_work()
+            || self.may_remove_history()
             || self.checkpoint.has_work()
             || leadership.is_some_and(|leadership| leadership.deadlines.wants_reset())
-            || (self.consensus.is_leader() && self.proposals.has_queued(may_change))
+            || (self.consensus.is_leader() && self.requests.proposals.has_queued(may_change))
     }
 
     /// Identifies this run of the process in the ids of its proposals. Rises with each restart.
     pub fn epoch(&self) -> u64 {
-        self.proposals.epoch
+        self.requests.epoch()
     }
 
     /// The state after the last applied entry, for tests, checkers and metrics.
     pub fn state(&self) -> &State {
-        &self.state
+        &self.machine.state
     }
 
     /// Removed members that have not been sent the commit of their removal yet. When they have, there is an
@@ -465,7 +315,18 @@ impl Node {
 
     /// Whether an entry is partly applied: `state` then contains changes that its applied index does not cover yet.
     pub fn is_applying(&self) -> bool {
-        self.applier.is_busy()
+        self.machine.is_applying()
+    }
+
+    /// Whether the node is still repeating the work of earlier runs. The duration of its turns is then no measure for
+    /// requests.
+    pub fn is_replaying(&self) -> bool {
+        !self.machine.replay.is_done()
+    }
+
+    /// The user of a simple token, for audit records.
+    pub fn user_of_token(&self, token: &Secret) -> Option<&str> {
+        self.requests.authentication.user_of_token(token)
     }
 
     pub fn id(&self) -> MemberId {

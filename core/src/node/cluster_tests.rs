@@ -16,14 +16,17 @@ mod transfers;
 
 use super::*;
 use crate::admit::AdmitConfig;
-use crate::base::{LeaseId, StreamId, WatchId};
-use crate::boundary::{Limits, StreamOp, WatchCreate, WatchResponse};
+use crate::base::{LeaseId, StreamId, WaiterId, WatchId};
+use crate::boundary::{Limits, Note, StreamOp, WatchCreate, WatchResponse};
 use crate::check::RequestLimits;
 use crate::checkpoint::Checkpoints;
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
 use crate::recover;
-use crate::request::{CompactRequest, LeaseGrantRequest, PutRequest, RangeRequest};
+use crate::request::{
+    CompactRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response,
+};
+use crate::status::Status;
 use crate::wal::{Identity, Layout, LayoutConfig};
 
 const LAYOUT: LayoutConfig =

@@ -1,9 +1,8 @@
-//! Applies committed entries, and updates what depends on them: waiting callers, lease deadlines, connections.
+//! Applies committed entries and received snapshots, and updates what depends on them: waiting callers, lease deadlines, connections.
 
-use super::peers::detect_newer_run;
-use super::{Event, Node, Turn, View};
+use super::{Node, Turn};
 use crate::apply::{Applied, Change};
-use crate::base::LogIndex;
+use crate::base::{Instant, LogIndex};
 use crate::boundary::Note;
 use crate::conf::{ConfChangeKind, ConfCommand};
 
@@ -22,16 +21,20 @@ impl Node {
     pub(super) fn apply_entries(&mut self, turn: &mut Turn<'_>) {
         let mut work = self.config.limits.work_max;
         loop {
-            self.take_rounds(turn);
+            self.requests.take_rounds(turn, &self.machine.state, &mut self.consensus);
             self.follow_leader(turn);
-            let view = &View { config: &self.config, state: &self.state, consensus: &self.consensus };
-            self.replay.end_applying(turn, view);
+            self.machine.replay.end_applying(
+                turn,
+                &self.machine.state,
+                self.config.id(),
+                self.consensus.last_index(),
+            );
             // A received snapshot will replace the state: applying earlier entries would be useless.
             if self.consensus.is_installing() || self.consensus.removed_at().is_some() {
                 break;
             }
             let committed = &mut self.consensus.output.committed;
-            match self.applier.step(&mut self.state, committed, &mut work) {
+            match self.machine.apply_next(&self.config, committed, &mut work) {
                 Ok(Some(applied)) => self.on_applied(turn, applied),
                 Ok(None) => break,
                 Err(unreadable) => {
@@ -57,35 +60,54 @@ impl Node {
                 self.phase.on_published(turn, &self.config);
             }
             Change::Published { .. } => {}
-            Change::Compacted { revision, before, is_clean: true } => {
-                self.integrity.hashes.begin(revision, before)
-            }
             Change::Compacted { .. } => {}
             // During a replay, `end_applying` reports those that are still in force.
-            Change::Versions | Change::Alarm { .. } | Change::Version(_) if self.replay.is_applying() => {}
-            Change::Versions => self.cluster.versions.on_change(turn, self.state.versions),
+            Change::Versions | Change::Alarm { .. } | Change::Version(_)
+                if self.machine.replay.is_applying() => {}
+            Change::Versions => self.cluster.versions.on_change(turn, self.machine.state.versions),
             Change::Alarm { member, alarm, is_raised } => {
                 turn.note(Note::Alarm { member, alarm, is_raised });
             }
             Change::Version(version) => turn.note(Note::StateVersion { version }),
-            Change::Auth(event) => self.authentication.on_event(event, index, turn.now),
-        }
-        self.track_size();
-        if matches!(result, Some(Ok(_))) {
-            self.quota.on_applied(self.applier.needed_bytes(), self.quota_bytes(), self.state.kv.bytes());
+            Change::Auth(event) => self.requests.authentication.on_event(event, index, turn.now),
         }
         if id.member != self.config.id() {
             return;
         }
-        if id.epoch != self.proposals.epoch {
-            return detect_newer_run(turn, self.state.seen.epoch(self.config.id()), self.proposals.epoch);
+        if id.epoch != self.requests.epoch() {
+            return self.detect_newer_run(turn);
         }
-        let Some(waiting) = self.proposals.take_waiting(id.counter) else { return };
-        let (Some(caller), Some(result)) = (waiting.caller, result) else { return };
-        if waiting.physical && self.state.kv.is_compacting() {
-            self.pending.wait(caller, Event::Compacted, result, None);
-        } else {
-            self.reply(turn, caller, result);
+        self.requests.on_applied(turn, &self.machine.state, id.counter, result);
+    }
+
+    /// If this member is the leader and has applied the first entry of its term, every lease gets a new deadline: its
+    /// full TTL, or the remaining time in its last checkpoint, plus an election timeout.
+    fn on_term_started(&mut self, now: Instant) {
+        if self.consensus.is_leader() && self.machine.state.applied_term == self.consensus.term() {
+            let leadership = self.leadership.as_mut().expect("it began in an earlier turn");
+            leadership.deadlines.promote(now, &self.machine.state.leases, self.config.election_timeout_ns());
+        }
+    }
+
+    /// Replaces the state with a leader's, once the log durably records that it starts after it.
+    pub(super) fn install(&mut self, turn: &mut Turn<'_>) {
+        let Some(state) = self.checkpoint.take_installed(&mut self.consensus) else { return };
+        let (index, term) = (state.applied, state.applied_term);
+        self.machine.replace_state(*state);
+        self.consensus.on_applied(index, term, self.config.keep());
+        self.requests.reads.on_state_replaced();
+        self.requests.authentication.on_state_replaced();
+        self.watch.on_store_replaced(&self.machine.state.kv);
+        turn.note(Note::SnapshotInstalled { index });
+        self.detect_newer_run(turn);
+        self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());
+    }
+
+    /// Stops this member if the state contains a proposal of a later run of it: the disk was replaced by an older one,
+    /// and the other members would drop its new proposals as repeats.
+    pub(super) fn detect_newer_run(&self, turn: &mut Turn<'_>) {
+        if self.machine.state.seen.epoch(self.config.id()) > self.requests.epoch() {
+            turn.halt_for_lost_disk("a later run of this member has proposed entries in the log");
         }
     }
 
@@ -103,8 +125,8 @@ impl Node {
         if member == self.config.id() {
             return;
         }
-        match self.state.members.get(member) {
-            Some(_) if self.replay.has_connected(index) => {}
+        match self.machine.state.members.get(member) {
+            Some(_) if self.machine.replay.has_connected(index) => {}
             Some(member) => self.cluster.connect(turn, &self.consensus, [member]),
             None => {
                 self.cluster.on_removed(member);

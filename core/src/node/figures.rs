@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft::StateRole;
 
-use super::{Node, publish};
+use super::{Node, PastSize};
 use crate::base::{Instant, MemberId, StreamId};
 use crate::cluster_version::ClusterVersion;
 use crate::request::StatusResponse;
@@ -66,7 +66,7 @@ pub struct Queues {
 
 /// The size reported for an empty store. It is not 0, because monitoring divides by the size, and JSON leaves zeros
 /// out.
-pub(super) const EMPTY_BYTES: u64 = 4096;
+const EMPTY_BYTES: u64 = 4096;
 
 /// The error that Status reports while the disk does not complete writes.
 pub const DISK_STALLED: &str = "the disk does not return a write of the log: it is full, slow or broken";
@@ -81,26 +81,30 @@ impl Node {
         if self.consensus.is_stalled() {
             errors.push(DISK_STALLED.to_owned());
         }
-        for (member, alarm) in &self.state.alarms {
-            errors.push(publish::alarm_text(*member, *alarm));
+        // etcd lists each alarm in the text format of protobuf.
+        for (member, alarm) in &self.machine.state.alarms {
+            errors.push(format!("memberID:{member} alarm:{}", alarm.name()));
         }
         StatusResponse {
-            header: self.state.header(),
-            db_size_bytes: (EMPTY_BYTES + self.db_size_bytes()) as i64,
-            db_size_in_use_bytes: (EMPTY_BYTES + self.state.kv.bytes()) as i64,
+            header: self.machine.state.header(),
+            db_size_bytes: (EMPTY_BYTES + self.machine.db_size_bytes()) as i64,
+            db_size_in_use_bytes: (EMPTY_BYTES + self.machine.state.kv.bytes()) as i64,
             leader: self.consensus.leader().unwrap_or_default(),
             raft_index: self.consensus.committed().0,
-            raft_applied_index: self.state.applied.0,
-            is_learner: self.is_learner(),
+            raft_applied_index: self.machine.state.applied.0,
+            is_learner: self.view().is_learner(),
             db_size_quota_bytes: self.config.admit.quota_bytes.unwrap_or(0) as i64,
             errors,
-            cluster_version: self.state.versions.cluster,
-            downgrade: self.state.versions.downgrade,
+            cluster_version: self.machine.state.versions.cluster,
+            downgrade: self.machine.state.versions.downgrade,
         }
     }
 
-    pub(super) fn is_learner(&self) -> bool {
-        self.state.members.get(self.config.id()).is_some_and(|m| m.is_learner)
+    /// Sets the size that an earlier run reported, for `gauges` and `status`. Call it before the first turn. The size
+    /// is ignored if there was another run in between, because that one may have defragmented.
+    pub fn recall_size(&mut self, reported: PastSize) {
+        let bytes = reported.bytes.saturating_sub(EMPTY_BYTES);
+        self.machine.replay.recall_size(PastSize { bytes, ..reported });
     }
 
     /// Numbers for metrics. Cheap enough to be called after each turn.
@@ -108,22 +112,22 @@ impl Node {
         Gauges {
             has_leader: self.consensus.leader().is_some(),
             is_leader: self.consensus.is_leader(),
-            is_learner: self.is_learner(),
+            is_learner: self.view().is_learner(),
             is_stalled: self.consensus.is_stalled(),
             term: self.consensus.term().0,
             committed: self.consensus.committed().0,
-            applied: self.state.applied.0,
+            applied: self.machine.state.applied.0,
             last_index: self.consensus.last_index().0,
-            proposals: self.proposals.len() as u64,
-            bytes: EMPTY_BYTES + self.db_size_bytes(),
-            bytes_in_use: EMPTY_BYTES + self.state.kv.bytes(),
-            keys: self.state.kv.live_keys(),
-            revision: self.state.kv.revision(),
-            compact_revision: self.state.kv.compact_revision(),
-            is_compacting: self.state.kv.is_compacting(),
-            compacted_records: self.state.kv.compacted_records(),
-            auth_revision: self.state.auth.revision(),
-            cluster_version: self.state.versions.cluster,
+            proposals: self.requests.proposals.len() as u64,
+            bytes: EMPTY_BYTES + self.machine.db_size_bytes(),
+            bytes_in_use: EMPTY_BYTES + self.machine.state.kv.bytes(),
+            keys: self.machine.state.kv.live_keys(),
+            revision: self.machine.state.kv.revision(),
+            compact_revision: self.machine.state.kv.compact_revision(),
+            is_compacting: self.machine.state.kv.is_compacting(),
+            compacted_records: self.machine.state.kv.compacted_records(),
+            auth_revision: self.machine.state.auth.revision(),
+            cluster_version: self.machine.state.versions.cluster,
         }
     }
 
@@ -145,7 +149,7 @@ impl Node {
             role: self.consensus.role(),
             leader: self.consensus.leader(),
             vote: self.consensus.vote(),
-            leases: self.state.leases.len() as u64,
+            leases: self.machine.state.leases.len() as u64,
             lease_deadline: self.leadership.as_ref().and_then(|leadership| leadership.deadlines.earliest()),
         }
     }
@@ -153,10 +157,10 @@ impl Node {
     /// The sizes of the queues. Walks over all reads, and over entries that are not applied.
     pub fn queues(&self) -> Queues {
         Queues {
-            reads: self.reads.count() as u64,
-            proposals: self.proposals.len() as u64,
+            reads: self.requests.reads.count() as u64,
+            proposals: self.requests.proposals.len() as u64,
             messages: self.consensus.held_messages() as u64,
-            tail_bytes: self.consensus.tail_bytes(self.state.applied),
+            tail_bytes: self.consensus.tail_bytes(self.machine.state.applied),
         }
     }
 

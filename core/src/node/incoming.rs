@@ -11,10 +11,9 @@ use bytes::Bytes;
 use raft::eraftpb::Message;
 
 use super::checkpointing::{Checkpointing, Writing};
-use super::peers::{detect_newer_run, refuse};
 use super::transfer::ALREADY_APPLIED;
-use super::{Config, Node, Turn};
-use crate::base::{LogIndex, MemberId, Term};
+use super::{Config, Turn};
+use crate::base::{LogIndex, MemberId};
 use crate::boundary::{CheckpointStep, Effect, Note};
 use crate::checkpoint::{Fault, Header, Reader, Record};
 use crate::conf::conf_state;
@@ -242,35 +241,21 @@ impl Checkpointing {
         match consensus.step_snapshot(incoming.from, *announcement, &conf_state(&state.members)) {
             Ok(true) => {}
             Ok(false) => return,
-            Err(error) => return refuse(turn, incoming.from, error),
+            Err(error) => return turn.refuse(incoming.from, error),
         }
         incoming.stage = Stage::Announced(state);
         self.writing = Writing::Incoming(incoming);
     }
-}
 
-impl Node {
-    /// Replaces the state, once the log durably records that it starts after the received one.
-    pub(super) fn install(&mut self, turn: &mut Turn<'_>) {
-        let Some((index, term)) = self.consensus.take_installed() else { return };
-        let Writing::Incoming(incoming) = std::mem::replace(&mut self.checkpoint.writing, Writing::Nothing)
-        else {
+    /// Takes the received state, once the log durably records that it starts after it.
+    pub fn take_installed(&mut self, consensus: &mut Consensus) -> Option<Box<State>> {
+        let (index, term) = consensus.take_installed()?;
+        let Writing::Incoming(incoming) = std::mem::replace(&mut self.writing, Writing::Nothing) else {
             unreachable!("Raft only accepts snapshots that are complete here")
         };
         let Stage::Announced(state) = incoming.stage else { unreachable!("the state was announced to Raft") };
-        assert_eq!((state.applied, state.applied_term), (index, Term(term.0)), "the announced state");
-        assert!(state.applied > self.state.applied, "the applied index never decreases");
-        self.state = *state;
-        self.applier.reset();
-        self.consensus.on_applied(index, term, self.config.keep());
-        self.track_size();
-        self.reads.on_state_replaced();
-        self.integrity.hashes.clear();
-        self.authentication.on_state_replaced();
-        self.watch.on_store_replaced(&self.state.kv);
-        turn.note(Note::SnapshotInstalled { index });
-        detect_newer_run(turn, self.state.seen.epoch(self.config.id()), self.proposals.epoch);
-        self.cluster.connect(turn, &self.consensus, self.state.members.iter());
+        assert_eq!((state.applied, state.applied_term), (index, term), "the announced state");
+        Some(state)
     }
 }
 

@@ -9,17 +9,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{Node, Turn};
+use super::requests::HashResult;
+use super::turn::hash_of;
+use super::{ClusterView, Requests, Turn, View};
 use crate::admit::raise_alarm;
-use crate::auth::ROOT;
 use crate::base::{Instant, MemberId};
 use crate::boundary::{IntegrityCheck, Note};
-use crate::mvcc::{CompactionHash, CompactionHashes};
-use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest, PeerResponse};
+use crate::mvcc::CompactionHash;
+use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest};
 use crate::read::{Query, Question, Read, ReadResult};
-use crate::request::{Alarm, Identity, Response};
+use crate::request::Alarm;
 use crate::state::HASHES_SINCE;
-use crate::status::Status;
 
 /// Which comparisons are made, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,8 +39,6 @@ pub(super) struct Integrity {
     is_unchecked: bool,
     periodic_due: Instant,
     compaction_due: Instant,
-    /// The hashes of this member's data at compactions.
-    pub hashes: CompactionHashes,
     round: Option<Round>,
     /// Comparisons started in this run. Results contain the number of their comparison, so that late ones of an earlier
     /// comparison can be ignored.
@@ -80,7 +78,6 @@ impl Integrity {
             is_unchecked: checks.initial && was_restarted,
             periodic_due: due(checks.periodic_ns),
             compaction_due: due(checks.compaction_ns),
-            hashes: CompactionHashes::default(),
             round: None,
             rounds: 0,
             agreed_revision: 0,
@@ -93,7 +90,7 @@ impl Integrity {
     }
 
     /// Handles this member's own result for the comparison with this number.
-    pub fn on_result(&mut self, comparison: u64, result: ReadResult) {
+    fn on_result(&mut self, comparison: u64, result: ReadResult) {
         let Some(round) = self.round.as_mut().filter(|_| comparison == self.rounds) else { return };
         round.stage = match (result, round.stage) {
             (ReadResult::Done(Ok(response)), Stage::Hashing) => match hash_of(&response) {
@@ -106,96 +103,104 @@ impl Integrity {
         };
     }
 
-    /// Handles a response of another member.
-    pub fn on_response(&mut self, member: MemberId, response: &PeerResponse) {
-        if let (Some(round), PeerResponse::DataHash(hash)) = (&mut self.round, response) {
-            round.responses.insert(member, *hash);
-        }
-    }
-
     /// The caller for this member's own requests in the current comparison.
     fn caller(&self) -> Caller {
         Caller::Integrity { round: self.rounds }
     }
-}
 
-impl Node {
     /// On each tick: starts a comparison that is due, or continues the current one.
-    pub(super) fn run_integrity_checks(&mut self, turn: &mut Turn<'_>) {
-        if !self.consensus.is_booted() || self.consensus.removed_at().is_some() {
+    pub fn tick(
+        &mut self,
+        turn: &mut Turn<'_>,
+        view: &View<'_>,
+        cluster: &ClusterView,
+        requests: &mut Requests,
+    ) {
+        for result in requests.hash_results.drain(..) {
+            match (result, &mut self.round) {
+                (HashResult::Own { round, result }, _) => self.on_result(round, result),
+                (HashResult::Peer { member, hash }, Some(round)) => {
+                    round.responses.insert(member, hash);
+                }
+                (HashResult::Peer { .. }, None) => {}
+            }
+        }
+        if !view.consensus.is_booted() || view.consensus.removed_at().is_some() {
             return;
         }
-        let Some(round) = &mut self.integrity.round else { return self.begin_comparison(turn) };
-        if round.check != IntegrityCheck::Initial && !self.consensus.is_leader() {
-            self.integrity.round = None;
+        let Some(round) = &mut self.round else { return self.begin_comparison(turn, view, requests) };
+        if round.check != IntegrityCheck::Initial && !view.consensus.is_leader() {
+            self.round = None;
             return;
         }
-        let cluster = &self.cluster;
         let is_lost =
             |question: &Question| matches!(question, Question::DataHash(id) if cluster.is_unreachable(*id));
-        self.reads.questions.take_if(is_lost);
-        let is_complete = !self.reads.questions.any(is_hash_request);
+        requests.reads.questions.take_if(is_lost);
+        let is_complete = !requests.reads.questions.any(is_hash_request);
         let has_timed_out = turn.now >= round.deadline;
         match round.stage {
-            Stage::Hashed(own) => self.request_hashes(turn, own),
+            Stage::Hashed(own) => self.request_hashes(turn, view, requests, own),
             Stage::Requesting(own) if is_complete || has_timed_out => match round.check {
-                IntegrityCheck::Periodic => self.catch_up(turn, own),
-                _ => self.compare(turn, own),
+                IntegrityCheck::Periodic => self.catch_up(turn, requests, own),
+                _ => self.compare(turn, view, requests, own),
             },
-            Stage::CaughtUp(own) => self.compare(turn, own),
+            Stage::CaughtUp(own) => self.compare(turn, view, requests, own),
             Stage::Hashing | Stage::CatchingUp(_) if has_timed_out => self.end_comparison(turn, 0),
             Stage::Hashing | Stage::Requesting(_) | Stage::CatchingUp(_) => {}
         }
     }
 
-    fn begin_comparison(&mut self, turn: &mut Turn<'_>) {
-        let IntegrityChecks { periodic_ns, compaction_ns, .. } = self.config.integrity;
+    fn begin_comparison(&mut self, turn: &mut Turn<'_>, view: &View<'_>, requests: &mut Requests) {
+        let IntegrityChecks { periodic_ns, compaction_ns, .. } = view.config.integrity;
         // Without a leader, the other members may be unreachable.
-        if self.consensus.leader().is_none() {
+        if view.consensus.leader().is_none() {
             return;
         }
-        let leads = self.consensus.is_leader();
-        let integrity = &mut self.integrity;
+        let leads = view.consensus.is_leader();
         let check = match (periodic_ns, compaction_ns) {
-            _ if integrity.is_unchecked => IntegrityCheck::Initial,
-            (Some(interval_ns), _) if leads && turn.now >= integrity.periodic_due => {
-                integrity.periodic_due = turn.now.plus_ns(interval_ns);
+            _ if self.is_unchecked => IntegrityCheck::Initial,
+            (Some(interval_ns), _) if leads && turn.now >= self.periodic_due => {
+                self.periodic_due = turn.now.plus_ns(interval_ns);
                 IntegrityCheck::Periodic
             }
-            (_, Some(interval_ns)) if leads && turn.now >= integrity.compaction_due => {
-                integrity.compaction_due = turn.now.plus_ns(interval_ns);
+            (_, Some(interval_ns)) if leads && turn.now >= self.compaction_due => {
+                self.compaction_due = turn.now.plus_ns(interval_ns);
                 IntegrityCheck::Compaction
             }
             _ => return,
         };
         turn.note(Note::Comparing { check });
-        let newest = self.integrity.hashes.below(i64::MAX, self.integrity.agreed_revision);
+        let newest = view.machine.hashes.below(i64::MAX, self.agreed_revision);
         let stage = match (check, newest) {
             (IntegrityCheck::Compaction, Some(newest)) => Stage::Hashed(data_hash(newest)),
             _ => Stage::Hashing,
         };
         let responses = BTreeMap::new();
-        self.integrity.rounds += 1;
-        self.integrity.round =
-            Some(Round { check, stage, deadline: turn.deadline, responses, compared_count: 0 });
+        self.rounds += 1;
+        self.round = Some(Round { check, stage, deadline: turn.deadline, responses, compared_count: 0 });
         // Members of earlier releases do not support the request.
-        if self.state.version < HASHES_SINCE || (check == IntegrityCheck::Compaction && newest.is_none()) {
+        if view.state.version < HASHES_SINCE || (check == IntegrityCheck::Compaction && newest.is_none()) {
             return self.end_comparison(turn, 0);
         }
         if stage == Stage::Hashing {
-            let (caller, query) = (self.integrity.caller(), Query::DataHash { revision: 0 });
-            self.reads.local(Read { caller, query, identity: root_identity(), deadline: turn.deadline });
+            requests.hash_data(turn, self.caller(), 0);
         }
     }
 
-    fn request_hashes(&mut self, turn: &mut Turn<'_>, own: DataHash) {
-        let round = self.integrity.round.as_mut().expect("a comparison is running");
+    fn request_hashes(
+        &mut self,
+        turn: &mut Turn<'_>,
+        view: &View<'_>,
+        requests: &mut Requests,
+        own: DataHash,
+    ) {
+        let round = self.round.as_mut().expect("a comparison is running");
         (round.stage, round.deadline) = (Stage::Requesting(own), turn.deadline);
         round.responses.clear();
-        self.reads.questions.take_if(is_hash_request);
-        let (epoch, revision) = (self.proposals.epoch, own.revision);
-        for member in self.state.members.iter().filter(|member| member.id != self.config.id()) {
-            let number = self.reads.questions.ask(Question::DataHash(member.id));
+        requests.reads.questions.take_if(is_hash_request);
+        let (epoch, revision) = (requests.epoch(), own.revision);
+        for member in view.state.members.iter().filter(|member| member.id != view.config.id()) {
+            let number = requests.reads.questions.ask(Question::DataHash(member.id));
             let request = match round.check {
                 IntegrityCheck::Compaction => PeerRequest::CompactionHash { revision },
                 IntegrityCheck::Initial | IntegrityCheck::Periodic => PeerRequest::DataHash { revision },
@@ -205,47 +210,22 @@ impl Node {
         }
     }
 
-    fn catch_up(&mut self, turn: &Turn<'_>, own: DataHash) {
-        let round = self.integrity.round.as_mut().expect("a comparison is running");
+    fn catch_up(&mut self, turn: &Turn<'_>, requests: &mut Requests, own: DataHash) {
+        let round = self.round.as_mut().expect("a comparison is running");
         (round.stage, round.deadline) = (Stage::CatchingUp(own), turn.deadline);
-        let (caller, query) = (self.integrity.caller(), Query::Barrier);
-        self.reads.linearizable(Read { caller, query, identity: None, deadline: turn.deadline });
+        let (caller, query) = (self.caller(), Query::Barrier);
+        requests.reads.linearizable(Read { caller, query, identity: None, deadline: turn.deadline });
     }
 
-    /// Responds to a hash request of another member. Followers respond too.
-    pub(super) fn on_hash_request(
-        &mut self,
-        turn: &mut Turn<'_>,
-        caller: Caller,
-        request: &PeerRequest,
-    ) -> bool {
-        match *request {
-            PeerRequest::DataHash { revision } => {
-                let query = Query::DataHash { revision };
-                self.reads.local(Read { caller, query, identity: root_identity(), deadline: turn.deadline });
-            }
-            PeerRequest::CompactionHash { revision } => {
-                let compaction = self.integrity.hashes.at(revision).ok_or(Status::Compacted);
-                let header = self.state.header();
-                let result = compaction.map(|CompactionHash { revision, compact_revision, hash }| {
-                    Response::HashKv { header, hash, compact_revision, hash_revision: revision }
-                });
-                self.reply(turn, caller, result);
-            }
-            _ => return false,
-        }
-        true
-    }
-
-    fn compare(&mut self, turn: &mut Turn<'_>, own: DataHash) {
-        let round = self.integrity.round.as_ref().expect("a comparison is running");
+    fn compare(&mut self, turn: &mut Turn<'_>, view: &View<'_>, requests: &mut Requests, own: DataHash) {
+        let round = self.round.as_ref().expect("a comparison is running");
         let (check, compared_count) = (round.check, round.compared_count);
         let responses = &round.responses;
         let compared = responses.values().filter(|hash| hash.is_comparable(&own)).count();
-        let size = self.state.members.iter().count();
-        let mut differing = differing((self.config.id(), own), responses, size);
+        let size = view.state.members.iter().count();
+        let mut differing = differing((view.config.id(), own), responses, size);
         if check == IntegrityCheck::Periodic {
-            let (revision, compacted) = (self.state.kv.revision(), self.state.kv.compact_revision());
+            let (revision, compacted) = (view.state.kv.revision(), view.state.kv.compact_revision());
             let is_ahead = |hash: &DataHash| hash.newest > revision || hash.compact_revision > compacted;
             differing.extend(responses.iter().filter(|(_, hash)| is_ahead(hash)).map(|(member, _)| *member));
         }
@@ -253,25 +233,25 @@ impl Node {
             turn.note(Note::DataDiffers { check, member: *member, revision: own.revision });
             if check == IntegrityCheck::Initial {
                 // Only the leader raises alarms. A member with correct data may serve even if another one is corrupt.
-                if [self.config.id(), MemberId(0)].contains(member) {
-                    let why = format!("{:x} found data inconsistency with peers", self.config.id());
+                if [view.config.id(), MemberId(0)].contains(member) {
+                    let why = format!("{:x} found data inconsistency with peers", view.config.id());
                     return turn.halt(why);
                 }
-            } else if !self.state.alarms.contains(&(*member, Alarm::Corrupt)) {
-                self.proposals.propose_own(turn, raise_alarm(*member, Alarm::Corrupt));
+            } else if !view.state.alarms.contains(&(*member, Alarm::Corrupt)) {
+                requests.proposals.propose_own(turn, raise_alarm(*member, Alarm::Corrupt));
             }
         }
         if check != IntegrityCheck::Compaction {
             return self.end_comparison(turn, compared as u32);
         }
         if compared + 1 == size {
-            self.integrity.agreed_revision = own.revision;
+            self.agreed_revision = own.revision;
         }
         // If some members have no hash of this compaction, compare an older one, which more of them may have.
-        let older = self.integrity.hashes.below(own.revision, self.integrity.agreed_revision);
+        let older = view.machine.hashes.below(own.revision, self.agreed_revision);
         match older.filter(|_| differing.is_empty() && compared + 1 < size) {
             Some(older) => {
-                let round = self.integrity.round.as_mut().expect("a comparison is running");
+                let round = self.round.as_mut().expect("a comparison is running");
                 (round.stage, round.compared_count) = (Stage::Hashed(data_hash(older)), compared_count + 1);
             }
             None => self.end_comparison(turn, compared_count + 1),
@@ -279,8 +259,8 @@ impl Node {
     }
 
     fn end_comparison(&mut self, turn: &mut Turn<'_>, count: u32) {
-        if let Some(Round { check, .. }) = self.integrity.round.take() {
-            self.integrity.is_unchecked &= check != IntegrityCheck::Initial;
+        if let Some(Round { check, .. }) = self.round.take() {
+            self.is_unchecked &= check != IntegrityCheck::Initial;
             turn.note(Note::Compared { check, count });
         }
     }
@@ -290,20 +270,9 @@ fn is_hash_request(question: &Question) -> bool {
     matches!(question, Question::DataHash(_))
 }
 
-/// Hashes for other members are computed with all permissions.
-fn root_identity() -> Option<Identity> {
-    Some(Identity { user: ROOT.to_owned(), auth_revision: None })
-}
-
 fn data_hash(compaction: CompactionHash) -> DataHash {
     let CompactionHash { revision, compact_revision, hash } = compaction;
     DataHash { hash, revision, compact_revision, newest: revision }
-}
-
-/// The hash in the response to a HashKV request.
-pub(super) fn hash_of(response: &Response) -> Option<DataHash> {
-    let Response::HashKv { header, hash, compact_revision, hash_revision } = *response else { return None };
-    Some(DataHash { hash, revision: hash_revision, compact_revision, newest: header.revision })
 }
 
 /// The members whose hash differs from that of the majority of all `size` members. If there is no majority, the result

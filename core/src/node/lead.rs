@@ -1,7 +1,8 @@
-//! The leader that this member follows, the duties of a leader, and what every member does on each tick.
+//! The leader that this member follows, and the duties of a leader.
 
+use super::pending::Event;
 use super::transfer::SnapshotSenders;
-use super::{Config, Event, Node, Turn, View};
+use super::{Config, Node, Turn, View};
 use crate::base::MemberId;
 use crate::boundary::Note;
 use crate::lease::Deadlines;
@@ -27,8 +28,7 @@ impl Leadership {
 }
 
 impl Node {
-    /// After a change of leader: repeats the requests and proposals that the old one may have lost, and responds to
-    /// callers that waited for this leader.
+    /// Notices a change of leader.
     pub(super) fn follow_leader(&mut self, turn: &mut Turn<'_>) {
         if self.cluster.follows(&self.consensus) {
             return;
@@ -36,24 +36,14 @@ impl Node {
         let before = self.cluster.follow(&self.consensus, turn.now);
         let (leader, term) = (self.consensus.leader(), self.consensus.term().0);
         turn.note(Note::LeaderChanged { before, leader, term });
-        if leader.is_some() {
-            self.proposals.repeat();
-        }
-        let mut results = Vec::new();
-        self.reads.on_leader_changed(&mut results);
-        self.reply_all(turn, results);
-        if let Some(leader) = leader {
-            self.pending.on_event(turn, Event::Leads(leader));
-        }
+        self.requests.on_leader_changed(turn, &self.machine.state, leader);
     }
 
     /// Appends queued proposals to the log if this member is the leader. Called before each input that could end its
     /// leadership. Does nothing until `follow_leader` has run for a new leader, since that queues earlier proposals.
     pub(super) fn log_proposals(&mut self, turn: &mut Turn<'_>) {
         if self.consensus.is_leader() && self.cluster.follows(&self.consensus) {
-            for (caller, status) in self.proposals.log(&mut self.consensus) {
-                self.reply(turn, caller, Err(status));
-            }
+            self.requests.log_proposals(turn, &self.machine.state, &mut self.consensus);
         }
     }
 
@@ -62,7 +52,7 @@ impl Node {
         if !self.consensus.is_leader() {
             return turn.reply(caller, Err(Status::NotLeader));
         }
-        if let Err(status) = self.state.members.check_transferee(target) {
+        if let Err(status) = self.machine.state.members.check_transferee(target) {
             return turn.reply(caller, Err(status));
         }
         if target == self.config.id() {
@@ -70,7 +60,7 @@ impl Node {
         }
         self.consensus.transfer_leader(target);
         let timeout = (turn.deadline, Status::TimeoutLeaderTransfer);
-        self.pending.wait(caller, Event::Leads(target), Ok(Response::MoveLeader), Some(timeout));
+        self.requests.pending.wait(caller, Event::Leads(target), Ok(Response::MoveLeader), Some(timeout));
     }
 
     /// Transfers leadership because this member stops, which saves the others an election. Errors: no other voter is
@@ -80,18 +70,18 @@ impl Node {
         if !self.consensus.is_leader() || self.consensus.is_sole_voter() {
             return turn.reply(caller, Ok(Response::MoveLeader));
         }
-        match self.cluster.successor(&self.state.members, turn.now) {
+        match self.cluster.successor(&self.machine.state.members, turn.now) {
             Some(target) => self.move_leader(turn, caller, target),
             None => turn.reply(caller, Err(Status::Unhealthy)),
         }
     }
 
     /// On each tick: a leader whose disk has stalled transfers leadership to another voter.
-    fn transfer_from_stalled_disk(&mut self, turn: &Turn<'_>) {
+    pub(super) fn transfer_from_stalled_disk(&mut self, turn: &Turn<'_>) {
         if self.consensus.is_stalled()
             && self.consensus.is_leader()
             && !self.consensus.is_sole_voter()
-            && let Some(target) = self.cluster.successor(&self.state.members, turn.now)
+            && let Some(target) = self.cluster.successor(&self.machine.state.members, turn.now)
         {
             self.consensus.transfer_leader(target);
         }
@@ -109,53 +99,52 @@ impl Node {
         }
         if let Some(leadership) = &mut self.leadership {
             // The member may have lost leadership and won it again within one turn.
-            if self.state.applied_term < term {
+            if self.machine.state.applied_term < term {
                 leadership.deadlines.demote();
             }
             // A revocation that is dropped is proposed again only after seconds.
             if !self.consensus.is_transferring() {
                 let work = self.config.limits.work_max;
-                leadership.run_lease_timers(turn, term, &self.state.leases, &mut self.proposals, work);
+                leadership.run_lease_timers(
+                    turn,
+                    term,
+                    &self.machine.state.leases,
+                    &mut self.requests.proposals,
+                    work,
+                );
             }
         }
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
         if !self.integrity.is_unchecked() {
-            let view = &View { config: &self.config, state: &self.state, consensus: &self.consensus };
-            self.phase.publish(turn, view, &mut self.proposals);
+            self.phase.publish(turn, view, &mut self.requests.proposals);
         }
-        self.send_promotions(turn);
+        self.requests.send_promotions(turn, view, &self.cluster);
         if self.consensus.is_leader() {
             self.log_proposals(turn);
         } else {
             // A proposal that is lost is only repeated after a change of leader.
             let leader = self.consensus.leader().filter(|leader| !self.cluster.is_unreachable(*leader));
-            self.proposals.forward(turn, leader);
+            self.requests.proposals.forward(turn, leader);
         }
-        self.take_rounds(turn);
+        self.requests.take_rounds(turn, &self.machine.state, &mut self.consensus);
     }
 
-    pub(super) fn on_tick(&mut self, turn: &mut Turn<'_>) {
-        self.checkpoint.tick(&self.consensus);
-        let mut results = Vec::new();
-        let has_leader = self.consensus.leader().is_some();
-        self.reads.on_tick(turn.now, has_leader, &mut results);
-        self.reply_all(turn, results);
-        for (caller, status) in self.proposals.expire(turn.now, &self.cluster, &self.state.members) {
-            self.reply(turn, caller, Err(status));
+    /// Starts transfers of the state to the members that raft-rs has reported, and continues those that have begun.
+    pub(super) fn send_snapshots(&mut self, turn: &mut Turn<'_>) {
+        for member in std::mem::take(&mut self.consensus.output.laggards) {
+            // The member may have been removed in this turn, after raft-rs reported it.
+            if self.machine.state.members.get(member).is_none() {
+                continue;
+            }
+            let snapshots = self.leadership.as_mut().map(|leadership| &mut leadership.snapshots);
+            if !snapshots.is_some_and(|snapshots| {
+                snapshots.start(member, &self.consensus, &mut self.cluster.transfers)
+            }) {
+                self.consensus.report_snapshot(member, false);
+            }
         }
-        self.pending.expire(turn);
-        self.expire_promotions(turn);
-        self.authentication.expire_tokens(turn.now);
-        self.transfer_from_stalled_disk(turn);
-        self.resend_chunks();
-        self.cluster.tick(turn, &self.consensus, &self.state.members);
-        let view = &View { config: &self.config, state: &self.state, consensus: &self.consensus };
-        let may_report = self.cluster.is_ping_tick();
-        self.cluster.versions.tick(turn, view, &mut self.proposals, may_report);
-        self.run_integrity_checks(turn);
-        if let Some(compactor) = &mut self.auto_compactor {
-            let view = &View { config: &self.config, state: &self.state, consensus: &self.consensus };
-            compactor.tick(turn, view, &mut self.proposals);
+        if let Some(leadership) = &mut self.leadership {
+            leadership.snapshots.send(turn, &View::new(&self.config, &self.machine, &self.consensus));
         }
-        self.halt_if_removed(turn);
     }
 }

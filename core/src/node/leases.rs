@@ -1,7 +1,7 @@
 //! The leader's work for leases: revokes expired ones, and records the remaining time of the others in the log.
 
 use super::lead::Leadership;
-use super::{Node, Proposals, Turn};
+use super::{Proposals, Turn};
 use crate::apply::Change;
 use crate::base::{Instant, Term};
 use crate::boundary::Note;
@@ -44,17 +44,6 @@ impl Leadership {
         if !items.is_empty() {
             // The command gets the counter `number`, by which `Deadlines::on_checkpoint` recognizes it.
             proposals.propose_as_leader(turn, term, Action::LeaseCheckpoint { term, items });
-        }
-    }
-}
-
-impl Node {
-    /// If this member is the leader and has applied the first entry of its term, every lease gets a new deadline: its
-    /// full TTL, or the remaining time in its last checkpoint, plus an election timeout.
-    pub(super) fn on_term_started(&mut self, now: Instant) {
-        if self.consensus.is_leader() && self.state.applied_term == self.consensus.term() {
-            let leadership = self.leadership.as_mut().expect("it began in an earlier turn");
-            leadership.deadlines.promote(now, &self.state.leases, self.config.election_timeout_ns());
         }
     }
 }

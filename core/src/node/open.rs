@@ -5,17 +5,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
-use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
 use super::integrity::{Integrity, IntegrityChecks};
 use super::publish::Phase;
-use super::quota::Quota;
 use super::replay::Replay;
-use super::{Authentication, Checkpointing, ClusterView, Node, Pending, Proposals};
+use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
-use crate::apply::Applier;
 use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
 use crate::boundary::Limits;
 use crate::cluster_version::ClusterVersion;
@@ -23,7 +19,6 @@ use crate::command::CommandHeader;
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::{Bootstrap, Members};
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
-use crate::read::Reads;
 use crate::recover::Found;
 use crate::state::State;
 use crate::wal::{self, FrameWriter, Identity};
@@ -194,23 +189,16 @@ impl Node {
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.revision());
         let auto_compactor = config.auto_compaction.map(compactor);
         Ok(Node {
-            rng: ChaCha8Rng::seed_from_u64(seed),
-            quota: Quota::new(state.kv.bytes()),
-            replay,
-            checkpoint: Checkpointing::new(checkpoint_index, now),
-            state,
-            authentication: Authentication::new(config.auth_token_ttl_ns, consensus.last_index()),
-            consensus,
-            applier: Applier::new(config.state_version_max),
-            proposals: Proposals::new(id, epoch),
-            reads: Reads::default(),
-            watch: WatchHub::new(watch_config, seed),
-            auto_compactor,
-            integrity: Integrity::new(config.integrity, was_restarted, now),
-            leadership: None,
-            cluster: ClusterView::new(&config),
-            pending: Pending::default(),
             phase: Phase::Starting { proposed_at: None },
+            requests: Requests::new(&config, epoch, consensus.last_index(), seed),
+            consensus,
+            machine: StateMachine::new(state, replay, &config),
+            cluster: ClusterView::new(&config),
+            leadership: None,
+            watch: WatchHub::new(watch_config, seed),
+            checkpoint: Checkpointing::new(checkpoint_index, now),
+            integrity: Integrity::new(config.integrity, was_restarted, now),
+            auto_compactor,
             config,
         })
     }

@@ -1,10 +1,9 @@
 //! A member publishes its name and client URLs through the log before it serves clients.
 
 use super::{Config, Proposals, Turn, View};
-use crate::base::{Instant, MemberId};
+use crate::base::Instant;
 use crate::boundary::Note;
 use crate::command::Action;
-use crate::request::Alarm;
 
 /// Pause before a publication is proposed again.
 const RETRY_NS: u64 = 1_000_000_000;
@@ -42,9 +41,4 @@ impl Phase {
             turn.note(Note::Published { name: config.name.clone() });
         }
     }
-}
-
-/// An alarm in the form of a protobuf text, as etcd lists it in the errors of the Status response.
-pub(super) fn alarm_text(member: MemberId, alarm: Alarm) -> String {
-    format!("memberID:{member} alarm:{}", alarm.name())
 }

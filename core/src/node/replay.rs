@@ -1,12 +1,12 @@
 //! The replay after a restart: log entries of earlier runs are applied again, without repeating their events in the log
 //! for operators.
 
-use super::figures::EMPTY_BYTES;
-use super::{Node, Turn, View};
-use crate::base::LogIndex;
+use super::Turn;
+use crate::base::{LogIndex, MemberId};
 use crate::boundary::Note;
 use crate::cluster_version::Versions;
 use crate::request::Member;
+use crate::state::State;
 
 /// How far a run has replayed the log that it started with.
 #[derive(Debug)]
@@ -78,15 +78,20 @@ impl Replay {
     }
 
     /// When the entries of earlier runs are applied, ends that stage, and reports the alarms and versions that are in
-    /// force. If a leader has truncated the log in the meantime, the stage ends with the shorter log.
-    pub fn end_applying(&mut self, turn: &mut Turn<'_>, view: &View<'_>) {
+    /// force. If a leader has truncated the log in the meantime, the stage ends at its `last_index`.
+    pub fn end_applying(
+        &mut self,
+        turn: &mut Turn<'_>,
+        state: &State,
+        member: MemberId,
+        last_index: LogIndex,
+    ) {
         let Stage::Applying { last } = self.stage else { return };
-        let state = view.state;
-        if state.applied < last.min(view.consensus.last_index()) {
+        if state.applied < last.min(last_index) {
             return;
         }
         self.stage = Stage::Compacting { revision: state.kv.compact_revision() };
-        let epoch = state.seen.epoch(view.config.id());
+        let epoch = state.seen.epoch(member);
         self.reported_size = self.reported_size.filter(|reported| reported.epoch == epoch);
         for &(member, alarm) in &state.alarms {
             turn.note(Note::Alarm { member, alarm, is_raised: true });
@@ -106,34 +111,13 @@ impl Replay {
         self.stage = Stage::Done { compacted: revision };
         Some(self.reported_size.take().map_or(0, |reported| reported.bytes))
     }
-}
 
-impl Node {
-    /// Whether the node is still repeating the work of earlier runs. The duration of its turns is then no measure for
-    /// requests.
-    pub fn is_replaying(&self) -> bool {
-        !self.replay.is_done()
-    }
-
-    /// Sets the size that an earlier run reported, for `gauges` and `status`. Call it before the first turn. The size
-    /// is ignored if there was another run in between, because that one may have defragmented.
     pub fn recall_size(&mut self, reported: PastSize) {
-        let bytes = reported.bytes.saturating_sub(EMPTY_BYTES);
-        self.replay.reported_size = Some(PastSize { bytes, ..reported });
+        self.reported_size = Some(reported);
     }
 
-    /// Updates the size of the database. During a replay, the data passes through outdated sizes, which do not count.
-    pub(super) fn track_size(&mut self) {
-        if self.replay.is_done() {
-            self.quota.size_bytes = self.quota.size_bytes.max(self.state.kv.bytes());
-        }
-    }
-
-    /// The size of the database: the maximum size of the data since the last defragmentation.
-    pub(super) fn db_size_bytes(&self) -> u64 {
-        match self.replay.reported_size {
-            Some(reported) => reported.bytes,
-            None => self.quota.size_bytes.max(self.state.kv.bytes()),
-        }
+    /// The size of the database that an earlier run reported, until the replay is complete.
+    pub fn reported_bytes(&self) -> Option<u64> {
+        self.reported_size.map(|reported| reported.bytes)
     }
 }

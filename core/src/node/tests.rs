@@ -9,16 +9,17 @@ mod leases;
 
 use super::*;
 use crate::admit::AdmitConfig;
-use crate::base::{LeaseId, StreamId};
-use crate::boundary::{Limits, WatchResponse};
+use crate::base::{LeaseId, StreamId, WaiterId};
+use crate::boundary::{Limits, Note, WatchResponse};
 use crate::check::RequestLimits;
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
 use crate::recover;
 use crate::request::{
-    CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, Secret,
-    TxnRequest,
+    CompactRequest, Credentials, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Request,
+    RequestOp, Response, Secret, TxnRequest,
 };
+use crate::status::Status;
 use crate::wal::{Identity, Layout, LayoutConfig};
 
 mod quirks;
@@ -371,7 +372,7 @@ fn reads_do_not_wait_for_a_long_delete() {
         world.node.step(world.now, &mut inputs, &mut world.effects);
         world.perform(&mut inputs);
     }
-    assert!(world.node.applier.is_busy());
+    assert!(world.node.is_applying());
     // The read is linearizable, but the deletion has not been acknowledged yet.
     let request = Request::Range(RangeRequest { key: all(), range_end: all(), ..Default::default() });
     inputs.push(Input::Client {

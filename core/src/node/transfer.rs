@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft::eraftpb::{Message, MessageType};
 
-use super::lead::Leadership;
-use super::{Node, Turn, View};
+use super::{Turn, View};
 use crate::base::{LogIndex, MemberId, Term};
 use crate::boundary::{CheckpointStep, Effect, Note};
 use crate::peer::{PeerMessage, SnapshotChunk};
+use crate::raft::Consensus;
 use crate::snapshot::StateEncoder;
 use crate::state::State;
 use crate::wal::Identity;
@@ -68,11 +68,31 @@ impl SnapshotSenders {
         senders.any(|sender| !sender.snapshot.is_finished())
     }
 
-    /// Sends the chunks that the windows of the transfers allow. `is_whole`: no entry is partly applied.
-    fn send(&mut self, turn: &mut Turn<'_>, view: &View<'_>, is_whole: bool) {
-        let View { config, state, consensus } = view;
+    /// Starts a transfer to a member, unless there is one. `started_count`: the transfers that this member has started in
+    /// this run. Returns false if the member has to wait for other transfers.
+    pub fn start(&mut self, member: MemberId, consensus: &Consensus, started_count: &mut u64) -> bool {
+        if self.by_member.contains_key(&member) {
+            return true;
+        }
+        if self.by_member.len() >= TRANSFERS_MAX || !consensus.is_leader() {
+            return false;
+        }
+        // A term has only one leader, so the id is unique among all transfers to this member.
+        *started_count += 1;
+        let id = consensus.term().0 << 24 | *started_count & 0xff_ffff;
+        self.by_member.insert(member, Transfer { id, sender: None, silent_ticks: 0 });
+        true
+    }
+
+    /// Sends the chunks that the windows of the transfers allow.
+    pub fn send(&mut self, turn: &mut Turn<'_>, view: &View<'_>) {
+        let View { config, state, consensus, .. } = view;
+        // Other members may act on these messages, so the term that they contain has to be durable first.
+        if !consensus.is_vote_durable() {
+            return;
+        }
         for (&member, transfer) in &mut self.by_member {
-            if transfer.sender.is_none() && is_whole && state.applied > LogIndex(0) {
+            if transfer.sender.is_none() && view.is_state_whole() && state.applied > LogIndex(0) {
                 let identity = Identity { member_id: member, ..config.identity };
                 transfer.sender = Some(SnapshotSender::begin(state, identity, consensus.conf().clone()));
                 turn.note(Note::SnapshotSending { to: member, index: state.applied });
@@ -85,11 +105,13 @@ impl SnapshotSenders {
         }
     }
 
-    /// The receiver `from` has all chunks before number `next`. If this ends the transfer, returns whether it succeeded.
-    fn on_ack(&mut self, from: MemberId, id: u64, next: u64) -> Option<bool> {
-        let transfer = self.by_member.get_mut(&from).filter(|transfer| transfer.id == id)?;
-        let sender = transfer.sender.as_mut()?;
-        let result = if next == ALREADY_APPLIED {
+    /// The receiver `from` has all chunks before number `next`. If this ends the transfer, Raft learns the result.
+    pub fn on_ack(&mut self, consensus: &mut Consensus, from: MemberId, id: u64, next: u64) {
+        let Some(transfer) = self.by_member.get_mut(&from).filter(|transfer| transfer.id == id) else {
+            return;
+        };
+        let Some(sender) = &mut transfer.sender else { return };
+        let is_complete = if next == ALREADY_APPLIED {
             // The receiver already has the data; its earlier acknowledgement was lost. raft-rs continues after the
             // snapshot, and learns from the next response how far the member is.
             true
@@ -100,14 +122,17 @@ impl SnapshotSenders {
             if next > sender.acknowledged {
                 transfer.silent_ticks = 0;
             }
-            sender.acknowledge(next).then_some(true)?
+            if !sender.acknowledge(next) {
+                return;
+            }
+            true
         };
         self.by_member.remove(&from);
-        Some(result)
+        consensus.report_snapshot(from, is_complete);
     }
 
-    /// On each tick: repeats chunks that were not acknowledged. Returns the members whose transfers are canceled.
-    fn tick(&mut self) -> Vec<MemberId> {
+    /// On each tick: repeats chunks that were not acknowledged. Cancels transfers to silent members.
+    pub fn tick(&mut self, consensus: &mut Consensus) {
         for transfer in self.by_member.values_mut() {
             transfer.silent_ticks += 1;
             if transfer.silent_ticks.is_multiple_of(RESEND_TICKS)
@@ -117,54 +142,7 @@ impl SnapshotSenders {
             }
         }
         let canceled = self.by_member.extract_if(.., |_, transfer| transfer.silent_ticks >= CANCEL_TICKS);
-        canceled.map(|(member, _)| member).collect()
-    }
-}
-
-impl Node {
-    /// Starts transfers to the members that raft-rs has reported, and continues those that have begun.
-    pub(super) fn send_snapshots(&mut self, turn: &mut Turn<'_>) {
-        for member in std::mem::take(&mut self.consensus.output.laggards) {
-            // The member may have been removed in this turn, after raft-rs reported it.
-            if self.state.members.get(member).is_none() {
-                continue;
-            }
-            match &mut self.leadership {
-                Some(Leadership { snapshots, .. }) if snapshots.by_member.contains_key(&member) => {}
-                Some(Leadership { snapshots, .. })
-                    if snapshots.by_member.len() < TRANSFERS_MAX && self.consensus.is_leader() =>
-                {
-                    // A term has only one leader, so the id is unique among all transfers to this member.
-                    self.cluster.transfers += 1;
-                    let id = self.consensus.term().0 << 24 | self.cluster.transfers & 0xff_ffff;
-                    snapshots.by_member.insert(member, Transfer { id, sender: None, silent_ticks: 0 });
-                }
-                _ => self.consensus.report_snapshot(member, false),
-            }
-        }
-        let is_whole = self.is_state_whole();
-        // Other members may act on these messages, so the term that they contain has to be durable first.
-        if let Some(leadership) = &mut self.leadership
-            && self.consensus.is_vote_durable()
-        {
-            let view = &View { config: &self.config, state: &self.state, consensus: &self.consensus };
-            leadership.snapshots.send(turn, view, is_whole);
-        }
-    }
-
-    pub(super) fn on_chunk_ack(&mut self, from: MemberId, id: u64, next: u64) {
-        if let Some(leadership) = &mut self.leadership
-            && let Some(is_complete) = leadership.snapshots.on_ack(from, id, next)
-        {
-            self.consensus.report_snapshot(from, is_complete);
-        }
-    }
-
-    pub(super) fn resend_chunks(&mut self) {
-        let canceled = self.leadership.as_mut().map(|leadership| leadership.snapshots.tick());
-        for member in canceled.into_iter().flatten() {
-            self.consensus.report_snapshot(member, false);
-        }
+        canceled.for_each(|(member, _)| consensus.report_snapshot(member, false));
     }
 }
 

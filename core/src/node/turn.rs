@@ -1,9 +1,9 @@
 //! The turn in progress: its time and its effects.
 
-use super::integrity::hash_of;
 use crate::base::{Instant, MemberId, WaiterId};
 use crate::boundary::{Effect, Note};
-use crate::peer::{Caller, PeerMessage, PeerResponse};
+use crate::peer::{Caller, DataHash, PeerMessage, PeerResponse};
+use crate::raft::MessageError;
 use crate::read::ReadResult;
 use crate::request::Response;
 use crate::status::Status;
@@ -16,7 +16,7 @@ pub(super) struct Turn<'a> {
     pub effects: &'a mut Vec<Effect>,
     /// Whether the member has to stop, so that it ignores all further inputs.
     pub is_halted: bool,
-    /// Callers that no longer wait for a reply, until `Node::drop_abandoned` removes them everywhere.
+    /// Callers that no longer wait for a reply, until `Requests::drop_abandoned` removes them everywhere.
     pub abandoned: Vec<WaiterId>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Turn<'a> {
                 self.send(member, message);
             }
             (Caller::Login { .. } | Caller::Integrity { .. }, _) => {
-                unreachable!("`Node::reply` handles the node's own requests")
+                unreachable!("`Requests::reply` handles the node's own requests")
             }
         }
     }
@@ -62,6 +62,23 @@ impl<'a> Turn<'a> {
     pub fn halt(&mut self, why: String) {
         self.is_halted = true;
         self.effects.push(Effect::Halt { why });
+    }
+
+    /// Drops a message that no correct member sends. If it shows that this member has lost entries, the member stops.
+    pub fn refuse(&mut self, from: MemberId, error: MessageError) {
+        match error {
+            MessageError::Lie(what) => self.note(Note::PeerRefused { from, what }),
+            MessageError::LostEntries { commit, last } => self.halt_for_lost_disk(&format!(
+                "the cluster relies on this member for entry {commit}, but its log ends at {last}"
+            )),
+        }
+    }
+
+    /// Stops this member, because its data is older than the cluster knows it to be.
+    pub fn halt_for_lost_disk(&mut self, why: &str) {
+        let what =
+            "the data directory was lost or replaced; remove the member and add it again under a new id";
+        self.halt(format!("{why}: {what}"));
     }
 }
 
@@ -81,4 +98,10 @@ fn response_of(result: ReadResult) -> PeerResponse {
         ReadResult::Done(Ok(other)) => unreachable!("no member requests {other:?}"),
         ReadResult::Done(Err(status)) => PeerResponse::Refused(status),
     }
+}
+
+/// The hash in the response to a HashKV request.
+pub(super) fn hash_of(response: &Response) -> Option<DataHash> {
+    let Response::HashKv { header, hash, compact_revision, hash_revision } = *response else { return None };
+    Some(DataHash { hash, revision: hash_revision, compact_revision, newest: header.revision })
 }

@@ -63,7 +63,7 @@ impl MemberVersions {
         proposals: &mut Proposals,
         may_report: bool,
     ) {
-        let View { config, state, consensus } = view;
+        let View { config, state, consensus, .. } = view;
         if !consensus.is_booted() {
             return;
         }

@@ -26,7 +26,7 @@ fn with_history() -> (TestCluster, MemberId) {
 
 /// Changes a value on one member only, which no correct member does.
 fn alter(cluster: &mut TestCluster, member: MemberId) {
-    let kv = &mut cluster.machines.get_mut(&member).expect("a running member").node.state.kv;
+    let kv = &mut cluster.machines.get_mut(&member).expect("a running member").node.machine.state.kv;
     let mut altered = Mvcc::restore(kv.revision(), kv.compact_revision());
     for record in kv.history(0, 0) {
         let value = if record.key == b"other" { ValueRef::Copied(b"w") } else { record.value };

@@ -2,74 +2,60 @@
 
 use std::collections::BTreeMap;
 
-use super::{Node, Turn};
+use super::Requests;
 use crate::base::{Instant, MemberId};
 use crate::conf::ConfChangeKind;
 use crate::members::strict::{self, Activity};
+use crate::node::{ClusterView, Turn, View};
 use crate::peer::{Caller, PeerMessage, PeerRequest, PeerResponse};
 use crate::read::{Promotion, Question};
 use crate::request::{Identity, Response};
 use crate::status::Status;
 
-impl Node {
+impl Requests {
     /// Checks and proposes a membership change. A promotion is forwarded to the leader, which can tell whether the
     /// learner has caught up. With `--strict-reconfig-check`, the change must also leave a healthy quorum.
-    pub(super) fn change_membership(
+    pub fn change_membership(
         &mut self,
         turn: &mut Turn<'_>,
+        view: &View<'_>,
+        cluster: &ClusterView,
         caller: Caller,
         identity: Option<Identity>,
         change: ConfChangeKind,
     ) {
         if let ConfChangeKind::Promote(id) = change {
-            if !self.consensus.is_leader() {
+            if !view.consensus.is_leader() {
                 let deadline = turn.deadline;
                 self.pending.promotions.push(Promotion { caller, identity, id, deadline, is_refused: false });
-                return self.send_promotions(turn);
+                return self.send_promotions(turn, view, cluster);
             }
-            if let Err(status) = self.check_caught_up(id) {
+            if let Err(status) = check_caught_up(view, id) {
                 return turn.reply(caller, Err(status));
             }
         }
-        if self.config.admit.strict_reconfig
-            && let Err(status) = self.check_strict(turn.now, &change)
+        if view.config.admit.strict_reconfig
+            && let Err(status) = check_strict(view, cluster, turn.now, &change)
         {
             return turn.reply(caller, Err(status));
         }
-        if self.is_overloaded(0) {
+        if view.is_overloaded(0) {
             return turn.reply(caller, Err(Status::TooManyRequests));
         }
-        self.proposals.propose_change(turn, caller, identity, change, &self.state.auth);
-    }
-
-    fn check_strict(&self, now: Instant, change: &ConfChangeKind) -> Result<(), Status> {
-        let others = self.state.members.iter().map(|member| member.id);
-        let since: BTreeMap<MemberId, Instant> =
-            others.filter_map(|id| Some((id, self.cluster.connected_since(id, now)?))).collect();
-        strict::check(change, &self.state.members, &Activity { me: self.config.id(), now, since: &since })
-    }
-
-    /// On the leader: checks that a learner has nearly all entries of the log.
-    fn check_caught_up(&self, id: MemberId) -> Result<(), Status> {
-        let learner = self.consensus.matched(id).ok_or(Status::MemberNotFound)?;
-        let leader = self.consensus.matched(self.config.id()).unwrap_or_default();
-        match strict::is_caught_up(learner, leader) {
-            true => Ok(()),
-            false => Err(Status::LearnerNotReady),
-        }
+        self.proposals.propose_change(turn, caller, identity, change, &view.state.auth);
     }
 
     /// Sends waiting promotions to the leader. If this member leads by now, it checks them itself.
-    pub(super) fn send_promotions(&mut self, turn: &mut Turn<'_>) {
+    pub fn send_promotions(&mut self, turn: &mut Turn<'_>, view: &View<'_>, cluster: &ClusterView) {
         if self.pending.promotions.iter().all(|promotion| promotion.is_refused) {
             return;
         }
-        if self.consensus.is_leader() {
+        if view.consensus.is_leader() {
             let unsent = self.pending.promotions.extract_if(.., |promotion| !promotion.is_refused);
             for Promotion { caller, identity, id, .. } in unsent.collect::<Vec<_>>() {
-                self.change_membership(turn, caller, identity, ConfChangeKind::Promote(id));
+                self.change_membership(turn, view, cluster, caller, identity, ConfChangeKind::Promote(id));
             }
-        } else if let Some(leader) = self.consensus.leader() {
+        } else if let Some(leader) = view.consensus.leader() {
             for promotion in self.pending.promotions.extract_if(.., |promotion| !promotion.is_refused) {
                 let request = PeerRequest::Promote { id: promotion.id, identity: promotion.identity.clone() };
                 let number = self.reads.questions.ask(Question::Promotion(promotion));
@@ -83,10 +69,11 @@ impl Node {
     pub(super) fn on_promotion_response(
         &mut self,
         turn: &mut Turn<'_>,
+        view: &View<'_>,
         promotion: Promotion,
         response: &PeerResponse,
     ) {
-        let header = self.state.membership_header();
+        let header = view.state.membership_header();
         match response {
             PeerResponse::Promoted { members } => {
                 let members = members.clone();
@@ -99,9 +86,9 @@ impl Node {
 
     /// On each tick: allows refused promotions to be sent again, and ends those whose deadline has passed.
     /// Source: etcd 3.7.4 server/etcdserver/server.go (PromoteMember).
-    pub(super) fn expire_promotions(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn expire_promotions(&mut self, turn: &mut Turn<'_>, has_leader: bool) {
         self.pending.promotions.iter_mut().for_each(|promotion| promotion.is_refused = false);
-        let (now, has_leader) = (turn.now, self.consensus.leader().is_some());
+        let now = turn.now;
         let status = if has_leader { Status::Timeout } else { Status::NoLeader };
         for promotion in self.pending.promotions.extract_if(.., |promotion| promotion.deadline <= now) {
             turn.reply(promotion.caller, Err(status));
@@ -112,5 +99,27 @@ impl Node {
             let Question::Promotion(promotion) = question else { unreachable!("selected above") };
             turn.reply(promotion.caller, Err(status));
         }
+    }
+}
+
+fn check_strict(
+    view: &View<'_>,
+    cluster: &ClusterView,
+    now: Instant,
+    change: &ConfChangeKind,
+) -> Result<(), Status> {
+    let others = view.state.members.iter().map(|member| member.id);
+    let since: BTreeMap<MemberId, Instant> =
+        others.filter_map(|id| Some((id, cluster.connected_since(id, now)?))).collect();
+    strict::check(change, &view.state.members, &Activity { me: view.config.id(), now, since: &since })
+}
+
+/// On the leader: checks that a learner has nearly all entries of the log.
+fn check_caught_up(view: &View<'_>, id: MemberId) -> Result<(), Status> {
+    let learner = view.consensus.matched(id).ok_or(Status::MemberNotFound)?;
+    let leader = view.consensus.matched(view.config.id()).unwrap_or_default();
+    match strict::is_caught_up(learner, leader) {
+        true => Ok(()),
+        false => Err(Status::LearnerNotReady),
     }
 }

@@ -1,10 +1,9 @@
-//! Authentication: tokens, logins, password hashing, and inputs whose token belongs to an entry that is not applied
-//! yet.
+//! Authentication: tokens, logins, and the hashing of passwords.
 
 use std::collections::BTreeMap;
 
-use super::pending::Until;
-use super::{ClientCommand, Node, Turn};
+use super::Turn;
+use super::proposals::ClientCommand;
 use crate::auth::{Auth, AuthEvent, Tokens, token_index, token_prefix};
 use crate::base::{Instant, LogIndex, StreamId, WaiterId};
 use crate::boundary::{Effect, Input, StreamOp, WatchCreate};
@@ -13,6 +12,7 @@ use crate::peer::Caller;
 use crate::permit;
 use crate::read::ReadResult;
 use crate::request::{Credentials, Identity, RangeRequest, Response, Secret};
+use crate::state::State;
 use crate::status::Status;
 
 /// Authentication data of one member. Not replicated.
@@ -99,10 +99,38 @@ impl Authentication {
         })
     }
 
+    /// The user of a simple token, without renewing the token.
+    pub fn user_of_token(&self, token: &Secret) -> Option<&str> {
+        self.tokens.peek(token)
+    }
+
+    /// The entry that has to be applied before the credentials of an input can be checked, if it is not applied yet.
+    pub fn needed_entry(&self, input: &Input, state: &State) -> Option<LogIndex> {
+        let credentials = match input {
+            Input::Client { credentials, .. } => credentials,
+            Input::Stream { op: StreamOp::Create(_), stream } => self.streams.get(stream)?,
+            _ => return None,
+        };
+        match credentials {
+            Credentials::Token(token) if state.auth.is_enabled() => {
+                token_index(token).filter(|index| *index > state.applied)
+            }
+            _ => None,
+        }
+    }
+
+    pub fn open_stream(&mut self, stream: StreamId, credentials: Credentials) {
+        self.streams.insert(stream, credentials);
+    }
+
+    pub fn close_stream(&mut self, stream: StreamId) {
+        self.streams.remove(&stream);
+    }
+
     /// Checks that the user may read the whole range. This happens once: a watcher continues even if the permission is
     /// revoked later.
     /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/watch.go (isWatchPermitted).
-    fn check_watch(
+    pub fn check_watch(
         &mut self,
         now: Instant,
         stream: StreamId,
@@ -216,80 +244,5 @@ impl Authentication {
     /// On each tick: removes tokens that have not been used for their time to live.
     pub fn expire_tokens(&mut self, now: Instant) {
         self.tokens.expire(now);
-    }
-}
-
-impl Node {
-    /// The user of a simple token, for audit records.
-    pub fn user_of_token(&self, token: &Secret) -> Option<&str> {
-        self.authentication.tokens.peek(token)
-    }
-
-    /// The entry that has to be applied before credentials can be checked, if it is not applied yet.
-    fn needed_entry(&self, credentials: &Credentials) -> Option<LogIndex> {
-        match credentials {
-            Credentials::Token(token) if self.state.auth.is_enabled() => {
-                token_index(token).filter(|index| *index > self.state.applied)
-            }
-            _ => None,
-        }
-    }
-
-    /// How long an input has to wait, if it does.
-    pub(super) fn delay_of(&mut self, turn: &Turn<'_>, input: &Input) -> Option<Until> {
-        if !self.consensus.is_booted() && matches!(input, Input::Client { .. } | Input::Stream { .. }) {
-            return Some(Until::Booted);
-        }
-        let index = match input {
-            Input::Client { credentials, .. } => self.needed_entry(credentials),
-            Input::Stream { op: StreamOp::Close, stream } => {
-                self.pending.close_stream(*stream);
-                None
-            }
-            Input::Stream { op, stream } => {
-                let credentials = self.authentication.streams.get(stream);
-                let credentials = credentials.filter(|_| matches!(op, StreamOp::Create(_)));
-                let needed = credentials.and_then(|credentials| self.needed_entry(credentials));
-                // Operations of one watch stream keep their order.
-                needed.max(self.pending.entry_of_stream(*stream))
-            }
-            _ => None,
-        };
-        let deadline = turn.deadline;
-        index.map(|index| Until::Applied { index, deadline })
-    }
-
-    /// Continues inputs whose entry has been applied, or whose deadline has passed.
-    pub(super) fn resume_inputs(&mut self, turn: &mut Turn<'_>) {
-        for input in self.pending.take_applied(self.state.applied, turn.now) {
-            match input {
-                Input::Client { waiter, credentials, request } => {
-                    self.on_client(turn, waiter, &credentials, request);
-                }
-                Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
-                _ => unreachable!("only requests and streams have credentials"),
-            }
-        }
-    }
-
-    /// Handles an operation on a watch stream.
-    pub(super) fn on_stream(&mut self, now: Instant, stream: StreamId, op: StreamOp) {
-        let term = self.state.applied_term.0;
-        match &op {
-            StreamOp::Open { credentials } => {
-                self.authentication.streams.insert(stream, credentials.clone());
-                return;
-            }
-            StreamOp::Close => {
-                self.authentication.streams.remove(&stream);
-            }
-            StreamOp::Create(create) => {
-                if let Err(status) = self.authentication.check_watch(now, stream, create, &self.state.auth) {
-                    return self.watch.refuse(stream, create, status, &self.state.kv, term);
-                }
-            }
-            StreamOp::Cancel { .. } | StreamOp::Progress | StreamOp::Credit { .. } => {}
-        }
-        self.watch.on_op(stream, op, now, &self.state.kv, term);
     }
 }

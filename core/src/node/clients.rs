@@ -1,0 +1,85 @@
+//! Passes the requests and the watch streams of clients to the parts that serve them.
+
+use super::pending::Event;
+use super::proposals::ClientCommand;
+use super::{Node, Turn, View};
+use crate::admit::Admitted;
+use crate::base::{Instant, StreamId, WaiterId};
+use crate::boundary::{Input, StreamOp};
+use crate::peer::Caller;
+use crate::read::{Query, Read};
+use crate::request::{Credentials, Request, Response};
+use crate::status::Status;
+
+impl Node {
+    pub(super) fn on_client(
+        &mut self,
+        turn: &mut Turn<'_>,
+        waiter: WaiterId,
+        credentials: &Credentials,
+        request: Request,
+    ) {
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
+        let (requests, caller, deadline) = (&mut self.requests, Caller::Local(waiter), turn.deadline);
+        let (admitted, identity) = match requests.admit(turn, view, credentials, request) {
+            Ok(admitted) => admitted,
+            Err(Status::NoSpace) => return requests.refuse_for_space(turn, view, caller),
+            Err(status) => return turn.reply(caller, Err(status)),
+        };
+        match admitted {
+            Admitted::Local(query) => requests.reads.local(Read { caller, query, identity, deadline }),
+            Admitted::Linearizable(query) => {
+                requests.reads.linearizable(Read { caller, query, identity, deadline });
+            }
+            Admitted::Propose { action, physical } => {
+                requests.propose(turn, view, caller, ClientCommand { action, identity, physical });
+            }
+            Admitted::HashPassword { password, change } => {
+                requests.authentication.hash_password(turn, waiter, identity, password, change);
+            }
+            Admitted::Login { name, password } => {
+                let caller = requests.authentication.log_in(waiter, name, password);
+                requests.reads.linearizable(Read { caller, query: Query::Barrier, identity: None, deadline });
+            }
+            Admitted::Conf(change) => {
+                requests.change_membership(turn, view, &self.cluster, caller, identity, change);
+            }
+            Admitted::HandOver => self.hand_over(turn, caller),
+            Admitted::MoveLeader { target } => self.move_leader(turn, caller, target),
+            Admitted::Status => turn.reply(caller, Ok(Response::Status(self.status()))),
+            Admitted::Defragment => {
+                requests.pending.wait(caller, Event::Defragmented, Ok(Response::Defragment), None);
+            }
+        }
+    }
+
+    /// Handles an operation on a watch stream.
+    pub(super) fn on_stream(&mut self, now: Instant, stream: StreamId, op: StreamOp) {
+        let (state, authentication) = (&self.machine.state, &mut self.requests.authentication);
+        let term = state.applied_term.0;
+        match &op {
+            StreamOp::Open { credentials } => return authentication.open_stream(stream, credentials.clone()),
+            StreamOp::Close => authentication.close_stream(stream),
+            StreamOp::Create(create) => {
+                if let Err(status) = authentication.check_watch(now, stream, create, &state.auth) {
+                    return self.watch.refuse(stream, create, status, &state.kv, term);
+                }
+            }
+            StreamOp::Cancel { .. } | StreamOp::Progress | StreamOp::Credit { .. } => {}
+        }
+        self.watch.on_op(stream, op, now, &state.kv, term);
+    }
+
+    /// Continues inputs whose entry has been applied, or whose deadline has passed.
+    pub(super) fn resume_inputs(&mut self, turn: &mut Turn<'_>) {
+        for input in self.requests.pending.take_applied(self.machine.state.applied, turn.now) {
+            match input {
+                Input::Client { waiter, credentials, request } => {
+                    self.on_client(turn, waiter, &credentials, request);
+                }
+                Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
+                _ => unreachable!("only requests and streams have credentials"),
+            }
+        }
+    }
+}

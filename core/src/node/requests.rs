@@ -1,0 +1,242 @@
+//! The requests that this member has accepted and not responded to yet: of clients, of other members, and its own.
+
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
+
+use super::authentication::Authentication;
+use super::pending::{Event, Pending, Until};
+use super::proposals::{ClientCommand, Proposals};
+use super::quota::is_full;
+use super::{ClusterView, Config, Turn, View};
+use crate::admit::{AdmitConfig, Admitted, admit, raise_alarm};
+use crate::base::{LogIndex, MemberId, WaiterId};
+use crate::boundary::{Input, StreamOp};
+use crate::command::Action;
+use crate::lease::Deadlines;
+use crate::peer::{Caller, DataHash};
+use crate::raft::Consensus;
+use crate::read::{ReadResult, Reads};
+use crate::request::{Alarm, Credentials, Identity, Request, Response};
+use crate::state::State;
+use crate::status::Status;
+
+mod membership;
+mod remote;
+
+/// All requests, by what they wait for.
+pub(super) struct Requests {
+    /// The log.
+    pub proposals: Proposals,
+    /// A read index, the response of another member, or their turn to be executed.
+    pub reads: Reads,
+    /// An event on this member.
+    pub pending: Pending,
+    /// The hash or the check of a password.
+    pub authentication: Authentication,
+    /// Results for the corruption checks, which take them on the next tick.
+    pub hash_results: Vec<HashResult>,
+    /// Chooses the ids of new leases.
+    rng: ChaCha8Rng,
+}
+
+/// The result of a request that a corruption check has made.
+pub(super) enum HashResult {
+    /// A read on this member, for the comparison with this number.
+    Own {
+        round: u64,
+        result: ReadResult,
+    },
+    Peer {
+        member: MemberId,
+        hash: DataHash,
+    },
+}
+
+impl Requests {
+    /// `epoch` identifies this run of the member. `last_index`: the end of the log at its start.
+    pub fn new(config: &Config, epoch: u64, last_index: LogIndex, seed: u64) -> Requests {
+        Requests {
+            proposals: Proposals::new(config.id(), epoch),
+            reads: Reads::default(),
+            pending: Pending::default(),
+            authentication: Authentication::new(config.auth_token_ttl_ns, last_index),
+            hash_results: Vec::new(),
+            rng: ChaCha8Rng::seed_from_u64(seed),
+        }
+    }
+
+    /// Identifies this run of the member in its proposals, and in its requests to other members.
+    pub fn epoch(&self) -> u64 {
+        self.proposals.epoch
+    }
+
+    /// How long an input has to wait, if it does.
+    pub fn delay_of(&mut self, turn: &Turn<'_>, view: &View<'_>, input: &Input) -> Option<Until> {
+        if !view.consensus.is_booted() && matches!(input, Input::Client { .. } | Input::Stream { .. }) {
+            return Some(Until::Booted);
+        }
+        if let Input::Stream { op: StreamOp::Close, stream } = input {
+            self.pending.close_stream(*stream);
+        }
+        let needed = self.authentication.needed_entry(input, view.state);
+        let index = match input {
+            // Operations of one watch stream keep their order.
+            Input::Stream { stream, .. } => needed.max(self.pending.entry_of_stream(*stream)),
+            _ => needed,
+        };
+        index.map(|index| Until::Applied { index, deadline: turn.deadline })
+    }
+
+    /// Checks the request of a client, and returns how to serve it, and its user.
+    pub fn admit(
+        &mut self,
+        turn: &Turn<'_>,
+        view: &View<'_>,
+        credentials: &Credentials,
+        request: Request,
+    ) -> Result<(Admitted, Option<Identity>), Status> {
+        if view.is_learner() && !request.is_served_by_learner() {
+            return Err(Status::NotSupportedForLearner);
+        }
+        let authenticated = self.authentication.identify(turn.now, credentials, &view.state.auth);
+        let identity = authenticated.as_ref().map(Option::as_ref).map_err(|status| *status);
+        let quota_bytes = view.machine.quota_bytes(view.config);
+        let config = AdmitConfig { quota_bytes, ..view.config.admit.clone() };
+        let admitted = admit(request, identity, &config, view.state, &mut self.rng)?;
+        if must_wait_for_disk(&admitted, view.consensus) {
+            return Err(Status::DiskStalled);
+        }
+        Ok((admitted, authenticated.unwrap_or_default()))
+    }
+
+    /// Refuses a request that needs more space than this member has, as soon as its alarm is in the state. A client that
+    /// then lists the alarms has to find this one: tools disarm the alarms that they find.
+    /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/quota.go (check).
+    pub fn refuse_for_space(&mut self, turn: &Turn<'_>, view: &View<'_>, caller: Caller) {
+        if !is_full(view.state, view.config.id()) {
+            self.proposals.propose_own(turn, raise_alarm(view.config.id(), Alarm::NoSpace));
+        }
+        let timeout = Some((turn.deadline, Status::NoSpace));
+        self.pending.wait(caller, Event::NoSpaceAlarm, Err(Status::NoSpace), timeout);
+    }
+
+    /// Proposes a command of a client, unless too many entries wait to be applied or the request is too large.
+    pub fn propose(&mut self, turn: &mut Turn<'_>, view: &View<'_>, caller: Caller, command: ClientCommand) {
+        let is_revocation = matches!(command.action, Action::LeaseRevoke { .. });
+        let extra = if is_revocation { view.config.limits.revokes_max } else { 0 };
+        let bytes_max = view.config.admit.request_bytes_max;
+        let result = match view.is_overloaded(extra) {
+            true => Err(Status::TooManyRequests),
+            false => self.proposals.propose_for_client(turn, caller, command, &view.state.auth, bytes_max),
+        };
+        if let Err(status) = result {
+            self.reply(turn, view.state, caller, Err(status));
+        }
+    }
+
+    /// Responds to the caller of this member's proposal number `counter`, which was applied.
+    pub fn on_applied(
+        &mut self,
+        turn: &mut Turn<'_>,
+        state: &State,
+        counter: u64,
+        result: Option<Result<Response, Status>>,
+    ) {
+        let Some(waiting) = self.proposals.take_waiting(counter) else { return };
+        let (Some(caller), Some(result)) = (waiting.caller, result) else { return };
+        if waiting.physical && state.kv.is_compacting() {
+            self.pending.wait(caller, Event::Compacted, result, None);
+        } else {
+            self.reply(turn, state, caller, result);
+        }
+    }
+
+    /// Executes the reads that are ready, up to the work limit of a turn. Only a leader has `deadlines` of leases.
+    pub fn execute_reads(&mut self, turn: &mut Turn<'_>, view: &View<'_>, deadlines: Option<&mut Deadlines>) {
+        let mut work = view.config.limits.work_max;
+        let mut results = Vec::new();
+        self.reads.step(&view.machine.read_context(turn.now), deadlines, &mut work, &mut results);
+        self.reply_all(turn, view.state, results);
+    }
+
+    /// Repeats the requests and proposals that the old leader may have lost, and responds to the callers that waited for
+    /// the new one.
+    pub fn on_leader_changed(&mut self, turn: &mut Turn<'_>, state: &State, leader: Option<MemberId>) {
+        if leader.is_some() {
+            self.proposals.repeat();
+        }
+        let mut results = Vec::new();
+        self.reads.on_leader_changed(&mut results);
+        self.reply_all(turn, state, results);
+        if let Some(leader) = leader {
+            self.pending.on_event(turn, Event::Leads(leader));
+        }
+    }
+
+    /// On each tick: ends all requests whose deadline has passed.
+    pub fn expire(&mut self, turn: &mut Turn<'_>, view: &View<'_>, cluster: &ClusterView) {
+        let has_leader = view.consensus.leader().is_some();
+        let mut results = Vec::new();
+        self.reads.on_tick(turn.now, has_leader, &mut results);
+        self.reply_all(turn, view.state, results);
+        for (caller, status) in self.proposals.expire(turn.now, cluster, &view.state.members) {
+            self.reply(turn, view.state, caller, Err(status));
+        }
+        self.pending.expire(turn);
+        self.expire_promotions(turn, has_leader);
+        self.authentication.expire_tokens(turn.now);
+    }
+
+    /// Removes callers that no longer wait. One pass serves all of them: when a thousand clients time out together, a
+    /// pass for each would block the node.
+    pub fn drop_abandoned(&mut self, turn: &mut Turn<'_>) {
+        if turn.abandoned.is_empty() {
+            return;
+        }
+        turn.abandoned.sort_unstable();
+        let is_gone = |waiter: WaiterId| turn.abandoned.binary_search(&waiter).is_ok();
+        self.reads.abandon(is_gone);
+        self.proposals.abandon(is_gone);
+        self.pending.abandon(is_gone);
+        turn.abandoned.clear();
+    }
+
+    /// Passes the result of a proposal or a read to its caller, which may be a part of this node.
+    pub fn reply(
+        &mut self,
+        turn: &mut Turn<'_>,
+        state: &State,
+        caller: Caller,
+        result: Result<Response, Status>,
+    ) {
+        self.reply_all(turn, state, [(caller, ReadResult::Done(result))]);
+    }
+
+    fn reply_all(
+        &mut self,
+        turn: &mut Turn<'_>,
+        state: &State,
+        results: impl IntoIterator<Item = (Caller, ReadResult)>,
+    ) {
+        for (caller, result) in results {
+            match caller {
+                Caller::Login { job } => self.authentication.on_login_result(turn, job, result, &state.auth),
+                Caller::Integrity { round } => self.hash_results.push(HashResult::Own { round, result }),
+                Caller::Local(_) | Caller::Peer { .. } => turn.reply_to_read(caller, result),
+            }
+        }
+    }
+}
+
+/// Whether the response would have to wait for a stalled disk while another voter could serve the request.
+fn must_wait_for_disk(admitted: &Admitted, consensus: &Consensus) -> bool {
+    let needs_log = matches!(
+        admitted,
+        Admitted::Linearizable(_)
+            | Admitted::Propose { .. }
+            | Admitted::Conf(_)
+            | Admitted::Login { .. }
+            | Admitted::HashPassword { .. }
+    );
+    needs_log && consensus.is_stalled() && !consensus.is_sole_voter()
+}

@@ -1,0 +1,142 @@
+//! The state machine: the replicated state, and all work that changes it on this member.
+
+use std::collections::VecDeque;
+
+use super::quota::Quota;
+use super::replay::Replay;
+use super::{Config, Proposals, Turn};
+use crate::apply::{Applied, Applier, Change, Unreadable};
+use crate::base::Instant;
+use crate::boundary::Note;
+use crate::mvcc::{CompactionHash, CompactionHashes};
+use crate::raft::Committed;
+use crate::read::ReadContext;
+use crate::state::State;
+use crate::txn::complete_deletion;
+
+/// The replicated state, and what this member derives from its changes.
+pub(super) struct StateMachine {
+    /// Other parts of the node only read it.
+    pub state: State,
+    applier: Applier,
+    /// The hashes of the data at compactions.
+    pub hashes: CompactionHashes,
+    pub replay: Replay,
+    quota: Quota,
+}
+
+impl StateMachine {
+    pub fn new(state: State, replay: Replay, config: &Config) -> StateMachine {
+        StateMachine {
+            applier: Applier::new(config.state_version_max),
+            hashes: CompactionHashes::default(),
+            replay,
+            quota: Quota::new(state.kv.bytes()),
+            state,
+        }
+    }
+
+    /// Continues with the partly applied entry, or with the next one of `committed`. Returns `None` when `work` is used
+    /// up or there are no more entries.
+    pub fn apply_next(
+        &mut self,
+        config: &Config,
+        committed: &mut VecDeque<Committed>,
+        work: &mut u32,
+    ) -> Result<Option<Applied>, Unreadable> {
+        let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
+        if let Change::Compacted { revision, before, is_clean: true } = applied.change {
+            self.hashes.begin(revision, before);
+        }
+        self.track_size();
+        if matches!(applied.result, Some(Ok(_))) {
+            self.quota.on_applied(
+                self.applier.needed_bytes(),
+                self.quota_bytes(config),
+                self.state.kv.bytes(),
+            );
+        }
+        Ok(Some(applied))
+    }
+
+    /// Whether an entry is partly applied.
+    pub fn is_applying(&self) -> bool {
+        self.applier.is_busy()
+    }
+
+    /// Replaces the state with one that a leader has sent.
+    pub fn replace_state(&mut self, state: State) {
+        assert!(state.applied > self.state.applied, "the applied index never decreases");
+        self.state = state;
+        self.applier.reset();
+        self.hashes.clear();
+        self.track_size();
+    }
+
+    pub fn read_context(&self, now: Instant) -> ReadContext<'_> {
+        ReadContext { now, state: &self.state, hashes: &self.hashes, is_applying: self.is_applying() }
+    }
+
+    /// Whether a deletion or the hash of a compaction is incomplete.
+    pub fn has_work(&self) -> bool {
+        self.hashes.is_running() || self.state.kv.is_deleting()
+    }
+
+    /// Continues to write the tombstones of a large deletion.
+    pub fn write_tombstones(&mut self, work: u32) {
+        if self.state.kv.is_deleting() {
+            // A tombstone costs about twice as much as a visited key.
+            complete_deletion(&mut self.state.kv, &mut self.state.leases, &mut work.div_ceil(2));
+            self.track_size();
+        }
+    }
+
+    /// Continues a compaction: first computes the hash of the compacted history, and then removes it if `may_remove`.
+    pub fn compact(&mut self, turn: &mut Turn<'_>, mut work: u32, may_remove: bool) {
+        if let Some(compaction) = self.hashes.step(&self.state.kv, &mut work)
+            && !self.replay.has_compacted(compaction.revision)
+        {
+            let CompactionHash { revision, compact_revision, hash } = compaction;
+            turn.note(Note::CompactionHash { revision, compact_revision, hash });
+        }
+        if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(&mut work) {
+            let revision = self.state.kv.compact_revision();
+            if !self.replay.has_compacted(revision) {
+                turn.note(Note::Compacted { revision });
+            }
+        }
+        if !self.state.kv.is_compacting()
+            && let Some(reported_bytes) = self.replay.end_compacting()
+        {
+            self.quota.size_bytes = reported_bytes.max(self.state.kv.bytes());
+        }
+    }
+
+    /// This member's quota. It is not enforced during a replay: until the compactions of earlier runs are repeated, the
+    /// data is larger than it was.
+    pub fn quota_bytes(&self, config: &Config) -> Option<u64> {
+        config.admit.quota_bytes.filter(|_| self.replay.is_done())
+    }
+
+    /// Proposes this member's NOSPACE alarm if an applied entry has exceeded its quota.
+    pub fn raise_due_alarm(&mut self, turn: &Turn<'_>, config: &Config, proposals: &mut Proposals) {
+        self.quota.raise_due_alarm(turn, config.admit.quota_bytes, &self.state, config.id(), proposals);
+    }
+
+    /// The size of the database: the maximum size of the data since the last defragmentation.
+    pub fn db_size_bytes(&self) -> u64 {
+        self.replay.reported_bytes().unwrap_or(self.quota.size_bytes.max(self.state.kv.bytes()))
+    }
+
+    /// Lowers the size of the database to that of the data.
+    pub fn defragment(&mut self) {
+        self.quota.size_bytes = self.state.kv.bytes();
+    }
+
+    /// Updates the size of the database. During a replay, the data passes through outdated sizes, which do not count.
+    fn track_size(&mut self) {
+        if self.replay.is_done() {
+            self.quota.size_bytes = self.quota.size_bytes.max(self.state.kv.bytes());
+        }
+    }
+}
