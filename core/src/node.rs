@@ -3,7 +3,7 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use crate::base::{Instant, MemberId};
+use crate::base::{Instant, LogIndex, MemberId};
 use crate::boundary::{Effect, Effects, Input};
 use crate::peer::PeerMessage;
 use crate::raft::Consensus;
@@ -295,6 +295,14 @@ impl Node {
             || self.checkpoint.has_work()
             || leadership.is_some_and(|leadership| leadership.deadlines.wants_reset())
             || (self.consensus.is_leader() && self.requests.proposals.has_queued(may_change))
+    }
+
+    /// Reports that the checkpoint file at `index` is damaged or missing, so that the next turns write a new one. Optional:
+    /// `checkpoint::Scrub` finds such files. The report must keep its order with the completions of `CheckpointStep::End`.
+    ///
+    /// This is not an `Input`, because a new variant would break programs that match all of them.
+    pub fn report_damaged_checkpoint(&mut self, index: LogIndex) {
+        self.checkpoint.on_damaged(index);
     }
 
     /// Identifies this run of the process in the ids of its proposals. Rises with each restart.

@@ -65,6 +65,13 @@ groups:
           summary: 'The disk of {{ $labels.instance }} of {{ $labels.job }} does not return a write. It is full, broken, or hangs.'
           runbook: docs/troubleshooting.md#slow-requests
 
+      - alert: HoldfastCheckpointDamaged
+        expr: holdfast_disk_damaged_checkpoints_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has found a damaged checkpoint on its disk since it started.'
+          runbook: docs/troubleshooting.md#a-checkpoint-is-damaged
+
       - alert: etcdHighFsyncDurations
         expr: instance:etcd_disk_wal_fsync_duration_seconds:p99 > 0.5
         for: 10m

@@ -15,6 +15,7 @@ tests:
       - { series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a:2379"}', values: '1+0x20 4+0x40' }
       - { series: 'etcd_server_proposals_failed_total{job="etcd", instance="a:2379"}', values: '0+0x20 5+0x40' }
       - { series: 'holdfast_disk_stalled{job="etcd", instance="a:2379"}', values: '0+0x20 1 0+0x40' }
+      - { series: 'holdfast_disk_damaged_checkpoints_total{job="etcd", instance="a:2379"}', values: '0+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="0.256"}', values: '0+60x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
       - { series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a:2379"}', values: '790+0x60' }
@@ -45,6 +46,7 @@ tests:
       - { series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a:2379"}', values: '0+1x60' }
       - { series: 'etcd_server_proposals_failed_total{job="etcd", instance="a:2379"}', values: '0+2x60' }
       - { series: 'holdfast_disk_stalled{job="etcd", instance="a:2379"}', values: '1+0x60' }
+      - { series: 'holdfast_disk_damaged_checkpoints_total{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="1"}', values: '0+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="2"}', values: '0+60x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
@@ -106,6 +108,13 @@ tests:
             exp_annotations:
               summary: 'The disk of a:2379 of etcd does not return a write. It is full, broken, or hangs.'
               runbook: docs/troubleshooting.md#slow-requests
+      - alertname: HoldfastCheckpointDamaged
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'Member a:2379 of etcd has found a damaged checkpoint on its disk since it started.'
+              runbook: docs/troubleshooting.md#a-checkpoint-is-damaged
       - alertname: etcdHighFsyncDurations
         eval_time: 30m
         exp_alerts:

@@ -106,6 +106,7 @@ pub struct DiskMetrics {
     pub wal_write_bytes: IntGauge,
     /// 1 while a write of the log has been pending for at least an election timeout.
     pub stalled: IntGauge,
+    pub damaged_checkpoints: IntCounter,
     commit_seconds: Histogram,
     snapshot_seconds: Histogram,
     save_seconds: Histogram,
@@ -478,6 +479,10 @@ impl DiskMetrics {
             stalled: registrar.gauge(
                 "holdfast_disk_stalled",
                 "1 while the disk has not returned a write of the log for an election timeout or longer, 0 otherwise.",
+            ),
+            damaged_checkpoints: registrar.counter(
+                "holdfast_disk_damaged_checkpoints_total",
+                "Times that the member found one of its checkpoint files damaged, unreadable or missing.",
             ),
             commit_seconds: registrar.histogram(
                 "etcd_disk_backend_commit_duration_seconds",

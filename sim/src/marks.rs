@@ -87,6 +87,8 @@ marks! {
     WriteThroughFollower,
     /// A restarted member loaded a checkpoint that it had written before.
     CheckpointRestored,
+    /// A running member found a damaged checkpoint, and later kept only intact ones.
+    DamagedCheckpointReplaced,
     /// A restarted member applied entries while it read its log.
     AppliedDuringRecovery,
     /// A client changed to another member.

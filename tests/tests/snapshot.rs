@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_tests::etcd::{etcdutl, real_etcd};
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, built, http_get};
 use tempfile::TempDir;
 
 /// Result of a command: standard output, standard error and exit code.
@@ -193,6 +193,39 @@ fn restored_data_equals_the_saved_and_survives_sigkill() {
     let endpoint = format!("--endpoints={}", bumped.endpoint());
     let old = run(&bench.ctl, bench.path(), &[&endpoint, "get", "k2", "--rev=100"]);
     assert!(old.err.contains("required revision has been compacted"), "{}", old.err);
+}
+
+/// A restored member has a single checkpoint and no log before it, so without the scrub it could not start again.
+#[test]
+fn running_member_replaces_its_only_checkpoint_when_a_bit_flips() {
+    let bench = Bench::new();
+    let server = Server::start(Program::holdfast(), bench.path(), &[]);
+    bench.fill(&server);
+    bench.run_holdfastctl(&server, "snapshot save s.db");
+    let mut restored = bench.restore(&bench.utl, "s.db", Program::holdfast(), &[]);
+    let mut files = fs::read_dir(restored.directory().join("member/ckpt")).expect("it was restored");
+    let file = files.next().expect("there is a checkpoint").expect("the directory is readable");
+    let mut bytes = fs::read(file.path()).expect("the checkpoint is readable");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    restored.spawn();
+    restored.wait_ready();
+    fs::write(file.path(), bytes).expect("the checkpoint is writable");
+
+    let began = Instant::now();
+    while !restored.log().contains("saved snapshot") {
+        assert!(began.elapsed() < Duration::from_secs(60), "{}", restored.log_tail());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let log = restored.log();
+    let line = log.lines().find(|line| line.contains("a snapshot is damaged")).expect("the damage is logged");
+    assert!(line.contains(&format!("ckpt/{}: ", file.file_name().display())), "{line}");
+    let metrics = http_get(restored.client_port, "/metrics").expect("the member serves");
+    assert!(metrics.contains("\nholdfast_disk_damaged_checkpoints_total 1\n"), "{metrics}");
+    restored.kill();
+    restored.spawn();
+    restored.wait_ready();
+    assert_eq!(bench.view(&restored), bench.view(&server));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The names of checkpoint files, and the disk operations that write them.
 //!
 //! A checkpoint is written to a temporary file, flushed and renamed, and then its directory is flushed. So a file with
-//! a final name is complete. The newest two are kept, and the log reaches back to the older one.
+//! a final name is complete. The newest two that are not known to be damaged are kept, and the log reaches back to the
+//! older one.
 
 use bytes::Bytes;
 
@@ -43,7 +44,7 @@ pub enum CheckpointStep {
     /// Append the next chunk of the file, `bytes`.
     Piece { bytes: Bytes },
     /// Append the last `bytes`, flush the file, rename it to its final name, and flush the directory. Then remove all
-    /// checkpoints except for the newest two.
+    /// damaged checkpoints, and all others except for the newest two.
     End { bytes: Bytes },
     /// Cancel the checkpoint and remove its temporary file.
     Abort,
@@ -54,6 +55,8 @@ pub enum CheckpointStep {
 pub struct Checkpoints {
     /// Oldest first.
     indexes: Vec<LogIndex>,
+    /// Those that the next finished checkpoint replaces.
+    damaged: Vec<LogIndex>,
     /// Temporary files of an earlier run.
     temporaries: Vec<String>,
     writing: Option<Writing>,
@@ -72,7 +75,23 @@ impl Checkpoints {
     /// `indexes`: valid checkpoints on disk. `temporaries`: temporary files on disk.
     pub fn new(mut indexes: Vec<LogIndex>, temporaries: Vec<String>) -> Checkpoints {
         indexes.sort();
-        Checkpoints { indexes, temporaries, writing: None, ended: None }
+        Checkpoints { indexes, damaged: Vec::new(), temporaries, writing: None, ended: None }
+    }
+
+    /// The checkpoints that are kept, oldest first.
+    pub fn indexes(&self) -> impl Iterator<Item = LogIndex> {
+        self.indexes.iter().copied()
+    }
+
+    /// Whether a checkpoint has begun, and has been neither finished nor aborted.
+    pub fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// The checkpoint at `index` is damaged. It is only removed when the next one is finished: the report may be wrong,
+    /// and without the file, a start could not name what is lost.
+    pub fn on_damaged(&mut self, index: LogIndex) {
+        self.damaged.push(index);
     }
 
     /// Operations that remove the temporary files of an earlier run.
@@ -106,6 +125,10 @@ impl Checkpoints {
                     DiskOp::SyncDir { dir: DIR },
                 ];
                 self.indexes.retain(|kept| *kept != index);
+                for damaged in self.indexes.extract_if(.., |kept| self.damaged.contains(kept)) {
+                    ops.push(DiskOp::Remove { file: checkpoint_file(damaged) });
+                }
+                self.damaged.clear();
                 self.indexes.push(index);
                 self.ended = Some(index);
                 while self.indexes.len() > KEPT {

@@ -1,13 +1,15 @@
 //! The format of checkpoint files: a header, records with a checksum each, and a footer with a checksum of everything.
 //!
 //! `snapshot` defines the contents of the records. Nothing here performs I/O: `Writer` fills buffers, `Reader` receives
-//! the bytes of a file, and `files` plans the operations on the disk.
+//! the bytes of a file, `files` plans the operations on the disk, and `Scrub` checks the files that are there.
 
 pub mod files;
 mod format;
+mod scrub;
 
 pub use files::{CheckpointStep, Checkpoints};
 pub use format::{Fault, Header, Reader, Record, Writer};
+pub use scrub::{DamageCause, DamagedCheckpoint, Scrub};
 
 #[cfg(test)]
 mod tests;

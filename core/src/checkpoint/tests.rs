@@ -2,6 +2,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::files::{Checkpoints, checkpoint_file};
 use super::format::{Fault, Header, RECORD_HEADER_LEN, Reader, Record, Writer};
+use super::scrub::Scrub;
 use crate::base::{ClusterId, LogIndex, MemberId, Term};
 use crate::boundary::CheckpointStep;
 use crate::disk::DiskOp;
@@ -105,4 +106,51 @@ fn error_contains_the_offset_of_a_damaged_record() {
         let offset = (body - RECORD_HEADER_LEN) as u64;
         assert_eq!(read(&bytes, 64), Err(Fault::RecordDamaged { offset }));
     }
+}
+
+/// The damage that a scrub reports in two checkpoints, of which the older one is intact. `None`: the newer one is missing.
+fn scrub(newer: Option<&[u8]>, chunk_bytes: u64) -> Vec<String> {
+    let (older, newer_path) = (file(), checkpoint_file(HEADER.index));
+    let contents = |path: &str| if path == newer_path { newer } else { Some(&older[..]) };
+    let checkpoints = Checkpoints::new(vec![LogIndex(20), HEADER.index], Vec::new());
+    let mut scrub = Scrub::new(&checkpoints, |path| contents(path).map(|bytes| bytes.len() as u64));
+    let (mut reports, mut older_bytes) = (Vec::new(), 0);
+    while !scrub.is_finished() {
+        let result = scrub.step(chunk_bytes, |path, offset, len| {
+            older_bytes += if path == newer_path { 0 } else { len };
+            let bytes = &contents(path).expect("the file exists")[offset as usize..][..len as usize];
+            Ok::<_, &str>(Bytes::copy_from_slice(bytes))
+        });
+        reports.extend(result.err().map(|damaged| damaged.to_string()));
+    }
+    assert_eq!(older_bytes, older.len() as u64, "the older checkpoint is read completely");
+    reports
+}
+
+#[test]
+fn scrub_reports_every_changed_byte_and_every_wrong_length_once() {
+    for chunk_bytes in [7, 4096] {
+        assert_eq!(scrub(Some(&file()), chunk_bytes), [""; 0]);
+        for at in 0..file().len() {
+            let mut flipped = file();
+            flipped[at] ^= 4;
+            for damaged in [&flipped[..], &file()[..at], &[&file()[..], &file()[..=at]].concat()] {
+                let reports = scrub(Some(damaged), chunk_bytes);
+                assert_eq!(reports.len(), 1, "{at}: {reports:?}");
+                assert!(reports[0].starts_with("ckpt/000000000000001e.ckpt: "), "{reports:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn scrub_reports_missing_and_unreadable_files() {
+    assert_eq!(scrub(None, 100), ["ckpt/000000000000001e.ckpt: the file is missing"]);
+    let mut scrub = Scrub::new(&Checkpoints::new(vec![HEADER.index], Vec::new()), |_| Some(1000));
+    let damaged = scrub.step(100, |_, _, _| Err("I/O error")).expect_err("the read fails");
+    assert_eq!(
+        damaged.to_string(),
+        "ckpt/000000000000001e.ckpt: the file cannot be read at offset 0: I/O error"
+    );
+    assert!(scrub.is_finished());
 }

@@ -1,6 +1,8 @@
 //! Writes checkpoints: of this member's own state, or of the state received from a leader. Only one is written at a
 //! time.
 
+use std::cmp::Ordering;
+
 use super::incoming::SnapshotReceiver;
 use super::{Config, Turn};
 use crate::base::{Instant, LogIndex, Lsn};
@@ -26,6 +28,8 @@ pub(super) struct Checkpointing {
     state_bytes: u64,
     /// After a failure: when to try again.
     retry_at: Instant,
+    /// The newest checkpoint that was reported as damaged since one was finished.
+    damaged: Option<LogIndex>,
 }
 
 /// The checkpoint being written.
@@ -50,11 +54,16 @@ impl Checkpointing {
             log_bytes: 0,
             state_bytes: 0,
             retry_at: now,
+            damaged: None,
         }
     }
 
     pub fn tick(&mut self, consensus: &Consensus) {
         self.log_bytes = consensus.bytes_after(self.newest);
+    }
+
+    pub fn on_damaged(&mut self, index: LogIndex) {
+        self.damaged = self.damaged.max(Some(index));
     }
 
     /// Whether the key history is being copied. Compactions must wait meanwhile, even one that has begun: they could
@@ -117,8 +126,8 @@ impl Checkpointing {
         }
     }
 
-    /// Starts a checkpoint if the log has grown enough, and returns the next step of the current one. `is_whole`: no
-    /// entry is partly applied.
+    /// Starts a checkpoint if the log has grown enough or a checkpoint is damaged, and returns the next step of the
+    /// current one. `is_whole`: no entry is partly applied.
     pub fn step(
         &mut self,
         turn: &mut Turn<'_>,
@@ -133,11 +142,13 @@ impl Checkpointing {
             return;
         }
         let threshold = config.limits.checkpoint_log_bytes_min.max(self.state_bytes);
-        let is_due = self.log_bytes > threshold
-            && turn.now >= self.retry_at
-            && state.applied > self.newest
-            && is_whole
-            && consensus.is_settled();
+        let is_needed = match state.applied.cmp(&self.newest) {
+            Ordering::Greater => self.log_bytes > threshold || self.damaged.is_some(),
+            // The new file would have the name of the newest one, so it can only replace that.
+            Ordering::Equal => self.damaged == Some(self.newest),
+            Ordering::Less => false,
+        };
+        let is_due = is_needed && turn.now >= self.retry_at && is_whole && consensus.is_settled();
         if is_due && matches!(self.writing, Writing::Nothing) {
             consensus.refresh_hard_state();
             self.writing = Writing::Own(StateEncoder::begin(state, config.identity));
@@ -201,9 +212,12 @@ impl Checkpointing {
 
     fn on_written(&mut self, turn: &mut Turn<'_>, index: LogIndex, consensus: &mut Consensus) {
         turn.note(Note::CheckpointWritten { index });
-        // The log is kept from the older of the two checkpoints on.
         let previous = std::mem::replace(&mut self.newest, index);
         self.log_bytes = consensus.bytes_after(index);
+        // The log is kept from the older of the two checkpoints on. That stays the same if the newer one was replaced.
+        if self.damaged.take() == Some(previous) {
+            return;
+        }
         let through = consensus.reclaim(previous);
         if previous > LogIndex(0) && through > Lsn(0) {
             turn.effects.push(Effect::Reclaim { through });

@@ -5,7 +5,10 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 mod auth;
+mod damaged_checkpoints;
 mod leases;
+mod quirks;
+mod replay;
 
 use super::*;
 use crate::admit::AdmitConfig;
@@ -21,9 +24,6 @@ use crate::request::{
 };
 use crate::status::Status;
 use crate::wal::{Identity, Layout, LayoutConfig};
-
-mod quirks;
-mod replay;
 
 const LAYOUT: LayoutConfig =
     LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 1 };

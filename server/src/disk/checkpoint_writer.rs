@@ -1,4 +1,4 @@
-//! The worker that writes checkpoints step by step.
+//! The worker that writes checkpoints step by step, and scrubs them in between.
 
 use holdfast_core::boundary::CheckpointStep;
 use holdfast_core::checkpoint::Checkpoints;
@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Disk;
 use super::log_writer::describe;
+use super::scrubber::Scrubber;
 use crate::member::core_loop::Event;
 use crate::metrics::DiskMetrics;
 
@@ -29,18 +30,40 @@ impl<D: Disk> CheckpointWriter<D> {
             self.disk.perform(&op).await.ok();
         }
         let mut began = Instant::now();
-        while let Some(step) = self.steps.recv().await {
+        let mut scrubber = Scrubber::new(began);
+        while let Some(step) = self.next_step(&mut scrubber).await {
             if matches!(step, CheckpointStep::Begin { .. }) {
                 began = Instant::now();
             }
             let is_end = matches!(step, CheckpointStep::End { .. });
             let step_began = Instant::now();
             let ok = self.write(step).await;
+            if is_end {
+                scrubber.restart();
+            }
             if ok && is_end {
                 self.metrics.record_checkpoint(began.elapsed(), step_began.elapsed());
             }
             if self.events.send(Event::Checkpointed { ok }).is_err() {
                 return;
+            }
+        }
+    }
+
+    /// Waits for the next step, and scrubs the checkpoints meanwhile, unless one is being written. `None`: the core loop
+    /// has ended.
+    async fn next_step(&mut self, scrubber: &mut Scrubber) -> Option<CheckpointStep> {
+        loop {
+            tokio::select! {
+                biased;
+                step = self.steps.recv() => return step,
+                () = tokio::time::sleep_until(scrubber.due), if !self.checkpoints.is_writing() => {}
+            }
+            if let Some(damaged) = scrubber.step(&self.disk, &self.checkpoints) {
+                tracing::error!(error = %damaged, "a snapshot is damaged and will be replaced; check the disk");
+                self.metrics.damaged_checkpoints.inc();
+                self.checkpoints.on_damaged(damaged.index);
+                self.events.send(Event::CheckpointDamaged(damaged.index)).ok()?;
             }
         }
     }

@@ -139,13 +139,24 @@ pub fn create_zeroed(
     Ok(())
 }
 
-/// Reads a part of a file that is written with `FlushMethod::Direct`. `offset` and `len` must be multiples of `ALIGNMENT`.
+/// Reads a part of a file without the page cache, on a file system that supports `FlushMethod::Direct`. `offset` must be a
+/// multiple of `ALIGNMENT`.
 pub fn read_directly(path: &Path, offset: u64, len: u64) -> io::Result<Bytes> {
     let len = usize::try_from(len).map_err(io::Error::other)?;
-    let mut storage = vec![0; len + ALIGNMENT];
+    let padded_len = len.next_multiple_of(ALIGNMENT);
+    let mut storage = vec![0; padded_len + ALIGNMENT];
     let start = storage.as_ptr().align_offset(ALIGNMENT);
     let file = FlushMethod::Direct.options().write(false).read(true).open(path)?;
-    file.read_exact_at(&mut storage[start..start + len], offset)?;
+    let mut read_len = 0;
+    while read_len < len {
+        let count =
+            file.read_at(&mut storage[start + read_len..start + padded_len], offset + read_len as u64)?;
+        read_len += count;
+        // Only the end of the file ends a read inside a block.
+        if read_len < len && (count == 0 || !count.is_multiple_of(ALIGNMENT)) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(Bytes::from(storage).slice(start..start + len))
 }
 

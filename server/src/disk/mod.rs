@@ -12,6 +12,7 @@ pub mod read_ahead;
 mod real;
 #[cfg(not(madsim))]
 pub mod restore;
+mod scrubber;
 #[cfg(not(madsim))]
 pub mod syscall_log;
 #[cfg(test)]
@@ -41,4 +42,9 @@ pub trait Disk: Clone + Send + 'static {
 
     /// Reads exactly these bytes of a file.
     fn read(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes>;
+
+    /// Reads exactly these bytes of a file from the device, and not from a cache, if that is possible.
+    fn read_uncached(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
+        self.read(path, offset, len)
+    }
 }

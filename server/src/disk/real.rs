@@ -117,6 +117,16 @@ impl RealDisk {
         self.segments[file].write(offset, &self.buffer)
     }
 
+    fn read_cached(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
+        let mut file = File::open(self.root.join(path))?;
+        file.seek(SeekFrom::Start(offset))?;
+        let mut bytes = Vec::with_capacity(usize::try_from(len).map_err(io::Error::other)?);
+        if file.take(len).read_to_end(&mut bytes)? as u64 != len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(bytes.into())
+    }
+
     /// Returns the open checkpoint file, which is opened if necessary.
     fn checkpoint(&mut self, file: &str) -> io::Result<&LoggedFile> {
         if self.checkpoint.as_ref().is_none_or(|(open, _)| open != file) {
@@ -148,18 +158,15 @@ impl Disk for RealDisk {
     }
 
     fn read(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
-        let is_aligned = offset.is_multiple_of(BLOCK_LEN) && len.is_multiple_of(BLOCK_LEN);
         // The log is read only once, so a copy in the page cache would cost time and memory for nothing.
-        if is_log(path) && is_aligned && self.flush_method == FlushMethod::Direct {
-            return read_directly(&self.root.join(path), offset, len);
+        if is_log(path) { self.read_uncached(path, offset, len) } else { self.read_cached(path, offset, len) }
+    }
+
+    fn read_uncached(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
+        match self.flush_method == FlushMethod::Direct && offset.is_multiple_of(BLOCK_LEN) {
+            true => read_directly(&self.root.join(path), offset, len),
+            false => self.read_cached(path, offset, len),
         }
-        let mut file = File::open(self.root.join(path))?;
-        file.seek(SeekFrom::Start(offset))?;
-        let mut bytes = Vec::with_capacity(usize::try_from(len).map_err(io::Error::other)?);
-        if file.take(len).read_to_end(&mut bytes)? as u64 != len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(bytes.into())
     }
 }
 
@@ -212,6 +219,23 @@ mod tests {
                     disk.perform_now(&op).expect("the directory is writable");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn uncached_read_may_end_inside_a_block() {
+        let dir = tempfile::tempdir().expect("a temporary directory is created");
+        let bytes: Vec<u8> = (0..10_000u32).map(|n| (n % 251) as u8).collect();
+        fs::write(dir.path().join("file"), &bytes).expect("the directory is writable");
+        let disk =
+            RealDisk::new(dir.path(), FlushMethod::probe(dir.path()).expect("the directory is writable"));
+        for (offset, len) in [(0, 0), (0, 1), (0, 10_000), (4096, 4096), (8192, 1808), (5, 5000)] {
+            let read = disk.read_uncached("file", offset, len).expect("the file contains these bytes");
+            assert_eq!(read, bytes[offset as usize..][..len as usize]);
+        }
+        for (offset, len) in [(8192, 1809), (0, 20_000), (12_288, 1)] {
+            let error = disk.read_uncached("file", offset, len).expect_err("the file is shorter");
+            assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
         }
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{ClusterId, LogIndex, Lsn, MemberId, Term};
 use holdfast_core::boundary::CheckpointStep;
-use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::recover::{self, Found, Recovered};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, Identity, LayoutConfig};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::Disk;
 use super::checkpoint_writer::CheckpointWriter;
 use super::log_writer::{LogWork, LogWriter, create_spares};
+use super::scrubber::{FIRST_PAUSE, PASS_PAUSE};
 use super::test_disk::TestDisk;
 use crate::member::core_loop::Event;
 use crate::metrics::{self, Metrics};
@@ -283,4 +285,49 @@ async fn failed_checkpoint_leaves_no_file() {
         assert!(matches!(events.recv().await, Some(Event::Checkpointed { ok: true })));
     }
     assert_eq!(disk.names(), ["ckpt/0000000000000009.ckpt"]);
+}
+
+/// An intact checkpoint of three megabytes, which a scrub reads in several steps.
+fn long_checkpoint(index: LogIndex) -> Vec<u8> {
+    let identity = Identity { cluster_id: ClusterId(1), member_id: MemberId(2) };
+    let mut bytes = BytesMut::new();
+    let mut writer =
+        checkpoint::Writer::begin(&checkpoint::Header { identity, index, term: Term(1) }, &mut bytes);
+    (0..30).for_each(|_| writer.record(1, &vec![7; 100_000], &mut bytes));
+    writer.finish(&mut bytes);
+    bytes.to_vec()
+}
+
+#[tokio::test(start_paused = true)]
+async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
+    let disk = TestDisk::default();
+    let indexes = vec![LogIndex(1), LogIndex(2)];
+    disk.contents()
+        .files
+        .extend(indexes.iter().map(|index| (checkpoint_file(*index), long_checkpoint(*index))));
+    let (steps, step_queue) = mpsc::unbounded_channel();
+    let (event_sender, mut events) = mpsc::unbounded_channel();
+    let (checkpoints, metrics) = (Checkpoints::new(indexes, vec![]), metrics().disk);
+    let damaged_count = metrics.damaged_checkpoints.clone();
+    let writer = CheckpointWriter {
+        disk: disk.clone(),
+        checkpoints,
+        steps: step_queue,
+        events: event_sender,
+        metrics,
+    };
+    tokio::spawn(writer.run());
+
+    tokio::time::sleep(FIRST_PAUSE + Duration::from_millis(10)).await;
+    let (index, bytes) = (LogIndex(3), long_checkpoint(LogIndex(3)).into());
+    for step in [CheckpointStep::Begin { index, bytes }, CheckpointStep::End { bytes: Bytes::new() }] {
+        steps.send(step).expect("the writer is running");
+        assert!(matches!(events.recv().await, Some(Event::Checkpointed { ok: true })));
+    }
+    timeout(2 * PASS_PAUSE, events.recv()).await.expect_err("all checkpoints are intact");
+
+    disk.contents().files.get_mut(&checkpoint_file(LogIndex(2))).expect("it is kept")[2_500_000] ^= 1;
+    let event = timeout(PASS_PAUSE, events.recv()).await.expect("the next pass finds the damage");
+    assert!(matches!(event, Some(Event::CheckpointDamaged(LogIndex(2)))), "{event:?}");
+    assert_eq!(damaged_count.get(), 1);
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use holdfast_core::base::{Instant, Lsn, WaiterId};
+use holdfast_core::base::{Instant, LogIndex, Lsn, WaiterId};
 use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input, Note, PastRevision};
 use holdfast_core::node::{Node, PastSize};
 use holdfast_core::request::Secret;
@@ -41,6 +41,8 @@ pub enum Event {
     Checkpointed {
         ok: bool,
     },
+    /// The checkpoint at this index is damaged.
+    CheckpointDamaged(LogIndex),
     /// The result of `Effect::HashPassword`.
     PasswordHashed {
         job: u64,
@@ -119,6 +121,9 @@ pub struct CoreLoop<C> {
     events: Vec<Event>,
     peer_events: Vec<PeerEvent>,
     inputs: Vec<Input>,
+    /// Reported to the node after the turn. The end of an earlier checkpoint may be among its inputs, but not the end of
+    /// a later one, whose first step has only been completed after the damage was found.
+    damaged_checkpoints: Vec<LogIndex>,
     effects: Effects,
     next_tick: Instant,
     /// The time at which the latest turn began.
@@ -153,6 +158,7 @@ impl<C: MemberClock> CoreLoop<C> {
             events: Vec::new(),
             peer_events: Vec::new(),
             inputs: Vec::with_capacity(BATCH_MAX),
+            damaged_checkpoints: Vec::new(),
             // The first turn starts immediately: it writes the boot record of this run.
             effects: Effects { list: Vec::new(), wake_at: Some(Instant(0)) },
             next_tick,
@@ -220,6 +226,7 @@ impl<C: MemberClock> CoreLoop<C> {
             match event {
                 Event::Persisted(through) => self.inputs.push(Input::Persisted { through }),
                 Event::Checkpointed { ok } => self.inputs.push(Input::Checkpointed { ok }),
+                Event::CheckpointDamaged(index) => self.damaged_checkpoints.push(index),
                 Event::PasswordHashed { job, hash } => self.inputs.push(Input::PasswordHashed { job, hash }),
                 Event::PasswordChecked { job, fits, entropy } => {
                     self.inputs.push(Input::PasswordChecked { job, fits, entropy });
@@ -336,6 +343,7 @@ impl<C: MemberClock> CoreLoop<C> {
         self.turn_at = self.parts.clock.now();
         self.was_replaying = self.node.is_replaying();
         self.node.step(self.turn_at, &mut self.inputs, &mut self.effects);
+        self.damaged_checkpoints.drain(..).for_each(|index| self.node.report_damaged_checkpoint(index));
         self.stepped_at = Clock::now();
         let took = self.stepped_at - started_at;
         if took > self.parts.slow_apply && !self.was_replaying {

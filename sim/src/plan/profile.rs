@@ -15,7 +15,7 @@ named_enum! {
         SlowDisk = "slow-disk",
         /// Full disks and quotas.
         FullDisk = "full-disk",
-        /// Bits of stored files flip between two runs of a process.
+        /// Bits of stored files flip between two runs of a process, and bits of checkpoints while it runs.
         BitRot = "bit-rot",
         /// No faults. A failure here is a simple bug, or a bug in the oracle.
         NoFaults = "no-faults",

@@ -15,6 +15,7 @@ use holdfast_core::recover::{self, Listed, ReadWith, RecoverError, Recovered, So
 use holdfast_core::wal::Identity;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
+use super::damage::Scrubbing;
 use super::event::Event;
 use super::machine::{Directory, DiskQueue, DiskQueueKind, Done, Machine, Process};
 use super::members::is_quorum;
@@ -197,6 +198,7 @@ impl World {
             log_work: VecDeque::new(),
             checkpoint_queue: DiskQueue::default(),
             checkpoint_waiting: None,
+            scrubbing: Scrubbing::default(),
             append_at: (String::new(), 0),
             spare_queue: DiskQueue::default(),
             inbox: Vec::new(),
@@ -222,6 +224,7 @@ impl World {
         self.observe_first_state(m, checkpoint_index, applied);
         self.restore_past_revisions(m);
         self.clean_up(m);
+        self.schedule_flip(m, run);
         self.schedule_tick(m);
         self.schedule_turn(m, self.now_ns);
     }

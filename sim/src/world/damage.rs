@@ -1,27 +1,96 @@
-//! Damages files of a member whose process is not running, at random or as a script requests.
+//! Damages the files of a member, at random or as a script requests, and lets running members scrub their checkpoints.
 //!
 //! The last append is never damaged, since that cannot be distinguished from a torn write.
 
+use holdfast_core::boundary::Input;
+use holdfast_core::checkpoint::Scrub;
 use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Action, Damage, DamageKind, MemberRef, Part};
 
+use super::event::Event;
 use super::{Phase, World};
+use crate::marks::Mark;
+use crate::plan::SECOND;
 use crate::record::Class;
 
 /// Number of bytes that count as the end of a file.
 const END_BYTES: u64 = 64;
 
+/// Latest time after the start of a process at which a bit of its checkpoint flips.
+const FLIP_WHILE_RUNNING_NS_MAX: u64 = 20 * SECOND;
+
+/// What a process has found out about its checkpoints.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scrubbing {
+    /// How often the disk had been damaged at the last scrub.
+    damage_count: u64,
+    /// Whether that scrub found a damaged checkpoint.
+    is_damaged: bool,
+    /// The disk has completed a step of a checkpoint, and the completion is not in the inbox yet.
+    pub is_completion_in_flight: bool,
+}
+
 impl World {
-    /// Damages files before a member restarts. A majority of the members is never damaged.
-    pub(super) fn damage_at_rest(&mut self, m: usize) {
-        let flips_max = self.plan.crashes.flips_max;
-        let is_first = !self.history.runs.iter().any(|run| run.member == m);
+    /// Whether the files of a member may be damaged at random now. A majority of the members is never damaged.
+    fn may_damage(&self, m: usize) -> bool {
         let size = self.machines.len();
-        if flips_max == 0 || is_first || self.phase != Phase::Faults || (size > 1 && m >= (size - 1) / 2) {
+        self.plan.crashes.flips_max > 0 && self.phase == Phase::Faults && (size == 1 || m < (size - 1) / 2)
+    }
+
+    /// Lets a bit flip in a checkpoint of a process that has just started, if it runs for long enough.
+    pub(super) fn schedule_flip(&mut self, m: usize, run: usize) {
+        if self.may_damage(m) {
+            let after_ns = self.rng_for("flip", m as u64, self.now_ns).below(FLIP_WHILE_RUNNING_NS_MAX);
+            self.schedule_after(after_ns, Event::FlipBit { run: run as u32 });
+        }
+    }
+
+    pub(super) fn on_flip_due(&mut self, m: usize) {
+        if self.may_damage(m) {
+            let _fails_without_a_checkpoint = self.damage_part(m, Part::Checkpoint, DamageKind::Bit);
+        }
+    }
+
+    /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node, once.
+    /// Further scrubs only notice when they are replaced.
+    pub(super) fn scrub(&mut self, m: usize) {
+        let machine = &mut self.machines[m];
+        let (disk, process) = (&machine.disk, machine.process.as_mut().expect("it is running"));
+        let before = process.scrubbing;
+        let is_new = before.damage_count != disk.counts.damaged;
+        if !(is_new || before.is_damaged)
+            || !process.checkpoint_queue.is_idle()
+            || before.is_completion_in_flight
+            || process.inbox.iter().any(|input| matches!(input, Input::Checkpointed { .. }))
+        {
             return;
         }
-        for _ in 0..self.fault_rng.below(flips_max + 1) {
+        let (mut scrub, mut damaged) =
+            (Scrub::new(&process.checkpoints, |path| disk.length(path)), Vec::new());
+        while !scrub.is_finished() {
+            let read_all = |path: &str, _, _| disk.read(path).map(Into::into).ok_or("no such file");
+            damaged.extend(scrub.step(u64::MAX, read_all).err());
+        }
+        process.scrubbing =
+            Scrubbing { damage_count: disk.counts.damaged, is_damaged: !damaged.is_empty(), ..before };
+        self.marks.hit_if(Mark::DamagedCheckpointReplaced, before.is_damaged && damaged.is_empty());
+        damaged.retain(|_| is_new);
+        for damaged in &damaged {
+            process.checkpoints.on_damaged(damaged.index);
+            process.node.report_damaged_checkpoint(damaged.index);
+        }
+        for damaged in damaged {
+            self.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
+        }
+    }
+
+    /// Damages files before a member restarts.
+    pub(super) fn damage_at_rest(&mut self, m: usize) {
+        if !self.may_damage(m) || !self.history.runs.iter().any(|run| run.member == m) {
+            return;
+        }
+        for _ in 0..self.fault_rng.below(self.plan.crashes.flips_max + 1) {
             let machine = &self.machines[m];
             let names: Vec<String> = machine.disk.names().map(str::to_owned).collect();
             if names.is_empty() {

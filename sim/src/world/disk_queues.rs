@@ -126,7 +126,9 @@ impl World {
 
     /// Sends a completion to the node. Later completions may arrive first.
     pub(super) fn complete(&mut self, m: usize, completion: Completion) {
-        let run = self.machines[m].run_number().expect("it is running") as u32;
+        let process = self.machines[m].process.as_mut().expect("it is running");
+        process.scrubbing.is_completion_in_flight |= matches!(completion, Completion::Checkpointed(_));
+        let run = process.run as u32;
         let (low, high) = self.plan.timing.completion_ns;
         let pause_ns = self.machines[m].completion_rng.between(low, high);
         self.schedule_after(pause_ns, Event::Complete { run, completion });
@@ -135,7 +137,11 @@ impl World {
     pub(super) fn on_complete(&mut self, m: usize, completion: Completion) {
         let input = match completion {
             Completion::Persisted(through) => Input::Persisted { through: Lsn(through) },
-            Completion::Checkpointed(ok) => Input::Checkpointed { ok },
+            Completion::Checkpointed(ok) => {
+                let process = self.machines[m].process.as_mut().expect("it is running");
+                process.scrubbing.is_completion_in_flight = false;
+                Input::Checkpointed { ok }
+            }
             Completion::Password(slot) => return self.on_password(m, slot),
         };
         self.add_input(m, input);

@@ -62,6 +62,10 @@ pub enum Event {
     Start {
         member: u32,
     },
+    /// A bit flips in the newest checkpoint of this process run.
+    FlipBit {
+        run: u32,
+    },
     /// A random process ends.
     Crash,
     /// All members lose power.

@@ -13,6 +13,7 @@ use holdfast_core::node::Node;
 use holdfast_core::wal::Layout;
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 
+use super::damage::Scrubbing;
 use super::past::Journal;
 use crate::disk::{DiskError, DiskFaults, SimDisk};
 use crate::disk_ops::Flush;
@@ -267,6 +268,7 @@ pub struct Process {
     pub checkpoint_queue: DiskQueue,
     /// A step that arrived while the queue was still removing incomplete files.
     pub checkpoint_waiting: Option<CheckpointStep>,
+    pub scrubbing: Scrubbing,
     pub spare_queue: DiskQueue,
     /// File and offset of the last planned append.
     pub append_at: (String, u64),

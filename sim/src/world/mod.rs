@@ -289,6 +289,7 @@ impl World {
             Event::Message { index } => self.on_message(index),
             Event::Lost { run, to } => self.if_running(run, |world, m| world.on_lost(m, to as usize)),
             Event::Start { member } => self.start(member as usize),
+            Event::FlipBit { run } => self.if_running(run, World::on_flip_due),
             Event::Crash => self.on_crash_due(),
             Event::Blackout => self.on_blackout_due(),
             Event::Pause => self.on_pause_due(),

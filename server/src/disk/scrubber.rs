@@ -1,0 +1,60 @@
+//! Decides when the checkpoints on the disk are scrubbed, and reads them.
+
+use std::io;
+use std::time::Duration;
+
+use holdfast_core::checkpoint::{Checkpoints, DamagedCheckpoint, Scrub};
+use tokio::time::Instant;
+
+use super::Disk;
+
+/// Time from the start of the member to the first pass, and from the end of a pass to the next one.
+pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
+pub const PASS_PAUSE: Duration = Duration::from_secs(6 * 3600);
+
+/// A pass reads at most 20 MiB a second, so that writes of the log hardly wait for it.
+const CHUNK_BYTES: u64 = 1 << 20;
+const CHUNK_PAUSE: Duration = Duration::from_millis(50);
+
+/// The pass in progress, and the time of the next step.
+pub struct Scrubber {
+    pass: Option<Scrub>,
+    pub due: Instant,
+}
+
+impl Scrubber {
+    pub fn new(now: Instant) -> Scrubber {
+        Scrubber { pass: None, due: now + FIRST_PAUSE }
+    }
+
+    /// The checkpoint files have changed. A pass in progress begins again.
+    pub fn restart(&mut self) {
+        self.pass = None;
+    }
+
+    /// Checks the next chunk, and returns the checkpoint if that shows damage.
+    pub fn step(
+        &mut self,
+        disk: &impl Disk,
+        checkpoints: &Checkpoints,
+    ) -> Option<DamagedCheckpoint<io::Error>> {
+        let mut pass = match self.pass.take().map_or_else(|| begin(disk, checkpoints), Ok) {
+            Ok(pass) => pass,
+            Err(error) => {
+                // The log writer may have renamed a file at that moment.
+                tracing::warn!(%error, "cannot list the snapshots to check them; will retry");
+                self.due = Instant::now() + FIRST_PAUSE;
+                return None;
+            }
+        };
+        let result = pass.step(CHUNK_BYTES, |path, offset, len| disk.read_uncached(path, offset, len));
+        self.due = Instant::now() + if pass.is_finished() { PASS_PAUSE } else { CHUNK_PAUSE };
+        self.pass = Some(pass).filter(|pass| !pass.is_finished());
+        result.err()
+    }
+}
+
+fn begin(disk: &impl Disk, checkpoints: &Checkpoints) -> io::Result<Scrub> {
+    let listing = disk.list()?;
+    Ok(Scrub::new(checkpoints, |path| listing.iter().find(|file| file.path == path).map(|file| file.len)))
+}
