@@ -168,7 +168,17 @@ impl Leases {
         std::iter::successors(self.first_key(id), move |key| self.key_after(id, Some(key)))
     }
 
-    /// The smallest key of a lease. A revocation that takes many turns calls this again after each deletion.
+    /// Detaches the smallest key of a lease, and returns it.
+    pub fn take_first_key(&mut self, id: LeaseId) -> Option<Key> {
+        if self.hidden.is_none() {
+            // This compares no keys.
+            return self.by_id.get_mut(&id)?.keys.pop_first();
+        }
+        let key = self.first_key(id)?.clone();
+        self.by_id.get_mut(&id)?.keys.take(&key)
+    }
+
+    /// The smallest key of a lease.
     pub fn first_key(&self, id: LeaseId) -> Option<&Key> {
         self.next_key(id, Bound::Unbounded)
     }

@@ -162,13 +162,17 @@ impl RevokeRun {
             mvcc.begin();
             self.has_begun = true;
         }
-        while let Some(key) = leases.first_key(self.lease) {
-            *work = work.checked_sub(1)?;
-            let key = key.clone();
-            let before = delete_key(mvcc, leases, &key);
-            assert!(before.is_some(), "a key attached to lease {} exists", self.lease);
+        while *work > 0
+            && let Some(key) = leases.take_first_key(self.lease)
+        {
+            *work -= 1;
+            let before = mvcc.delete(&key).expect("a key that is attached to a lease exists");
+            assert_eq!(
+                before.lease, self.lease,
+                "the record of a key names the lease that it is attached to"
+            );
         }
-        Some(mvcc.end())
+        leases.first_key(self.lease).is_none().then(|| mvcc.end())
     }
 }
 
