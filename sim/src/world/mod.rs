@@ -272,52 +272,6 @@ impl World {
         }
     }
 
-    fn on_event(&mut self, event: Event) {
-        match event {
-            Event::Think { client } => self.on_think(client),
-            Event::Arrive { op } => self.on_arrive(op),
-            Event::RequestTimeout { op } => self.on_request_timeout(op),
-            Event::StreamOp { slot } => self.on_stream_op(slot),
-            Event::Progress => self.request_progress(),
-            Event::Credit { slot } => self.on_credit(slot),
-            Event::Turn { run } => self.if_running(run, World::on_turn),
-            Event::Tick { run } => self.if_running(run, World::on_tick),
-            Event::DiskQueue { run, kind } => self.if_running(run, |world, m| world.run_queue(m, kind)),
-            Event::Complete { run, completion } => {
-                self.if_running(run, |world, m| world.on_complete(m, completion));
-            }
-            Event::Message { index } => self.on_message(index),
-            Event::Lost { run, to } => self.if_running(run, |world, m| world.on_lost(m, to as usize)),
-            Event::Start { member } => self.start(member as usize),
-            Event::FlipBit { run } => self.if_running(run, World::on_flip_due),
-            Event::Crash => self.on_crash_due(),
-            Event::Blackout => self.on_blackout_due(),
-            Event::Pause => self.on_pause_due(),
-            Event::Clog => self.on_clog_due(),
-            Event::Partition => self.on_partition_due(),
-            Event::Wipe => self.on_wipe_due(),
-            Event::Release => self.on_release_due(),
-            Event::Suspend => self.on_suspend_due(),
-            Event::Resume { run, lost_ns } => self.if_running(run, |world, m| world.on_resume(m, lost_ns)),
-            Event::SwitchCut { cut } => self.switch_cut(cut),
-            Event::Step { number } => self.on_step(number),
-            Event::NextStep { number } => self.on_next_step(number),
-            Event::Recovery => self.begin_recovery(),
-            Event::LeaderDue => self.check_leader(),
-            Event::FinalPowerLoss => self.begin_final_power_loss(),
-            Event::Probe => self.on_probe(),
-            Event::End => self.on_end(),
-        }
-    }
-
-    /// Calls `handle` with the member, if this run of its process has not ended.
-    fn if_running(&mut self, run: u32, handle: impl FnOnce(&mut World, usize)) {
-        let m = self.history.runs[run as usize].member;
-        if self.machines[m].run_number() == Some(run as usize) {
-            handle(self, m);
-        }
-    }
-
     /// The number of a member.
     fn number_of(&self, id: MemberId) -> Option<usize> {
         self.ids.iter().position(|known| *known == id)
