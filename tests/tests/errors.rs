@@ -41,7 +41,10 @@ const NOT_PROVOKED: &[(&str, &str)] = &[
     ),
     ("etcdserver: too many requests", "core/src/node/tests/quirks.rs, q53"),
     ("etcdserver: leader changed", "etcd only; Holdfast repeats the read"),
-    ("etcdserver: not capable", "only for clusters with etcd 2"),
+    (
+        "etcdserver: not capable",
+        "etcd sends it for clusters with etcd 2; Holdfast until all members support a request",
+    ),
     ("etcdserver: server stopped", "net/tests/loopback/calls.rs"),
     (
         "etcdserver: request timed out, possibly due to previous leader failure",
@@ -288,7 +291,8 @@ async fn provoke_downgrade_errors(program: Program, errors: &mut ReceivedErrors)
     errors.record(downgrade(DowngradeAction::Validate, "3.5").await);
     // Q74: cancelling a downgrade succeeds even if there is none.
     downgrade(DowngradeAction::Cancel, "").await.expect("cancelling succeeds without a downgrade");
-    downgrade(DowngradeAction::Enable, "3.6").await.expect("the previous version is allowed");
+    // Holdfast raises the state version of a new cluster on a tick, and is "not capable" of a downgrade before that.
+    until("the downgrade has begun", async || downgrade(DowngradeAction::Enable, "3.6").await.is_ok()).await;
     errors.record(downgrade(DowngradeAction::Enable, "3.6").await);
 }
 
