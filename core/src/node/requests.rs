@@ -25,13 +25,13 @@ mod remote;
 
 /// All requests, by what they wait for.
 pub(super) struct Requests {
-    /// The log.
+    /// Requests that wait for the log.
     pub proposals: Proposals,
-    /// A read index, the response of another member, or their turn to be executed.
+    /// Requests that wait for a read index, the response of another member, or their turn to be executed.
     pub reads: Reads,
-    /// An event on this member.
+    /// Requests that wait for an event on this member.
     pub pending: Pending,
-    /// The hash or the check of a password.
+    /// Tokens, and requests that wait for the hash or the check of a password.
     pub authentication: Authentication,
     /// Results for the corruption checks, which take them on the next tick.
     pub hash_results: Vec<HashResult>,

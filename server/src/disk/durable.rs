@@ -147,15 +147,12 @@ pub fn read_directly(path: &Path, offset: u64, len: u64) -> io::Result<Bytes> {
     let mut storage = vec![0; padded_len + ALIGNMENT];
     let start = storage.as_ptr().align_offset(ALIGNMENT);
     let file = FlushMethod::Direct.options().write(false).read(true).open(path)?;
-    let mut read_len = 0;
-    while read_len < len {
-        let count =
-            file.read_at(&mut storage[start + read_len..start + padded_len], offset + read_len as u64)?;
-        read_len += count;
-        // Only the end of the file ends a read inside a block.
-        if read_len < len && (count == 0 || !count.is_multiple_of(ALIGNMENT)) {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+    let whole_len = len - len % ALIGNMENT;
+    let (whole_blocks, last_block) = storage[start..start + padded_len].split_at_mut(whole_len);
+    file.read_exact_at(whole_blocks, offset)?;
+    // The file may end inside the last block, which must still be requested as a whole.
+    if whole_len < len && file.read_at(last_block, offset + whole_len as u64)? < len - whole_len {
+        return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(Bytes::from(storage).slice(start..start + len))
 }
