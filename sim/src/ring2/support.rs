@@ -3,7 +3,7 @@
 use std::fmt;
 
 use holdfast_core::state::STATE_VERSION;
-use holdfast_scenarios::{Action, Condition, ScenarioStep, StepUser, When};
+use holdfast_scenarios::{Action, Condition, Part, ScenarioStep, StepUser, When};
 
 use super::stubs;
 use crate::plan::Plan;
@@ -85,6 +85,7 @@ fn check_step(step: &ScenarioStep) -> Result<(), &'static str> {
             Err("ring 2 cannot hold, copy or drop single messages")
         }
         Action::CrashAfter { .. } => Err("ring 2 cannot crash a member after a single effect"),
+        Action::DamagePart { part: Part::Checkpoint, .. } => Ok(()),
         Action::Damage { .. } | Action::DamagePart { .. } => {
             Err("a member with a damaged file does not start")
         }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::boundary::StreamOp;
+use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_core::request::{Request, Response};
 use holdfast_net::peer::Block;
 use holdfast_scenarios::{
-    Action, Cluster, Down, MemberGroup, RequestOutcome, ScenarioStep, StepRequest, links, request_about,
+    Action, Cluster, DamageKind, Down, MemberGroup, Part, RequestOutcome, ScenarioStep, StepRequest, links,
+    request_about,
 };
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -126,15 +128,7 @@ impl Stage for ScenarioRun {
                 cluster.block(&pairs, Some(Block::Reject));
                 return Ok(Some(Named::Firewall(pairs)));
             }
-            Action::Heal(name) => match name.as_ref().and_then(|name| self.script.names.get(name)) {
-                Some(Named::Cut(links)) => cluster.heal(links),
-                Some(Named::Firewall(pairs)) => cluster.block(pairs, None),
-                _ => {
-                    cluster.heal_all();
-                    cluster.open_firewalls(|_| true);
-                    cluster.members.iter().for_each(|member| member.disk.free());
-                }
-            },
+            Action::Heal(name) => self.heal(cluster, name.as_deref()),
             Action::Crash { members, power, down } => {
                 members.numbers().into_iter().for_each(|m| self.crash(cluster, m, power, down));
             }
@@ -154,6 +148,9 @@ impl Stage for ScenarioRun {
             }
             // Without any capacity, even overwriting fails, as on a file system that copies on write.
             Action::FillDisk(members) => each_disk(cluster, &members, |faults| faults.capacity_bytes = 0),
+            Action::DamagePart { member, part: Part::Checkpoint, kind } => {
+                self.damage_checkpoint(cluster, member.number(), kind)?;
+            }
             Action::Clog { from, to, lasts_ns } => {
                 let links = [(from.number(), to.number())];
                 cluster.cut(&links);
@@ -239,6 +236,29 @@ impl ScenarioRun {
             Down::For(after_ns) => self.start_later(m, after_ns, cluster),
             Down::UntilStarted => {}
         }
+    }
+
+    /// Ends the partition or the firewall with this name, or all of them and all full disks.
+    fn heal(&self, cluster: &mut SimCluster, name: Option<&str>) {
+        match name.and_then(|name| self.script.names.get(name)) {
+            Some(Named::Cut(links)) => cluster.heal(links),
+            Some(Named::Firewall(pairs)) => cluster.block(pairs, None),
+            _ => {
+                cluster.heal_all();
+                cluster.open_firewalls(|_| true);
+                cluster.members.iter().for_each(|member| member.disk.free());
+            }
+        }
+    }
+
+    /// Damages the newest checkpoint of a member. Errors: it has none.
+    fn damage_checkpoint(&mut self, cluster: &SimCluster, m: usize, kind: DamageKind) -> Result<(), String> {
+        let mut disk = cluster.members[m].disk.lock();
+        let newest = disk.list(CHECKPOINTS).into_iter().rfind(|name| name.ends_with(".ckpt"));
+        let newest = newest.ok_or_else(|| format!("m{m} has no files in {CHECKPOINTS}"))?;
+        let length = disk.length(&newest).expect("it was just listed");
+        disk.damage(&newest, self.rng.below(length), kind.draw(&mut self.rng, length));
+        Ok(())
     }
 
     fn run_later(&self, after_ns: u64, action: impl FnOnce(&SimCluster) + Send + 'static) {
