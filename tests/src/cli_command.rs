@@ -297,8 +297,11 @@ impl Names {
             text = text.replace(hex, &format!("{{{name}}}"));
             text = text.replace(decimal, &format!("{{{name} in decimal}}"));
         }
-        // Includes the colon, because the port's digits may occur in ids.
-        text = text.replace(&format!(":{}", self.port), ":{port}").replace(&self.scratch, "{tmp}");
+        // Includes the host, because the port's digits may occur in ids.
+        for host in ["127.0.0.1", "0.0.0.0", "localhost"] {
+            text = text.replace(&format!("{host}:{}", self.port), &format!("{host}:{{port}}"));
+        }
+        text = text.replace(&self.scratch, "{tmp}");
         for (from, to) in [("took = ", "\n"), ("took ", "\n"), ("\"took\":\"", "\""), ("\"Took\" : ", "\n")] {
             text = replace_between(&text, from, to, "{time}");
         }

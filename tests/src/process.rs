@@ -3,14 +3,20 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
-use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use holdfast_server::http::ports;
+
 use crate::rings;
+
+/// Ports of the servers under test. They are below those that labs choose and those of outgoing connections, either of
+/// which could otherwise occupy the port of a server that is not running.
+const PORTS: Range<u16> = 3_000..10_000;
 
 /// Timeout for a server to become ready. Test machines are slow and shared.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -420,16 +426,10 @@ pub fn http_get(port: u16, path: &str) -> Option<String> {
     head.starts_with("HTTP/1.1 200").then(|| body.to_owned())
 }
 
-/// A free port. It is below the range for outgoing connections, one of which could otherwise occupy it
-/// before the server does. Each test process starts at another port, and returns none twice.
+/// A free port. Each test process starts at another port, and returns one again only after all others.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = std::process::id().wrapping_mul(397) as u16;
-    loop {
-        let offset = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        let port = 12_000 + offset % 20_000;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
+    static COUNT: AtomicUsize = AtomicUsize::new(0);
+    let start = std::process::id() as usize * 397;
+    let next = |_| PORTS.start + ((start + COUNT.fetch_add(1, Ordering::Relaxed)) % PORTS.len()) as u16;
+    PORTS.map(next).find(|port| ports::is_free(*port)).expect("a port is free")
 }

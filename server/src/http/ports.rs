@@ -11,6 +11,7 @@ use std::fs;
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
@@ -187,8 +188,23 @@ fn listen_dual_stack(address: &SocketAddr, is_shared: bool) -> io::Result<TcpLis
     }
 }
 
-/// Binds an address like the standard library, which has no option for `SO_REUSEPORT`.
+/// Listens on an address like the standard library, which has no option for `SO_REUSEPORT`.
 fn listen(address: &SocketAddr, is_shared: bool) -> io::Result<TcpListener> {
+    let socket = bind_socket(address, is_shared)?;
+    net::listen(&socket, BACKLOG)?;
+    Ok(TcpListener::from(socket))
+}
+
+/// Whether a server could listen on this port of the loopback interface.
+///
+/// The check itself must not listen. If another thread starts a program meanwhile, the new process has a copy of the
+/// socket for a moment, and a copy that listens would occupy the port after this function has returned.
+pub fn is_free(port: u16) -> bool {
+    bind_socket(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)), false).is_ok()
+}
+
+/// Returns a socket that is bound, but does not listen yet. Until it does, other sockets can bind the same address.
+fn bind_socket(address: &SocketAddr, is_shared: bool) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
@@ -198,8 +214,7 @@ fn listen(address: &SocketAddr, is_shared: bool) -> io::Result<TcpListener> {
         sockopt::set_ipv6_v6only(&socket, !address.ip().is_unspecified())?;
     }
     net::bind(&socket, address)?;
-    net::listen(&socket, BACKLOG)?;
-    Ok(TcpListener::from(socket))
+    Ok(socket)
 }
 
 /// Settings of all ports of one kind.
@@ -329,6 +344,16 @@ mod tests {
         let expected = format!("listen tcp {}: bind: address already in use", first.address);
         assert_eq!(refusal.to_string(), expected);
         assert!(refusal.is_in_use());
+    }
+
+    #[test]
+    fn copy_of_the_socket_that_checked_a_port_does_not_occupy_it() {
+        let copy = bind_socket(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), false).expect("a port is free");
+        let copy = TcpListener::from(copy);
+        let address = copy.local_addr().expect("the socket is bound");
+        assert!(is_free(address.port()));
+        let _server = listen(&address, false).expect("the copy does not listen");
+        assert!(!is_free(address.port()));
     }
 
     #[test]

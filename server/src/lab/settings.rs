@@ -1,11 +1,9 @@
 //! The settings of a lab, and those of its members.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
-use rand::Rng;
-
 use crate::config::{ReadContext, ServerConfig, StartAction, parse};
+use crate::http::ports;
 
 /// Limit of the members of a lab.
 pub const MEMBERS_MAX: usize = 5;
@@ -43,18 +41,8 @@ impl LabSettings {
             names.iter().enumerate().map(|(index, name)| format!("{name}={}", peer_url(index))).collect();
         let no_file = |path: &str| Err(format!("{path}: members of a lab cannot have a configuration file"));
         let context = ReadContext { environment: &[], read_file: &no_file, default_host: &|| None };
-        // They stay open until each member has a port, so that no two members get the same one.
-        let mut free_ports = Vec::new();
         let mut configs = Vec::new();
-        for (index, name) in names.iter().enumerate() {
-            let port = match self.client_port {
-                0 => {
-                    let (port, listener) = free_port()?;
-                    free_ports.push(listener);
-                    port
-                }
-                first => first.checked_add(index as u16).ok_or("the highest port is 65535")?,
-            };
+        for (index, (name, port)) in names.iter().zip(self.client_ports()?).enumerate() {
             let client_url = format!("http://127.0.0.1:{port}");
             let own = [
                 format!("--name={name}"),
@@ -77,17 +65,23 @@ impl LabSettings {
         }
         Ok(configs)
     }
+
+    /// The client port of each member: consecutive ones from `client_port` on, or else any that are free.
+    fn client_ports(&self) -> Result<Vec<u16>, String> {
+        if self.client_port > 0 {
+            let ports = (0..self.member_count as u16).map(|index| self.client_port.checked_add(index));
+            return ports.collect::<Option<_>>().ok_or_else(|| "the highest port is 65535".to_owned());
+        }
+        let offsets = rand::seq::index::sample(&mut rand::rng(), CLIENT_PORTS.len(), 1000);
+        let candidates = offsets.into_iter().map(|offset| CLIENT_PORTS.start + offset as u16);
+        let free: Vec<u16> =
+            candidates.filter(|port| ports::is_free(*port)).take(self.member_count).collect();
+        if free.len() < self.member_count { Err("no port is free".to_owned()) } else { Ok(free) }
+    }
 }
 
 /// The peer URL of a member. It is the same in each lab, because the member's id and the data directory depend on it.
 /// Nothing listens there, since members use the proxies of `Links`.
 pub fn peer_url(index: usize) -> String {
     format!("http://127.0.0.1:{}", index + 1)
-}
-
-/// Opens a port that no other program uses.
-fn free_port() -> Result<(u16, TcpListener), String> {
-    let mut attempts = (0..1000).map(|_| rand::rng().random_range(CLIENT_PORTS));
-    let opened = attempts.find_map(|port| Some((port, TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?)));
-    opened.ok_or_else(|| "no port is free".to_owned())
 }
