@@ -94,8 +94,7 @@ fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdi
         });
     let mut failures = text.lines().filter_map(|line| line.strip_prefix("FAIL ")).peekable();
     let has_any = failures.peek().is_some();
-    // If all seeds together acknowledged too little, no single seed is at fault. Seeds of a given profile acknowledge
-    // less.
+    // If all seeds together acknowledged too little, no single seed is at fault.
     let failure = failures.find(|failure| !failure.starts_with(CHECK_OF_ALL_SEEDS));
     let failed_check = match (failure, is_success || has_any) {
         (Some(failure), _) => {

@@ -82,7 +82,8 @@ impl Many {
         for failure in results.failures.iter().take(self.failures) {
             failures::report(failure);
         }
-        let lack_of_acknowledgements = results.lack_of_acknowledgements();
+        // The required share is that of all profiles together. Some of them are far below it without a bug.
+        let lack_of_acknowledgements = results.lack_of_acknowledgements().filter(|_| self.profile.is_none());
         if let Some(what) = &lack_of_acknowledgements {
             println!("{what}");
         }
@@ -106,5 +107,24 @@ fn show_progress(results: &SeedResults) {
 fn end_progress() {
     if std::io::stderr().is_terminal() {
         eprint!("\r\x1b[K");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn few_acknowledgements_are_a_failure_only_if_all_profiles_ran() {
+        let mut results = SeedResults { seeds: 1000, ..SeedResults::default() };
+        (results.counts.ops, results.counts.acknowledged) = (100, 50);
+        let exit_code = |arguments: &[&str]| {
+            let matches = Many::augment_args(Command::new("run")).get_matches_from(arguments);
+            Many::from_arg_matches(&matches).expect("the arguments are valid").report(&results)
+        };
+        assert_eq!(exit_code(&["run"]), ExitCode::from(12));
+        assert_eq!(exit_code(&["run", "--profile", "lagging-members"]), ExitCode::SUCCESS);
     }
 }
