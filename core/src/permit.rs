@@ -98,6 +98,9 @@ pub fn check_lease_keys(
     id: LeaseId,
     right: Right,
 ) -> Result<(), Status> {
+    if !auth.is_enabled() {
+        return Ok(());
+    }
     let Some(mut key) = leases.first_key(id) else { return Ok(()) };
     let Some(rights) = auth.rights(principal)? else { return Ok(()) };
     loop {
