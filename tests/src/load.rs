@@ -18,6 +18,8 @@ use crate::client::{self, Client};
 pub const CONNECTIONS: usize = 10;
 /// Size of each value.
 pub const VALUE_BYTES: usize = 256;
+/// Number of keys in the response to a range.
+pub const RANGE_LIMIT: u32 = 1000;
 /// Number of puts in each transaction of `fill`.
 const FILL_TXN_PUTS: u32 = 100;
 /// Number of concurrent transactions of `fill`.

@@ -20,7 +20,7 @@ use holdfast_tests::benches::{
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
-use holdfast_tests::load::{self, Measured, Probe, Watchers};
+use holdfast_tests::load::{self, Measured, Probe, RANGE_LIMIT, Watchers};
 use holdfast_tests::process::{Program, Server, http_get};
 use holdfast_tests::transcript;
 use rand::SeedableRng;
@@ -34,7 +34,6 @@ const CLIENTS: u32 = 64;
 const PROBES: u32 = 8;
 /// Number of concurrent clients that send ranges, whose responses have hundreds of kilobytes.
 const RANGE_CLIENTS: u32 = 10;
-const RANGE_LIMIT: u32 = 1000;
 /// Number of keys that gets read.
 const GET_KEYS: u32 = 10_000;
 /// Time after a response in which a server may still write tombstones or a checkpoint.
@@ -144,7 +143,10 @@ impl Bench {
         match program {
             Program::Holdfast(_) => true,
             Program::Etcd(_) => !matches!(self, Bench::Core),
-            Program::Empty(_) => matches!(self, Bench::Put | Bench::Clients | Bench::Get | Bench::Connection),
+            Program::Empty(_) => {
+                use Bench::{Clients, Connection, Get, Kubernetes, Others, Put, Range};
+                matches!(self, Put | Clients | Get | Connection | Others | Range | Kubernetes)
+            }
         }
     }
 }
