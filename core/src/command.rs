@@ -22,6 +22,9 @@ pub use crate::seen::RequestId;
 /// Version of this encoding. A member that reads a higher one stops.
 const FORMAT: u8 = 1;
 
+/// Limit for the fields of fixed width in a put with its header, and in each compare or operation of a txn.
+const FIXED_FIELDS_BYTES_MAX: usize = 72;
+
 /// The fields that all commands have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandHeader {
@@ -130,12 +133,22 @@ pub struct Command {
 
 impl Command {
     pub fn encode(&self) -> Bytes {
-        let mut buffer = BytesMut::with_capacity(128);
+        let mut buffer = BytesMut::with_capacity(self.size_hint());
         let mut e = Encoder(&mut buffer);
         e.u8(FORMAT).u8(self.action.kind());
         encode_header(&mut e, &self.header);
         encode_action(&mut e, &self.action);
         buffer.freeze()
+    }
+
+    /// Slightly more than the length of an encoded write, unless it has nested txns. If the buffer had to grow, it would
+    /// be copied, and the log would keep up to twice the memory that it counts.
+    fn size_hint(&self) -> usize {
+        let parts = match &self.action {
+            Action::Txn(txn) => txn.compare.len() + txn.success.len() + txn.failure.len(),
+            _ => 0,
+        };
+        self.etcd_bytes() + (1 + parts) * FIXED_FIELDS_BYTES_MAX
     }
 
     /// The state version that an entry sets, if it does. Decodes only entries of that kind.

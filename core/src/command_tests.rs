@@ -99,6 +99,24 @@ fn every_kind_survives_a_round_trip() {
 }
 
 #[test]
+fn buffer_of_a_write_neither_grows_nor_is_much_too_large() {
+    let key = Bytes::from_static(b"key");
+    let put = PutRequest { key: key.clone(), value: vec![7; 2500].into(), ..PutRequest::default() };
+    let range = RequestOp::Range(RangeRequest { key: key.clone(), ..RangeRequest::default() });
+    let (result, target, union) = (CompareResult::Equal, CompareTarget::Mod, CompareUnion::Mod(0));
+    let compare = vec![Compare { result, target, key, range_end: Bytes::new(), union }];
+    let txn = |count| {
+        let (success, failure) = (vec![RequestOp::Put(put.clone()); count], vec![range.clone(); count]);
+        Action::Txn(TxnRequest { compare: compare.clone(), success, failure })
+    };
+    for action in [Action::Put(put.clone()), txn(1), txn(128)] {
+        let command = Command { header: CommandHeader::default(), action };
+        let len = command.encode().len();
+        assert!((len..len + len / 10).contains(&command.size_hint()), "{} for {len}", command.size_hint());
+    }
+}
+
+#[test]
 fn truncated_or_extended_bytes_are_refused() {
     for command in samples() {
         let bytes = command.encode();
