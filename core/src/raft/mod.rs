@@ -564,7 +564,7 @@ impl Consensus {
     /// Whether this member alone is a quorum, by the configuration applied so far.
     pub fn is_sole_voter(&self) -> bool {
         let voters = self.raw.raft.prs().conf().voters();
-        voters.ids().len() == 1 && voters.contains(self.config.id.0)
+        voters.is_singleton() && voters.contains(self.config.id.0)
     }
 
     /// Whether this member is alone in the cluster, without learners.
