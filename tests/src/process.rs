@@ -15,8 +15,8 @@ use holdfast_server::http::ports;
 use crate::rings;
 
 /// Ports of the servers under test. They are below those that labs choose and those of outgoing connections, either of
-/// which could otherwise occupy the port of a server that is not running.
-const PORTS: Range<u16> = 3_000..10_000;
+/// which could otherwise occupy the port of a server that is not running. Recorded tables depend on their five digits.
+const PORTS: Range<u16> = 13_000..20_000;
 
 /// Timeout for a server to become ready. Test machines are slow and shared.
 const READY_WITHIN: Duration = Duration::from_secs(60);

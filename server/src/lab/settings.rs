@@ -15,7 +15,7 @@ const FLAGS: [&str; 4] =
 
 /// Ports for clients. They are below those for outgoing connections, which could otherwise occupy the port of a member
 /// that is not running.
-const CLIENT_PORTS: std::ops::Range<u16> = 10_000..32_000;
+const CLIENT_PORTS: std::ops::Range<u16> = 20_000..32_000;
 
 /// The settings of a new lab.
 #[derive(Clone, Debug, Default)]
