@@ -305,7 +305,8 @@ impl Names {
         for (from, to) in [("took = ", "\n"), ("took ", "\n"), ("\"took\":\"", "\""), ("\"Took\" : ", "\n")] {
             text = replace_between(&text, from, to, "{time}");
         }
-        mask_sessions(&text)
+        // A lease of 1000 s loses a few seconds between two commands on a busy machine.
+        mask_sessions(&replace_between(&text, "remaining(99", "s)", "{digit}"))
     }
 }
 

@@ -15,8 +15,8 @@ use holdfast_tests::cluster::{ProcessCluster, until};
 use holdfast_tests::etcd::{etcdctl, real_etcd};
 use holdfast_tests::process::{Program, Server, built};
 
-/// Files for commands that holdfast does not support, or whose sizes differ from etcd's.
-const NOT_SERVED: &[&str] = &["backup", "sizes"];
+/// Files whose output depends on etcd's storage, such as the size of its database.
+const ONLY_WITH_ETCD: &[&str] = &["sizes"];
 
 /// Ids are derived from these, so they are the same for each server and run.
 const FLAGS: &[&str] = &[
@@ -35,7 +35,7 @@ fn run_all(program: &Path, server: &Program, skipped: &[&str]) -> Vec<(PathBuf, 
     let mut all = Vec::new();
     for (name, path) in cli_command::files(&golden()) {
         if skipped.contains(&name.as_str()) {
-            eprintln!("SKIPPED: {name}.txt, which {} does not serve yet", server.name());
+            eprintln!("SKIPPED: {name}.txt, whose output depends on etcd's storage");
             continue;
         }
         let scratch = tempfile::tempdir().expect("a scratch directory");
@@ -65,7 +65,7 @@ fn check(runs: Vec<(PathBuf, String, String)>) {
 
 #[test]
 fn holdfastctl_output_matches_the_recorded_one() {
-    check(run_all(&built("holdfastctl"), &Program::holdfast(), NOT_SERVED));
+    check(run_all(&built("holdfastctl"), &Program::holdfast(), ONLY_WITH_ETCD));
 }
 
 #[test]
