@@ -61,15 +61,16 @@ impl Results {
         let mut text = String::new();
         for (Key { bench, figure, program }, values) in &self.0 {
             write!(text, "{bench}\t{figure}\t{program}").expect("a string");
-            values.iter().for_each(|value| write!(text, "\t{}", rounded(*value)).expect("a string"));
+            values.iter().for_each(|value| write!(text, "\t{value}").expect("a string"));
             text.push('\n');
         }
         text
     }
 
+    /// Adds the value of a run as the file stores it, so that the page is the same after the file was read again.
     pub fn add(&mut self, bench: &str, figure: &str, program: &str, value: f64) {
         let [bench, figure, program] = [bench, figure, program].map(str::to_owned);
-        self.0.entry(Key { bench, figure, program }).or_default().push(value);
+        self.0.entry(Key { bench, figure, program }).or_default().push(rounded(value));
     }
 
     /// Replaces the results of all benchmarks that `newer` contains.
