@@ -131,7 +131,7 @@ impl Node {
 
     /// Starts transfers of the state to the members that raft-rs has reported, and continues those that have begun.
     pub(super) fn send_snapshots(&mut self, turn: &mut Turn<'_>) {
-        for member in std::mem::take(&mut self.consensus.output.laggards) {
+        for member in std::mem::take(&mut self.consensus.output.needing_snapshot) {
             // The member may have been removed in this turn, after raft-rs reported it.
             if self.machine.state.members.get(member).is_none() {
                 continue;

@@ -10,7 +10,7 @@ impl Consensus {
     pub(super) fn queue_messages(&mut self, messages: Vec<Message>, by_leader: bool) {
         for message in messages {
             match message.get_msg_type() {
-                MessageType::MsgSnapshot => self.output.laggards.push(MemberId(message.to)),
+                MessageType::MsgSnapshot => self.output.needing_snapshot.push(MemberId(message.to)),
                 _ => self.durability.hold(message, by_leader),
             }
         }

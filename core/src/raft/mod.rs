@@ -131,7 +131,7 @@ pub struct RaftOutput {
     /// Confirmed read rounds, each with the index that has to be applied before its reads.
     pub reads: Vec<(u64, LogIndex)>,
     /// Members whose log ends before the first entry here. raft-rs waits until they have received a snapshot.
-    pub laggards: Vec<MemberId>,
+    pub needing_snapshot: Vec<MemberId>,
 }
 
 /// Why a proposal was refused. It will not enter the log.
@@ -324,7 +324,7 @@ impl Consensus {
         }
     }
 
-    /// The transfer of the state to `member` has ended. Reported once for each member in `RaftOutput::laggards`.
+    /// The transfer of the state to `member` has ended. Reported once for each member in `RaftOutput::needing_snapshot`.
     pub fn report_snapshot(&mut self, member: MemberId, is_complete: bool) {
         if !self.detached {
             let status = if is_complete { SnapshotStatus::Finish } else { SnapshotStatus::Failure };

@@ -10,7 +10,7 @@ fn no_snapshot_is_sent_to_a_member_removed_in_the_same_turn() {
     cluster.rounds(6_000);
     cluster.call(leader, Request::MemberRemove { id: other }).expect("removed");
     let machine = cluster.machines.get_mut(&leader).expect("a running member");
-    machine.node.consensus.output.laggards.push(other);
+    machine.node.consensus.output.needing_snapshot.push(other);
     cluster.rounds(10);
     let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
     assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
