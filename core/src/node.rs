@@ -103,7 +103,7 @@ impl Node {
             self.apply_entries(turn);
             // 5. If an entry has exceeded the quota, raise the alarm.
             self.raise_alarm(turn);
-            // 6. Continue requests whose token belongs to one of these entries.
+            // 6. Continue requests that have waited for one of these entries.
             self.resume_inputs(turn);
             // 7. Perform the duties of a leader, or forward commands to the leader.
             self.lead(turn);

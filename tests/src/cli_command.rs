@@ -69,23 +69,9 @@ pub fn run(runner: &CliRunner, text: &str) -> String {
             out.push_str(format!("< {line}").trim_end());
             out.push('\n');
         }
-        out.push_str(&run_when_supported(runner, &recorded, &mut names));
+        out.push_str(&run_one(runner, &recorded, &mut names));
     }
     out
-}
-
-/// Repeats a command that a new cluster refuses because it has not raised its state version yet, which takes a tick.
-fn run_when_supported(runner: &CliRunner, recorded: &CliCommand, names: &mut Names) -> String {
-    const ATTEMPTS_MAX: u32 = 200;
-    let mut output = run_one(runner, recorded, names);
-    for _ in 1..ATTEMPTS_MAX {
-        if !output.contains("etcdserver: not capable") {
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-        output = run_one(runner, recorded, names);
-    }
-    output
 }
 
 /// The first difference between two versions of a file, with its command.

@@ -291,15 +291,7 @@ async fn provoke_downgrade_errors(program: Program, errors: &mut ReceivedErrors)
     errors.record(downgrade(DowngradeAction::Validate, "3.5").await);
     // Q74: cancelling a downgrade succeeds even if there is none.
     downgrade(DowngradeAction::Cancel, "").await.expect("cancelling succeeds without a downgrade");
-    // Holdfast raises the state version of a new cluster on a tick, and is "not capable" of a downgrade before that.
-    until("the downgrade has begun", async || match downgrade(DowngradeAction::Enable, "3.6").await {
-        Err(status) if status.message() == "etcdserver: not capable" => false,
-        result => {
-            result.expect("the previous version is allowed");
-            true
-        }
-    })
-    .await;
+    downgrade(DowngradeAction::Enable, "3.6").await.expect("the previous version is allowed");
     errors.record(downgrade(DowngradeAction::Enable, "3.6").await);
 }
 

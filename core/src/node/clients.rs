@@ -70,15 +70,15 @@ impl Node {
         self.watch.on_op(stream, op, now, &state.kv, term);
     }
 
-    /// Continues inputs whose entry has been applied, or whose deadline has passed.
+    /// Continues inputs that have waited for an entry, if it has been applied or their deadline has passed.
     pub(super) fn resume_inputs(&mut self, turn: &mut Turn<'_>) {
-        for input in self.requests.pending.take_applied(self.machine.state.applied, turn.now) {
+        for input in self.requests.pending.take_applied(&self.machine.state, turn.now) {
             match input {
                 Input::Client { waiter, credentials, request } => {
                     self.on_client(turn, waiter, &credentials, request);
                 }
                 Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
-                _ => unreachable!("only requests and streams have credentials"),
+                _ => unreachable!("only requests and streams wait for an entry"),
             }
         }
     }

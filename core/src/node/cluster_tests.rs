@@ -7,6 +7,7 @@ use raft::eraftpb::{Message, MessageType};
 
 mod changes;
 mod disks;
+mod downgrade;
 mod handovers;
 mod integrity;
 mod long_entries;

@@ -6,6 +6,7 @@ use crate::boundary::Input;
 use crate::peer::Caller;
 use crate::read::Promotion;
 use crate::request::Response;
+use crate::state::State;
 use crate::status::Status;
 
 use super::Turn;
@@ -32,6 +33,8 @@ pub(super) enum Until {
     Booted,
     /// The entry that issued its token is applied. After the deadline, the token is refused.
     Applied { index: LogIndex, deadline: Instant },
+    /// The state has the version that the request needs. After the deadline, the request is refused.
+    StateVersion { version: u32, deadline: Instant },
 }
 
 struct PendingCaller {
@@ -64,11 +67,12 @@ impl Pending {
         self.take_inputs(|until| until == Until::Booted)
     }
 
-    /// Takes the inputs whose entry is applied, or whose deadline has passed.
-    pub fn take_applied(&mut self, applied: LogIndex, now: Instant) -> Vec<Input> {
+    /// Takes the inputs for which `state` is recent enough, or whose deadline has passed.
+    pub fn take_applied(&mut self, state: &State, now: Instant) -> Vec<Input> {
         self.take_inputs(|until| match until {
             Until::Booted => false,
-            Until::Applied { index, deadline } => index <= applied || deadline <= now,
+            Until::Applied { index, deadline } => index <= state.applied || deadline <= now,
+            Until::StateVersion { version, deadline } => version <= state.version || deadline <= now,
         })
     }
 
@@ -81,7 +85,7 @@ impl Pending {
     pub fn entry_of_stream(&self, stream: StreamId) -> Option<LogIndex> {
         let last = self.inputs.iter().rfind(|pending| is_of_stream(&pending.input, stream))?;
         match last.until {
-            Until::Booted => None,
+            Until::Booted | Until::StateVersion { .. } => None,
             Until::Applied { index, .. } => Some(index),
         }
     }

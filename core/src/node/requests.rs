@@ -7,6 +7,7 @@ use super::authentication::Authentication;
 use super::pending::{Event, Pending, Until};
 use super::proposals::{ClientCommand, Proposals};
 use super::quota::is_full;
+use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, raise_alarm};
 use crate::base::{LogIndex, MemberId, WaiterId};
@@ -84,7 +85,8 @@ impl Requests {
             Input::Stream { stream, .. } => needed.max(self.pending.entry_of_stream(*stream)),
             _ => needed,
         };
-        index.map(|index| Until::Applied { index, deadline: turn.deadline })
+        let until = index.map(|index| Until::Applied { index, deadline: turn.deadline });
+        until.or_else(|| delay_for_state_version(turn, view, input))
     }
 
     /// Checks the request of a client, and returns how to serve it, and its user.

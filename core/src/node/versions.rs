@@ -11,12 +11,14 @@
 use std::collections::BTreeMap;
 
 use super::cluster::PING_TICKS;
+use super::pending::Until;
 use super::{Config, Proposals, Turn, View};
 use crate::base::{Instant, MemberId};
-use crate::boundary::Note;
+use crate::boundary::{Input, Note};
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::command::Action;
 use crate::peer::PeerMessage;
+use crate::request::{DowngradeAction, Request};
 use crate::state::DOWNGRADES_SINCE;
 
 /// Ticks for which a report counts. It is repeated with every ping, so three of four may be lost.
@@ -143,6 +145,18 @@ impl MemberVersions {
         }
         Some((oldest, newest))
     }
+}
+
+/// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new cluster
+/// serves clients some ticks before it raises its version.
+pub(super) fn delay_for_state_version(turn: &Turn<'_>, view: &View<'_>, input: &Input) -> Option<Until> {
+    let Input::Client { request: Request::Downgrade { action: DowngradeAction::Enable, .. }, .. } = input
+    else {
+        return None;
+    };
+    let deadline = turn.deadline.min(turn.now.plus_ns(REPORT_VALID_TICKS * view.config.heartbeat_ns));
+    let version = DOWNGRADES_SINCE;
+    (view.state.version < version).then_some(Until::StateVersion { version, deadline })
 }
 
 /// What `member` has reported recently.
