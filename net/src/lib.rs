@@ -17,6 +17,8 @@ pub mod core_response;
 #[cfg(not(madsim))]
 pub mod dial;
 #[cfg(not(madsim))]
+pub mod encoded;
+#[cfg(not(madsim))]
 pub mod gateway;
 pub mod headers;
 pub mod journal;

@@ -20,6 +20,8 @@ mod large_response;
 mod listener;
 #[cfg(not(madsim))]
 mod peer;
+#[cfg(not(madsim))]
+mod services;
 #[cfg(madsim)]
 mod simulated;
 #[cfg(not(madsim))]
@@ -30,7 +32,7 @@ mod socket;
 #[cfg(not(madsim))]
 pub use connection_limit::ConnectionLimit;
 #[cfg(not(madsim))]
-pub use http_router::{HttpRouter, PlainHttp, Response, grpc_go_status, is_grpc, split_path, whole_body};
+pub use http_router::{HttpRouter, PlainHttp, Response, is_grpc, whole_body};
 #[cfg(not(madsim))]
 pub(crate) use http_router::{clean_path, temporary_redirect};
 #[cfg(not(madsim))]
@@ -41,6 +43,8 @@ pub(crate) use large_response::{respond_in_chunks, respond_with_stream};
 pub use listener::{Bound, Listener, keep_alive};
 #[cfg(not(madsim))]
 pub use peer::{PROTOCOL_HEADER, is_real_etcd, serve_peers};
+#[cfg(not(madsim))]
+pub use services::{Call, CallLimits, GrpcServices, split_path};
 #[cfg(madsim)]
 pub use simulated::{PACE, listen_madsim, listen_peers_madsim};
 #[cfg(not(madsim))]

@@ -1,11 +1,11 @@
 //! Makes unary calls. Messages are encoded before the call and decoded after it, so that the code of a call is compiled
 //! once instead of for each type of message.
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
+use holdfast_net::encoded::EncodedCodec;
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -49,42 +49,5 @@ pub(super) async fn send(
     let mut service = Grpc::new(channel).max_decoding_message_size(limit);
     let ready = service.ready().await;
     ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
-    service.unary(request, PathAndQuery::from_static(path), Encoded).await
-}
-
-/// A codec for messages that are encoded already.
-struct Encoded;
-
-impl Codec for Encoded {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Encoded;
-    type Decoder = Encoded;
-
-    fn encoder(&mut self) -> Encoded {
-        Encoded
-    }
-
-    fn decoder(&mut self) -> Encoded {
-        Encoded
-    }
-}
-
-impl Encoder for Encoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for Encoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
+    service.unary(request, PathAndQuery::from_static(path), EncodedCodec).await
 }

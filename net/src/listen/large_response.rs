@@ -34,7 +34,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Capacity of a chunk, with space for a usual key and value at its end. Growing it would copy the chunk.
 const CHUNK_CAPACITY_BYTES: usize = CHUNK_BYTES + CHUNK_BYTES / 4;
 
-/// The smallest response that is encoded in chunks. tonic encodes smaller ones.
+/// The smallest response that is encoded in chunks.
 const LARGE_BYTES: usize = 4 * CHUNK_BYTES;
 
 /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/grpc.go (maxSendBytes).
@@ -104,9 +104,10 @@ pub(super) fn with_large_body(mut response: http_router::Response) -> http_route
     }
 }
 
-fn check_length(bytes: usize) -> Result<(), Status> {
+/// Returns the length of a message as it is sent in its prefix. Errors: the message is longer than gRPC allows.
+pub(super) fn check_length(bytes: usize) -> Result<u32, Status> {
     if bytes <= SEND_BYTES_MAX {
-        return Ok(());
+        return Ok(bytes as u32);
     }
     let text = format!("grpc: trying to send message larger than max ({bytes} vs. {SEND_BYTES_MAX})");
     Err(Status::resource_exhausted(text))
@@ -137,10 +138,10 @@ impl<S> ResponseFrames<S> {
     /// Begins the frame of a message. Errors: the message is longer than gRPC allows.
     fn begin(&mut self, message: impl EncodeInChunks) -> Result<(), Status> {
         let bytes = message.encoded_len();
-        check_length(bytes)?;
+        let length = check_length(bytes)?;
         self.chunk.reserve(5 + if bytes <= CHUNK_BYTES { bytes } else { 0 });
         self.chunk.put_u8(0);
-        self.chunk.put_u32(u32::try_from(bytes).expect("the length was checked"));
+        self.chunk.put_u32(length);
         match bytes <= CHUNK_BYTES {
             true => message.encode_raw(&mut self.chunk),
             false => message.append_to(&mut self.parts),

@@ -1,22 +1,24 @@
 //! The peer port: gRPC for members, plain HTTP for operators and etcd's tools.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use hyper::body::Incoming;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tonic::Status;
+use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::connection_limit::ConnectionLimit;
-use super::http_router::{Call, PlainHttp, Response, is_grpc, split_path};
+use super::http_router::{PlainHttp, Response, is_grpc};
 use super::listener::Listener;
+use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
 use crate::peer::{PeerService, PeerTransport, RECEIVE_BYTES_MAX};
-use crate::proto::holdfast::peer_server::PeerServer;
 
 /// A header of every plain HTTP response of a Holdfast peer port. etcd's responses do not have it.
 pub const PROTOCOL_HEADER: &str = "x-holdfast-peer-protocol";
@@ -36,8 +38,11 @@ pub async fn serve_peers(
     plain: PlainHttp,
     closed: watch::Receiver<bool>,
 ) {
-    let server = PeerServer::new(service).max_decoding_message_size(RECEIVE_BYTES_MAX);
-    let router = PeerRouter { server, plain };
+    // The peer port has no services for clients, like etcd's since 3.6.
+    let mut services =
+        GrpcServices::new(CallLimits { message_bytes_max: RECEIVE_BYTES_MAX, accepts_gzip: false });
+    services.add_peer(service);
+    let router = PeerRouter { services: Arc::new(services), plain };
     let options = Options {
         connection_limit: ConnectionLimit::new(CONNECTIONS_MAX),
         keepalive_interval: Duration::from_secs(10),
@@ -59,23 +64,8 @@ pub async fn serve_peers(
 
 #[derive(Clone)]
 struct PeerRouter {
-    server: PeerServer<PeerService>,
+    services: Arc<GrpcServices>,
     plain: PlainHttp,
-}
-
-impl PeerRouter {
-    async fn respond(mut self, request: http::Request<Incoming>) -> Result<Response, Infallible> {
-        if !is_grpc(&request) {
-            return Ok((self.plain)(request.map(drop)).await);
-        }
-        let uri = request.uri().clone();
-        match split_path(uri.path()) {
-            Ok(("holdfast.Peer", _)) => self.server.call(request).await,
-            // The peer port has no services for clients, like etcd's since 3.6.
-            Ok((service, _)) => Ok(Status::unimplemented(format!("unknown service {service}")).into_http()),
-            Err(status) => Ok(status.into_http()),
-        }
-    }
 }
 
 impl Service<http::Request<Incoming>> for PeerRouter {
@@ -88,7 +78,10 @@ impl Service<http::Request<Incoming>> for PeerRouter {
     }
 
     fn call(&mut self, request: http::Request<Incoming>) -> Self::Future {
-        Box::pin(self.clone().respond(request))
+        match is_grpc(&request) {
+            true => self.services.call(request.map(Body::new)),
+            false => Box::pin((self.plain)(request.map(drop)).map(Ok)),
+        }
     }
 }
 

@@ -1,13 +1,13 @@
-//! Serves the calls that are most frequent without tonic's buffers: those with one short, uncompressed request.
+//! Serves most unary calls without tonic's buffers: those with one short, uncompressed request.
 //!
 //! tonic copies each request into a buffer of 8 KiB, allocates another one for the response, and boxes five futures and
-//! bodies on the way. Here the message is decoded from the frame in which it has arrived. Any other request, including
-//! every invalid one, is left to tonic, so that errors do not depend on the path.
+//! bodies on the way. Here the message stays in the frame in which it has arrived. Any other request, including one
+//! with an invalid frame, is left to tonic, so that errors do not depend on the path.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http_body::Frame;
@@ -18,21 +18,21 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 
 use super::http_router::Response;
+use super::large_response::check_length;
 
 /// Bytes before a gRPC message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// Decodes a request whose body is one frame with one uncompressed message of at most `bytes_max`.
+/// Reads a request whose body is one frame with one uncompressed message of at most `bytes_max`.
 /// Errors: it is another request, which is returned with its whole body.
-pub(super) async fn read<T: Message + Default>(
+pub(super) async fn read(
     request: http::Request<Body>,
     bytes_max: usize,
-) -> Result<tonic::Request<T>, http::Request<Body>> {
+) -> Result<tonic::Request<Bytes>, http::Request<Body>> {
     let (head, mut body) = request.into_parts();
     let first = body.frame().await;
     let data = first.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
-    let message = data.and_then(|data| whole_message(data, bytes_max));
-    let Some(message) = message.and_then(|message| T::decode(message).ok()) else {
+    let Some(message) = data.and_then(|data| whole_message(data, bytes_max)) else {
         return Err(http::Request::from_parts(head, put_back(first, body)));
     };
     loop {
@@ -63,18 +63,39 @@ fn put_back(frame: Option<Result<Frame<Bytes>, Status>>, rest: Body) -> Body {
     }
 }
 
-/// Encodes the result of a call.
-pub(super) fn respond<T: Message>(result: Result<tonic::Response<T>, Status>) -> Response {
-    let (metadata, message, extensions) = match result {
-        Ok(response) => response.into_parts(),
+/// A message, after space for its prefix.
+pub(super) struct EncodedMessage(Vec<u8>);
+
+impl EncodedMessage {
+    pub fn new(message: &impl Message) -> EncodedMessage {
+        let mut data = Vec::with_capacity(PREFIX_BYTES + message.encoded_len());
+        data.resize(PREFIX_BYTES, 0);
+        message.encode_raw(&mut data);
+        EncodedMessage(data)
+    }
+
+    pub fn without_prefix(self) -> Bytes {
+        Bytes::from(self.0).slice(PREFIX_BYTES..)
+    }
+
+    /// Errors: the message is longer than gRPC allows.
+    fn with_prefix(mut self) -> Result<Bytes, Status> {
+        let length = check_length(self.0.len() - PREFIX_BYTES)?;
+        self.0[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        Ok(self.0.into())
+    }
+}
+
+/// Creates the response with the result of a call.
+pub(super) fn respond(result: Result<tonic::Response<EncodedMessage>, Status>) -> Response {
+    let parts = result.map(tonic::Response::into_parts);
+    let framed =
+        parts.and_then(|(metadata, message, extensions)| Ok((metadata, message.with_prefix()?, extensions)));
+    let (metadata, data, extensions) = match framed {
+        Ok(framed) => framed,
         Err(status) => return status.into_http(),
     };
-    let length = message.encoded_len();
-    let mut data = Vec::with_capacity(PREFIX_BYTES + length);
-    data.put_u8(0);
-    data.put_u32(u32::try_from(length).expect("large responses are encoded in chunks"));
-    message.encode_raw(&mut data);
-    let mut response = Response::new(Body::new(MessageBody { data: Some(data.into()), has_ended: false }));
+    let mut response = Response::new(Body::new(MessageBody { data: Some(data), has_ended: false }));
     (*response.headers_mut(), *response.extensions_mut()) = (metadata.into_headers(), extensions);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response
@@ -118,36 +139,29 @@ mod tests {
     /// A put of the key "k".
     const PUT: &[u8] = b"\0\0\0\0\x03\x0a\x01k";
 
-    /// The key of a request with these frames, or the bytes that are left to tonic.
+    /// The message of a request with these frames, or the bytes that are left to tonic.
     async fn read_frames(frames: &[&'static [u8]], bytes_max: usize) -> Result<Bytes, Bytes> {
         let frames: Vec<_> =
             frames.iter().map(|data| Ok::<_, Status>(Frame::data(Bytes::from_static(data)))).collect();
         let request = http::Request::new(Body::new(StreamBody::new(stream::iter(frames))));
-        match read::<PutRequest>(request, bytes_max).await {
-            Ok(request) => Ok(request.into_inner().key),
+        match read(request, bytes_max).await {
+            Ok(request) => Ok(request.into_inner()),
             Err(request) => Err(request.into_body().collect().await.expect("no frame fails").to_bytes()),
         }
     }
 
     #[tokio::test]
-    async fn one_whole_message_is_decoded() {
-        assert_eq!(read_frames(&[PUT], 3).await, Ok("k".into()));
-        assert_eq!(read_frames(&[PUT, b""], 3).await, Ok("k".into()));
+    async fn one_whole_message_is_read() {
+        assert_eq!(read_frames(&[PUT], 3).await, Ok(PUT[PREFIX_BYTES..].into()));
+        assert_eq!(read_frames(&[PUT, b""], 3).await, Ok(PUT[PREFIX_BYTES..].into()));
     }
 
     #[tokio::test]
     async fn other_requests_are_returned_whole() {
-        let (compressed, invalid) = (b"\x01\0\0\0\x03\x0a\x01k", b"\0\0\0\0\x03\x0a\x02k");
+        let compressed = b"\x01\0\0\0\x03\x0a\x01k";
         let longer = b"\0\0\0\0\x03\x0a\x01k\0";
-        let requests: [&[&[u8]]; 7] = [
-            &[],
-            &[&PUT[..6], &PUT[6..]],
-            &[b"", PUT],
-            &[PUT, b"", PUT],
-            &[compressed],
-            &[invalid],
-            &[longer],
-        ];
+        let requests: [&[&[u8]]; 6] =
+            [&[], &[&PUT[..6], &PUT[6..]], &[b"", PUT], &[PUT, b"", PUT], &[compressed], &[longer]];
         for frames in requests {
             assert_eq!(read_frames(frames, 100).await, Err(frames.concat().into()));
         }
@@ -157,7 +171,8 @@ mod tests {
     #[tokio::test]
     async fn response_has_the_message_and_the_status() {
         let message = PutRequest { key: "k".into(), ..PutRequest::default() };
-        let body = respond(Ok(tonic::Response::new(message))).into_body().collect().await.expect("no error");
+        let response = respond(Ok(tonic::Response::new(EncodedMessage::new(&message))));
+        let body = response.into_body().collect().await.expect("no error");
         assert_eq!(body.trailers().expect("there is a status")["grpc-status"], "0");
         assert_eq!(body.to_bytes(), PUT);
     }

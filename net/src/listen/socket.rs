@@ -21,8 +21,8 @@ use super::authority::AuthorityReader;
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::cork::Cork;
 use super::delayed_end::{DelayedEnd, PendingCalls};
-use super::http_router::Call;
 use super::listener::Listener;
+use super::services::Call;
 use crate::tls::{Acceptor, Remote, Socket, Stream};
 
 /// Receive window of one HTTP/2 stream.

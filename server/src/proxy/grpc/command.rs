@@ -9,10 +9,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::client::{Client, Config, discovery};
 use holdfast_ctl::exit::{CommandResult, Exit};
-use holdfast_net::listen::{self, Options, PlainHttp};
-use holdfast_net::proto::etcdserverpb::{
-    cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer,
-};
+use holdfast_net::listen::{self, GrpcServices, Options, PlainHttp};
 use holdfast_net::tls::{Acceptor, PortRole, Settings};
 use tokio::sync::watch;
 use tower_layer::Layer as _;
@@ -26,7 +23,7 @@ use super::metrics::ProxyMetrics;
 use super::namespace::Namespace;
 use super::order::Order;
 use super::plain_http::PlainEndpoints;
-use super::router::ProxyRouter;
+use super::router::{LIMITS, ProxyRouter};
 use super::security;
 use super::watch::ProxyWatchService;
 use crate::config::Url;
@@ -273,14 +270,12 @@ fn router(parsed: &ParsedArgs, kv: ProxyKvService, plain: PlainHttp) -> ProxyRou
     if !cluster.prefix.is_empty() {
         tokio::spawn(cluster.clone().stay_registered(parsed.int("resolver-ttl")));
     }
-    ProxyRouter {
-        kv: KvServer::new(kv),
-        watch: WatchServer::new(ProxyWatchService::new(client.clone(), namespace.clone(), metrics)),
-        lease: LeaseServer::new(ProxyLeaseService::new(client.clone(), namespace)),
-        cluster: ClusterServer::new(cluster),
-        client,
-        plain,
-    }
+    let mut services = GrpcServices::new(LIMITS);
+    services.add_kv(kv);
+    services.add_watch(ProxyWatchService::new(client.clone(), namespace.clone(), metrics));
+    services.add_lease(ProxyLeaseService::new(client.clone(), namespace));
+    services.add_cluster(cluster);
+    ProxyRouter { client, services: Arc::new(services), plain }
 }
 
 /// Updates the endpoints when members are added or removed.

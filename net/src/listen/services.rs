@@ -1,0 +1,258 @@
+//! A table of gRPC methods by their paths. `build.rs` generates the functions that add all methods of a service.
+//!
+//! The servers that tonic generates are not used, because they compile its code for calls once for each method. Here,
+//! only the decoding and the encoding of a unary method depend on its messages.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{Stream, TryFutureExt};
+use http::HeaderMap;
+use prost::Message;
+use tonic::body::Body;
+use tonic::codec::{Codec, CompressionEncoding};
+use tonic::codegen::Service;
+use tonic::server::{Grpc, UnaryService};
+use tonic::{Code, Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::large_response::with_large_body;
+use super::small_call::{self, EncodedMessage};
+use crate::encoded::EncodedCodec;
+use crate::headers;
+use crate::service::with_grpc_go_text;
+
+include!(concat!(env!("OUT_DIR"), "/add_services.rs"));
+
+/// A request that is being served.
+pub type Call = Pin<Box<dyn Future<Output = Result<http::Response<Body>, Infallible>> + Send>>;
+
+/// The gRPC services of a port.
+pub struct GrpcServices {
+    limits: CallLimits,
+    methods: HashMap<&'static str, Method>,
+}
+
+/// Which requests a port accepts.
+#[derive(Clone, Copy)]
+pub struct CallLimits {
+    /// Longer messages are refused unread.
+    pub message_bytes_max: usize,
+    pub accepts_gzip: bool,
+}
+
+enum Method {
+    Unary(Arc<dyn UnaryMethod>),
+    /// A method with a stream of responses.
+    Streaming(Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>),
+}
+
+impl GrpcServices {
+    pub fn new(limits: CallLimits) -> GrpcServices {
+        GrpcServices { limits, methods: HashMap::new() }
+    }
+
+    /// Begins to serve a call.
+    pub fn call(&self, mut request: http::Request<Body>) -> Call {
+        let is_compressed = headers::find(request.headers(), "grpc-encoding").is_some();
+        // As in etcd, a response is compressed only if its request is. Any Go client that links gzip accepts compressed
+        // responses, but compressing them costs more time than it saves.
+        if !is_compressed && headers::find(request.headers(), "grpc-accept-encoding").is_some() {
+            request.headers_mut().remove("grpc-accept-encoding");
+        }
+        let limits = self.limits;
+        match self.methods.get(request.uri().path()) {
+            Some(Method::Unary(method)) if is_compressed => {
+                call_buffered(Arc::clone(method), limits, request)
+            }
+            Some(Method::Unary(method)) => call_unary(Arc::clone(method), limits, request),
+            Some(Method::Streaming(method)) => with_grpc_go_status(method(request)),
+            None => Box::pin(ready(Ok(self.unknown(request.uri().path()).into_http()))),
+        }
+    }
+
+    /// The error for a path that is not in the table. Source: grpc-go server.go (handleStream).
+    fn unknown(&self, path: &str) -> Status {
+        let (service, method) = match split_path(path) {
+            Ok(target) => target,
+            Err(status) => return status,
+        };
+        let is_of_service = |path: &&str| split_path(path).is_ok_and(|(known, _)| known == service);
+        Status::unimplemented(match self.methods.keys().any(is_of_service) {
+            true => format!("unknown method {method} for service {service}"),
+            false => format!("unknown service {service}"),
+        })
+    }
+
+    fn add_unary<T, In, Out>(&mut self, path: &'static str, service: &Arc<T>, function: Function<T, In, Out>)
+    where
+        T: Send + Sync + 'static,
+        In: Message + Default + 'static,
+        Out: Message + 'static,
+    {
+        self.methods.insert(path, Method::Unary(Arc::new(BoundMethod::new(service, function))));
+    }
+
+    fn add_server_streaming<T, In, Out, Responses>(
+        &mut self,
+        path: &'static str,
+        service: &Arc<T>,
+        function: Function<T, In, Responses>,
+    ) where
+        T: Send + Sync + 'static,
+        In: Message + Default + 'static,
+        Out: Message + 'static,
+        Responses: Stream<Item = Result<Out, Status>> + Send + 'static,
+    {
+        let (limits, service) = (self.limits, Arc::clone(service));
+        let call = move |request| -> BoxFuture<'static, _> {
+            let method = BoundMethod::new(&service, function);
+            Box::pin(async move { limits.grpc(ProstCodec::new()).server_streaming(method, request).await })
+        };
+        self.methods.insert(path, Method::Streaming(Box::new(call)));
+    }
+
+    fn add_bidirectional<T, In, Out, Responses>(
+        &mut self,
+        path: &'static str,
+        service: &Arc<T>,
+        function: Function<T, Streaming<In>, Responses>,
+    ) where
+        T: Send + Sync + 'static,
+        In: Message + Default + 'static,
+        Out: Message + 'static,
+        Responses: Stream<Item = Result<Out, Status>> + Send + 'static,
+    {
+        let (limits, service) = (self.limits, Arc::clone(service));
+        let call = move |request| -> BoxFuture<'static, _> {
+            let method = BoundMethod::new(&service, function);
+            Box::pin(async move { limits.grpc(ProstCodec::new()).streaming(method, request).await })
+        };
+        self.methods.insert(path, Method::Streaming(Box::new(call)));
+    }
+}
+
+impl CallLimits {
+    fn grpc<C: Codec>(self, codec: C) -> Grpc<C> {
+        let grpc = Grpc::new(codec).max_decoding_message_size(self.message_bytes_max);
+        match self.accepts_gzip {
+            true => {
+                grpc.accept_compressed(CompressionEncoding::Gzip).send_compressed(CompressionEncoding::Gzip)
+            }
+            false => grpc,
+        }
+    }
+}
+
+/// Splits a path into service and method. Source: grpc-go server.go (handleStream).
+pub fn split_path(path: &str) -> Result<(&str, &str), Status> {
+    let name = path.strip_prefix('/').unwrap_or(path);
+    name.rsplit_once('/').ok_or_else(|| Status::unimplemented(format!("malformed method name: {path:?}")))
+}
+
+/// Serves a unary call, through tonic only if its request is not small.
+fn call_unary(method: Arc<dyn UnaryMethod>, limits: CallLimits, request: http::Request<Body>) -> Call {
+    Box::pin(async move {
+        let call = match small_call::read(request, limits.message_bytes_max).await {
+            Ok(request) => method.call(request),
+            Err(request) => return call_buffered(method, limits, request).await,
+        };
+        Ok(with_large_body(small_call::respond(call.await.map_err(with_grpc_go_text))))
+    })
+}
+
+/// Serves a unary call through tonic, which collects and decompresses the request.
+fn call_buffered(method: Arc<dyn UnaryMethod>, limits: CallLimits, request: http::Request<Body>) -> Call {
+    let method = BufferedMethod(method);
+    with_grpc_go_status(Box::pin(async move { limits.grpc(EncodedCodec).unary(method, request).await }))
+}
+
+/// Replaces the errors of tonic in a call that it serves by those of grpc-go.
+fn with_grpc_go_status(call: BoxFuture<'static, http::Response<Body>>) -> Call {
+    Box::pin(async move {
+        let response = call.await;
+        Ok(grpc_go_status(response.headers()).map_or_else(|| with_large_body(response), Status::into_http))
+    })
+}
+
+/// The status that grpc-go would have returned where tonic refused a call itself; `None` for all other responses. Only
+/// responses without messages have a status in their headers. Others have it in their trailers.
+fn grpc_go_status(headers: &HeaderMap) -> Option<Status> {
+    match Code::from_bytes(headers::find(headers, "grpc-status")?.as_bytes()) {
+        Code::OutOfRange | Code::Internal => Status::from_header_map(headers).map(with_grpc_go_text),
+        _ => None,
+    }
+}
+
+type Reply<'a, Out> = BoxFuture<'a, Result<Response<Out>, Status>>;
+
+/// A method in the trait of a service.
+type Function<T, In, Out> = for<'a> fn(&'a T, Request<In>) -> Reply<'a, Out>;
+
+/// A method together with its service.
+struct BoundMethod<T, In, Out> {
+    service: Arc<T>,
+    function: Function<T, In, Out>,
+}
+
+impl<T, In, Out> BoundMethod<T, In, Out> {
+    fn new(service: &Arc<T>, function: Function<T, In, Out>) -> Self {
+        BoundMethod { service: Arc::clone(service), function }
+    }
+}
+
+impl<T, In, Out> Service<Request<In>> for BoundMethod<T, In, Out>
+where
+    T: Send + Sync + 'static,
+    In: Send + 'static,
+    Out: 'static,
+{
+    type Response = Response<Out>;
+    type Error = Status;
+    type Future = Reply<'static, Out>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<In>) -> Self::Future {
+        let (service, function) = (Arc::clone(&self.service), self.function);
+        Box::pin(async move { function(&service, request).await })
+    }
+}
+
+/// A unary method whose messages are encoded.
+trait UnaryMethod: Send + Sync {
+    fn call(&self, request: Request<Bytes>) -> Reply<'_, EncodedMessage>;
+}
+
+impl<T: Send + Sync, In: Message + Default, Out: Message> UnaryMethod for BoundMethod<T, In, Out> {
+    fn call(&self, mut request: Request<Bytes>) -> Reply<'_, EncodedMessage> {
+        match In::decode(std::mem::take(request.get_mut())) {
+            Ok(message) => {
+                let reply = (self.function)(&self.service, request.map(|_| message));
+                Box::pin(reply.map_ok(|response| response.map(|message| EncodedMessage::new(&message))))
+            }
+            Err(error) => Box::pin(ready(Err(Status::internal(error.to_string())))),
+        }
+    }
+}
+
+/// A unary method as tonic calls it.
+struct BufferedMethod(Arc<dyn UnaryMethod>);
+
+impl UnaryService<Bytes> for BufferedMethod {
+    type Response = Bytes;
+    type Future = Reply<'static, Bytes>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let method = Arc::clone(&self.0);
+        Box::pin(async move { Ok(method.call(request).await?.map(EncodedMessage::without_prefix)) })
+    }
+}
