@@ -2,6 +2,7 @@
 //!
 //! Source: etcd 3.7.4 client/pkg/srv/srv.go (GetClient); RFC 2782 (SRV).
 
+mod name_server;
 mod resolv_conf;
 mod srv;
 

@@ -1,23 +1,19 @@
 //! Queries the system's name servers for SRV records.
 //!
-//! hickory exchanges the messages with each server. Its `Resolver` is not used: it loses the records after a CNAME, and
-//! does not report whether a response over TCP is complete (0.25.2, `CachingClient::handle_noerror`).
+//! hickory's `Resolver` is not used: it loses the records after a CNAME, and does not report whether a response over TCP
+//! is complete (0.25.2, `CachingClient::handle_noerror`).
 //!
 //! Source: Go 1.26 net/dnsclient_unix.go (lookup, tryOneName, exchange); RFC 2782.
 
+use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use hickory_resolver::Name;
-use hickory_resolver::config::{NameServerConfig, ResolverOpts};
-use hickory_resolver::name_server::{GenericNameServer, TokioConnectionProvider};
-use hickory_resolver::proto::op::{Query, ResponseCode};
-use hickory_resolver::proto::rr::rdata::SRV;
-use hickory_resolver::proto::rr::{RData, RecordType};
-use hickory_resolver::proto::xfer::{DnsHandle, DnsRequestOptions, DnsResponse, FirstAnswer, Protocol};
-use hickory_resolver::proto::{ProtoError, ProtoErrorKind};
+use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::rdata::SRV;
+use hickory_proto::rr::{Name, RData, RecordType};
 use holdfast_net::dial;
 
+use super::name_server::{query_over_tcp, query_over_udp};
 use super::resolv_conf::ResolvConf;
 
 /// Why there are no records.
@@ -69,18 +65,16 @@ async fn query_servers(conf: &ResolvConf, name: &Name) -> Result<Vec<SRV>, Failu
 
 /// Queries one server. If the response does not fit into a datagram, the query is repeated over TCP.
 async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec<SRV>, Failure> {
-    let mut response = None;
-    if !conf.is_tcp_only {
-        let datagram = exchange(server, Protocol::Udp, conf.timeout, name).await?;
-        response = Some(datagram).filter(|response| !response.truncated());
-    }
-    let response = match response {
-        Some(response) => response,
-        None => exchange(server, Protocol::Tcp, conf.timeout, name).await?,
+    let query = Query::query(name.clone(), RecordType::SRV);
+    let datagram = match conf.is_tcp_only {
+        true => None,
+        false => within_timeout(conf, query_over_udp(server, &query)).await?,
     };
-    if response.truncated() {
-        return Err(Failure::Unknown("the response is truncated over TCP, too".to_owned()));
-    }
+    let response = match datagram {
+        Some(response) => response,
+        None => within_timeout(conf, query_over_tcp(server, &query)).await?,
+    };
+    check_response(&response).map_err(Failure::Unknown)?;
     let records = response.answers().iter().filter_map(|record| match record.data() {
         RData::SRV(srv) => Some(srv.clone()),
         _ => None,
@@ -90,38 +84,27 @@ async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec
     if records.is_empty() { Err(Failure::NoSuchHost) } else { Ok(records) }
 }
 
-async fn exchange(
-    server: SocketAddr,
-    protocol: Protocol,
-    timeout: Duration,
-    name: &Name,
-) -> Result<DnsResponse, Failure> {
-    let mut options = ResolverOpts::default();
-    options.timeout = timeout;
-    let mut request = DnsRequestOptions::default();
-    request.use_edns = true;
-    let config = NameServerConfig::new(server, protocol);
-    let server = GenericNameServer::new(config, options, TokioConnectionProvider::default());
-    let response = server.lookup(Query::query(name.clone(), RecordType::SRV), request).first_answer().await;
-    response.map_err(|error| failure(&error))
+async fn within_timeout<T>(
+    conf: &ResolvConf,
+    exchange: impl Future<Output = io::Result<T>>,
+) -> Result<T, Failure> {
+    match tokio::time::timeout(conf.timeout, exchange).await {
+        Ok(result) => result.map_err(|error| Failure::Unknown(crate::go::system::error_text(&error))),
+        Err(_) => Err(Failure::Unknown("i/o timeout".to_owned())),
+    }
 }
 
-fn failure(error: &ProtoError) -> Failure {
-    match error.kind() {
-        ProtoErrorKind::NoRecordsFound { response_code: ResponseCode::NXDomain, .. } => Failure::NoSuchHost,
-        // A response with name servers, but without an SOA record, is the referral of a server that does no recursion.
-        ProtoErrorKind::NoRecordsFound { response_code: ResponseCode::NoError, ns, soa, .. } => {
-            match ns.is_some() && soa.is_none() {
-                true => Failure::Unknown("lame referral".to_owned()),
-                false => Failure::NoSuchHost,
-            }
-        }
-        ProtoErrorKind::NoRecordsFound { response_code, .. } => {
-            Failure::Unknown(format!("server misbehaving ({response_code})"))
-        }
-        ProtoErrorKind::Timeout => Failure::Unknown("i/o timeout".to_owned()),
-        ProtoErrorKind::Io(error) => Failure::Unknown(crate::go::system::error_text(error)),
-        _ => Failure::Unknown(error.to_string()),
+/// Errors: the response has neither all records, nor shows that there are none.
+fn check_response(response: &Message) -> Result<(), String> {
+    let has_authority = |kind| response.name_servers().iter().any(|record| record.record_type() == kind);
+    // A server that does no recursion responds with other name servers, and without an SOA record.
+    let is_referral =
+        response.answers().is_empty() && has_authority(RecordType::NS) && !has_authority(RecordType::SOA);
+    match response.response_code() {
+        _ if response.truncated() => Err("the response is truncated over TCP, too".to_owned()),
+        ResponseCode::NoError if is_referral => Err("lame referral".to_owned()),
+        ResponseCode::NoError | ResponseCode::NXDomain => Ok(()),
+        code => Err(format!("server misbehaving ({code})")),
     }
 }
 

@@ -1,6 +1,8 @@
-use hickory_resolver::proto::op::{Message, MessageType};
-use hickory_resolver::proto::rr::Record;
-use hickory_resolver::proto::rr::rdata::CNAME;
+use std::time::Duration;
+
+use hickory_proto::op::MessageType;
+use hickory_proto::rr::Record;
+use hickory_proto::rr::rdata::CNAME;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -116,7 +118,7 @@ async fn the_next_server_responds_for_one_that_does_not() {
     let silent = serve("127.0.0.1", |_, _, _| false).await;
     let lame = serve("127.0.0.1", |response, _, _| {
         response.set_recursion_available(false);
-        let ns = RData::NS(hickory_resolver::proto::rr::rdata::NS(name("ns.test.")));
+        let ns = RData::NS(hickory_proto::rr::rdata::NS(name("ns.test.")));
         response.add_name_server(Record::from_rdata(name("test."), 60, ns));
         true
     });
@@ -172,4 +174,48 @@ async fn with_use_vc_no_datagram_is_sent() {
         serve("127.0.0.1", |response, full_name, is_tcp| is_tcp && three(response, full_name, is_tcp));
     let conf = ResolvConf { is_tcp_only: true, ..conf(vec![server.await]) };
     assert_eq!(targets(&conf).await.expect("over TCP"), ALL);
+}
+
+/// A name server on loopback that sends the datagrams of `change` instead of a response with all records.
+async fn serve_changed(change: fn(Vec<u8>) -> Vec<Vec<u8>>) -> SocketAddr {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port on loopback");
+    let address = socket.local_addr().expect("it is bound");
+    tokio::spawn(async move {
+        let mut query = [0; 1500];
+        let (length, from) = socket.recv_from(&mut query).await.expect("a query");
+        for datagram in change(responded(&query[..length], false, three).expect("a response")) {
+            socket.send_to(&datagram, from).await.expect("loopback takes all");
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn datagrams_that_are_not_the_response_are_ignored() {
+    let server = serve_changed(|response| {
+        let wrong = |change: fn(&mut Message)| {
+            let mut message = Message::from_vec(&response).expect("a response");
+            message.answers_mut().truncate(1);
+            change(&mut message);
+            message.to_vec().expect("a good message")
+        };
+        let other_id = wrong(|message| _ = message.set_id(!message.id()));
+        let other_question = wrong(|message| _ = message.queries_mut()[0].set_name(name("b.test.")));
+        let no_response = wrong(|message| _ = message.set_message_type(MessageType::Query));
+        vec![b"noise".to_vec(), other_id, other_question, no_response, response]
+    });
+    let records = query(&conf(Vec::new()), server.await, &name("a.test.")).await;
+    assert_eq!(records.expect("the last datagram is the response").len(), ALL.len());
+}
+
+#[tokio::test]
+async fn datagram_that_is_truncated_inside_a_record_is_recognized() {
+    let server = serve_changed(|mut response| {
+        const TRUNCATED: u8 = 2;
+        response[2] |= TRUNCATED;
+        response.pop();
+        vec![response]
+    });
+    let query = Query::query(name("a.test."), RecordType::SRV);
+    assert!(query_over_udp(server.await, &query).await.expect("there is a response").is_none());
 }
