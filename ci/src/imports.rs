@@ -1,5 +1,7 @@
 //! Checks which packages depend on which.
 
+use std::path::Path;
+
 use crate::manifest;
 use crate::source;
 use crate::tree::{Finding, Tree};
@@ -13,15 +15,28 @@ struct Rule {
     may_under_madsim: &'static [&'static str],
 }
 
-const RULES: [Rule; 8] = [
+impl Rule {
+    /// The name of its crate, without the prefix `holdfast_`.
+    fn name(&self) -> &'static str {
+        match self.folder {
+            "sim/tools" => "sim_tools",
+            "sim/madsim" => "madsim",
+            folder => folder,
+        }
+    }
+}
+
+const RULES: [Rule; 10] = [
     Rule { folder: "core", may: &[], may_under_madsim: &[] },
     Rule { folder: "scenarios", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "net", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "server", may: &["ctl", "net", "scenarios", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim", may: &["scenarios", "core", "net"], may_under_madsim: &["server"] },
+    Rule { folder: "sim", may: &["scenarios", "core"], may_under_madsim: &[] },
+    Rule { folder: "sim/tools", may: &["sim", "scenarios", "core"], may_under_madsim: &[] },
+    Rule { folder: "sim/madsim", may: &["sim", "scenarios", "core", "net"], may_under_madsim: &["server"] },
     Rule {
         folder: "tests",
-        may: &["server", "ctl", "net", "sim", "scenarios", "core"],
+        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "core"],
         may_under_madsim: &[],
     },
     Rule { folder: "ctl", may: &["net", "core"], may_under_madsim: &[] },
@@ -75,13 +90,13 @@ fn check_manifest(rule: &Rule, path: &str, text: &str, findings: &mut Vec<Findin
 /// Checks the paths in sources, because a package can also reach another one through a re-export.
 fn check_sources(rule: &Rule, tree: &Tree, findings: &mut Vec<Finding>) {
     let prefix = format!("{}/", rule.folder);
-    for (path, text) in tree.sources(&prefix) {
+    for (path, text) in tree.sources(&prefix).filter(|(path, _)| folder_of(path) == Some(rule.folder)) {
         for (at, line) in source::code(text).lines().enumerate() {
             for part in line.split("holdfast_").skip(1) {
                 let package: String = part.chars().take_while(|c| source::is_word(*c)).collect();
                 let package = package.as_str();
-                let is_package = RULES.iter().any(|other| other.folder == package);
-                let may = package == rule.folder
+                let is_package = RULES.iter().any(|other| other.name() == package);
+                let may = package == rule.name()
                     || rule.may.contains(&package)
                     || rule.may_under_madsim.contains(&package);
                 if is_package && !may {
@@ -94,6 +109,12 @@ fn check_sources(rule: &Rule, tree: &Tree, findings: &mut Vec<Finding>) {
             }
         }
     }
+}
+
+/// The folder of the package that contains a file. Packages can be inside the folders of others.
+fn folder_of(path: &str) -> Option<&'static str> {
+    let folders = RULES.iter().map(|rule| rule.folder);
+    folders.filter(|folder| Path::new(path).starts_with(folder)).max_by_key(|folder| folder.len())
 }
 
 #[cfg(test)]
@@ -114,7 +135,7 @@ mod tests {
                 "[dependencies]\nholdfast-core.workspace = true\nholdfast-server.workspace = true\n",
             ),
             (
-                "sim/Cargo.toml",
+                "sim/madsim/Cargo.toml",
                 "[dependencies]\nholdfast-server.workspace = true\n[target.'cfg(madsim)'.dependencies]\nholdfast-server.workspace = true\n",
             ),
             ("server/Cargo.toml", "[dependencies]\nserde = \"1\"\nholdfast-ci.workspace = true\n"),
@@ -128,7 +149,7 @@ mod tests {
                 "net/Cargo.toml:3: net may not depend on holdfast-server",
                 "server/Cargo.toml:2: serde: the version belongs into the workspace table (`serde.workspace = true`)",
                 "server/Cargo.toml:3: server may not depend on holdfast-ci",
-                "sim/Cargo.toml:2: sim may depend on holdfast-server only under cfg(madsim)",
+                "sim/madsim/Cargo.toml:2: sim/madsim may depend on holdfast-server only under cfg(madsim)",
             ]
         );
     }
@@ -141,7 +162,17 @@ mod tests {
                 "net/src/lib.rs",
                 "use holdfast_core::Node;\n// holdfast_server\nuse holdfast_server::config;\nlet holdfast_x = holdfast_net::y;\n",
             ),
+            ("sim/Cargo.toml", ""),
+            ("sim/src/lib.rs", "use holdfast_sim_tools::demo;\n"),
+            ("sim/madsim/Cargo.toml", ""),
+            ("sim/madsim/src/lib.rs", "use holdfast_net::proto;\n"),
         ]);
-        assert_eq!(lines(&check(&tree)), ["net/src/lib.rs:3: net may not use holdfast_server"]);
+        assert_eq!(
+            lines(&check(&tree)),
+            [
+                "net/src/lib.rs:3: net may not use holdfast_server",
+                "sim/src/lib.rs:1: sim may not use holdfast_sim_tools"
+            ]
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Structs of counters, which are added up over many runs.
 
 /// Defines a struct of counters that can be added up.
+#[macro_export]
 macro_rules! counts {
     ($(#[$about:meta])* $type:ident { $($(#[$doc:meta])* $name:ident,)* }) => {
         $(#[$about])*
@@ -19,5 +20,3 @@ macro_rules! counts {
         }
     };
 }
-
-pub(crate) use counts;

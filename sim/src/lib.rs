@@ -1,18 +1,14 @@
-//! Rings of simulation around the core.
+//! The simulator of ring 1, and the models that ring 2 shares with it.
 //!
-//! Ring 1, most modules: runs the real core of each member. Disks, network, clocks and clients are simulated, with
-//! faults that one seed determines. A process can crash between any two effects. An invariant checker compares all
-//! members, and an oracle without any code of the core checks every response.
+//! Ring 1 runs the real core of each member. Disks, network, clocks and clients are simulated, with faults that one seed
+//! determines. A process can crash between any two effects. An invariant checker compares all members, and an oracle
+//! without any code of the core checks every response.
 //!
-//! Ring 2, `ring2` (with `--cfg madsim`): runs the whole server, with its tasks, channels and services, on a simulated
-//! machine and network, and on the simulated disk of ring 1.
-//!
-//! `clients` has the clients of ring 2 and of ring 3, whose members are real processes (package `tests`).
+//! This package has the code in which runs spend their time, and is optimised even for tests. The command line and its
+//! tools are in `sim/tools`, and ring 2 is in `sim/madsim`.
 
 pub mod blackbox;
 pub mod check;
-#[cfg(any(madsim, feature = "clients"))]
-pub mod clients;
 mod counters;
 pub mod describe;
 pub mod disk;
@@ -21,33 +17,19 @@ pub mod history;
 pub mod marks;
 pub mod oracle;
 pub mod plan;
-#[cfg(madsim)]
-pub mod ring2;
 pub mod scenario;
 pub mod script;
 pub mod threads;
 pub mod workload;
 pub mod workspace;
 
-// Ring 2 has a build of its own, which leaves out ring 1 and its tools.
+// Ring 2 has a build of its own, which leaves out ring 1.
 #[cfg(not(madsim))]
 pub mod clause;
 #[cfg(not(madsim))]
-pub mod corrupt;
-#[cfg(not(madsim))]
 pub mod crash_states;
 #[cfg(not(madsim))]
-pub mod demo;
-#[cfg(not(madsim))]
-pub mod every_effect;
-#[cfg(not(madsim))]
-pub mod examples;
-#[cfg(not(madsim))]
-pub mod explain;
-#[cfg(not(madsim))]
 pub mod hostile;
-#[cfg(not(madsim))]
-pub mod mutants;
 #[cfg(not(madsim))]
 pub mod power_loss;
 #[cfg(not(madsim))]
@@ -56,8 +38,6 @@ pub mod record;
 pub mod replay;
 #[cfg(not(madsim))]
 pub mod run;
-#[cfg(not(madsim))]
-pub mod shrink;
 #[cfg(not(madsim))]
 pub mod trace;
 #[cfg(not(madsim))]

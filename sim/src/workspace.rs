@@ -1,6 +1,7 @@
-//! Finds the workspace, and the scenarios in it.
+//! Finds the workspace, the scenarios in it, and the cargo that builds it.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{fmt, fs, io};
 
 use crate::scenario::Scenario;
@@ -21,11 +22,27 @@ impl fmt::Display for Unreadable {
     }
 }
 
-/// The root of the workspace. Cargo sets the folder of this package at run time, so that a moved checkout works.
+/// The root of the workspace. Cargo sets the folder of the running package, so that a moved checkout works.
 pub fn workspace() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
-    package.parent().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
+    let root = package.ancestors().find(|folder| folder.join("Cargo.lock").is_file());
+    root.map_or_else(|| PathBuf::from("."), Path::to_path_buf)
+}
+
+/// A command of cargo that runs in `workspace`, for a program that cargo has started.
+pub fn cargo(workspace: &Path) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(workspace);
+    // RUSTFLAGS would override the flags of ring 2. The variables of the outer cargo about its package would cause
+    // rebuilds.
+    for (name, _) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if name == "RUSTFLAGS" || name.starts_with("CARGO") && name != "CARGO_HOME" {
+            cargo.env_remove(&*name);
+        }
+    }
+    cargo
 }
 
 /// All scenarios that must pass with any seed, with paths relative to the workspace.

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast_sim::clients::client::{Client, Server as Served, Shared};
-use holdfast_sim::clients::history::{History, Keys};
-use holdfast_sim::clients::watcher::Watcher;
-use holdfast_sim::clients::{check_history, read_all, settle};
+use holdfast_madsim::clients::client::{Client, Server as Served, Shared};
+use holdfast_madsim::clients::history::{History, Keys};
+use holdfast_madsim::clients::watcher::Watcher;
+use holdfast_madsim::clients::{check_history, read_all, settle};
 use holdfast_sim::rng::Rng;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::base::MemberId;
 use holdfast_core::command::RequestId;
 
-use crate::counters::counts;
+use crate::counts;
 use crate::history::{History, Moment};
 use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};

@@ -1,6 +1,6 @@
 //! Counters of a run.
 
-use crate::counters::counts;
+use crate::counts;
 
 counts! {
     /// What happened in a run, as numbers.

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Note;
-use holdfast_core::request::{Request, Response, StatusResponse};
+use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
 
@@ -240,26 +240,28 @@ fn end_with(w: &mut World, request: Request, result: Result<Response, Status>) {
 }
 
 fn final_responses() -> Vec<WorldExample> {
-    use crate::examples::requests::put;
+    fn put() -> Request {
+        Request::Put(PutRequest { key: "a".into(), ..PutRequest::default() })
+    }
     vec![
         valid("all final requests were successful", |w| {
-            end_with(w, put("a", "1"), Ok(Response::Defragment));
+            end_with(w, put(), Ok(Response::Defragment));
         }),
         valid("a final request was refused for a reason", |w| {
-            end_with(w, put("a", "1"), Err(Status::LeaseNotFound));
+            end_with(w, put(), Err(Status::LeaseNotFound));
         }),
         valid("a final request was refused for missing space", |w| {
-            end_with(w, put("a", "1"), Err(Status::NoSpace));
+            end_with(w, put(), Err(Status::NoSpace));
         }),
         refused("no_progress", "a final request timed out", |w| {
-            end_with(w, put("a", "1"), Err(Status::Timeout));
+            end_with(w, put(), Err(Status::Timeout));
         }),
         refused("no_progress", "a member was overloaded at the end", |w| {
-            end_with(w, put("a", "1"), Err(Status::TooManyRequests));
+            end_with(w, put(), Err(Status::TooManyRequests));
         }),
         valid("a member that installed a snapshot does not know the result of a write", |w| {
             w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
-            end_with(w, put("a", "1"), Err(Status::Timeout));
+            end_with(w, put(), Err(Status::Timeout));
         }),
         refused("no_progress", "a member that installed a snapshot does not respond to a read", |w| {
             w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
@@ -267,15 +269,15 @@ fn final_responses() -> Vec<WorldExample> {
         }),
         refused("no_progress", "a member that installed a snapshot is overloaded at the end", |w| {
             w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
-            end_with(w, put("a", "1"), Err(Status::TooManyRequests));
+            end_with(w, put(), Err(Status::TooManyRequests));
         }),
         refused("no_progress", "a final request was not sent", |w| {
-            w.final_requests_left.push_back((0, put("a", "1")));
+            w.final_requests_left.push_back((0, put()));
             w.check_end();
         }),
         refused("no_progress", "a final request was not sent, and a directory was refused", |w| {
             w.machines[0].directory.is_refused = true;
-            w.final_requests_left.push_back((0, put("a", "1")));
+            w.final_requests_left.push_back((0, put()));
             w.check_end();
         }),
     ]

@@ -1,0 +1,318 @@
+//! The machine of one member: everything that outlives its process, and the process.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use holdfast_core::boundary::Limits;
+use holdfast_core::wal::LayoutConfig;
+use holdfast_net::core_handle::CoreHandle;
+use holdfast_net::listen::listen_madsim;
+use holdfast_net::peer::{Block, PeerTransport};
+use holdfast_server::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
+use holdfast_server::journal::JournalWriter;
+use holdfast_server::member::boot::{Progress, StartError};
+use holdfast_server::member::clock::HostClock;
+use holdfast_server::member::core_loop::ExitReason;
+use holdfast_server::member::run::{Host, Member, start};
+use holdfast_server::metrics::Metrics;
+use holdfast_server::peers::listener::PeerListener;
+use madsim::runtime::Handle;
+
+use super::disk::SharedDisk;
+use crate::clients::client::Server;
+use holdfast_sim::disk::DiskCounts;
+use holdfast_sim::rng::derive;
+
+/// Limit of process runs per member.
+const RUNS_MAX: usize = 1000;
+
+/// Largest number of members in a run.
+pub const MEMBERS_MAX: usize = 9;
+
+const URLS: [&str; MEMBERS_MAX] = [
+    "http://10.0.1.1:2379",
+    "http://10.0.1.2:2379",
+    "http://10.0.1.3:2379",
+    "http://10.0.1.4:2379",
+    "http://10.0.1.5:2379",
+    "http://10.0.1.6:2379",
+    "http://10.0.1.7:2379",
+    "http://10.0.1.8:2379",
+    "http://10.0.1.9:2379",
+];
+
+/// The first failure of a run.
+pub type FirstFailure = Arc<Mutex<Option<String>>>;
+
+/// The machine of a member.
+pub struct SimMember {
+    pub number: usize,
+    pub disk: SharedDisk,
+    pub clock: HostClock,
+    seed: u64,
+    limits: Limits,
+    layout: LayoutConfig,
+    config: ServerConfig,
+    joins: bool,
+    server: Server,
+    /// How it connects to other members, with a firewall that outlives the process.
+    transport: PeerTransport,
+    /// Of the process that runs.
+    handles: Mutex<Option<ProcessHandles>>,
+    is_up: AtomicBool,
+    /// Whether its process accepts clients.
+    serves: AtomicBool,
+    is_removed: AtomicBool,
+    /// Whether an operator has removed it from the cluster.
+    is_removed_by_operator: AtomicBool,
+    /// Whether it has lost its disk, and must not run again.
+    is_wiped: AtomicBool,
+    /// How often the process ended by itself, after a failed flush or on a full disk.
+    pub stopped_by_disk_error: AtomicU64,
+    /// How often the process found a checkpoint when it started.
+    pub checkpoints_found: AtomicU64,
+    failed: FirstFailure,
+}
+
+/// Access to a running process from outside.
+#[derive(Clone)]
+pub struct ProcessHandles {
+    pub core_handle: CoreHandle,
+    pub metrics: Metrics,
+}
+
+/// Everything needed to create a member's machine.
+pub struct Parts {
+    pub number: usize,
+    pub seed: u64,
+    pub disk: SharedDisk,
+    pub clock: HostClock,
+    pub limits: Limits,
+    pub layout: LayoutConfig,
+    pub config: ServerConfig,
+}
+
+impl SimMember {
+    pub fn new(parts: Parts, failed: FirstFailure) -> SimMember {
+        let Parts { number, seed, disk, clock, limits, layout, config } = parts;
+        let run = Arc::new(AtomicUsize::new(number * RUNS_MAX));
+        SimMember {
+            number,
+            disk,
+            clock,
+            seed,
+            limits,
+            layout,
+            joins: config.initial_cluster_state == ClusterState::Existing,
+            config,
+            server: Server { url: URLS[number].to_owned(), run },
+            transport: PeerTransport::default(),
+            handles: Mutex::new(None),
+            is_up: AtomicBool::new(true),
+            serves: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
+            is_removed_by_operator: AtomicBool::new(false),
+            is_wiped: AtomicBool::new(false),
+            stopped_by_disk_error: AtomicU64::new(0),
+            checkpoints_found: AtomicU64::new(0),
+            failed,
+        }
+    }
+
+    /// The member as clients see it.
+    pub fn server(&self) -> &Server {
+        &self.server
+    }
+
+    /// The name of its machine.
+    pub fn name(&self) -> String {
+        format!("m{}", self.number)
+    }
+
+    /// Sets how its later attempts to connect to the member `other` fail. `None`: they succeed.
+    pub fn block(&self, other: usize, block: Option<Block>) {
+        self.transport.block(&peer_url(other), block);
+    }
+
+    pub fn handles(&self) -> Option<ProcessHandles> {
+        self.lock_handles().clone()
+    }
+
+    fn lock_handles(&self) -> MutexGuard<'_, Option<ProcessHandles>> {
+        self.handles.lock().expect("no thread panics while it holds the lock")
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Relaxed)
+    }
+
+    /// Whether it is an initial member of the cluster.
+    pub fn is_initial(&self) -> bool {
+        !self.joins
+    }
+
+    pub fn serves(&self) -> bool {
+        self.serves.load(Ordering::Relaxed)
+    }
+
+    /// Whether it has applied its own removal from the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.is_removed.load(Ordering::Relaxed)
+    }
+
+    /// Records that an operator removed it. The member itself may not have learned of that yet.
+    pub fn record_removal(&self) {
+        self.is_removed_by_operator.store(true, Ordering::Relaxed);
+    }
+
+    /// Loses the disk and ends the process. The member must not run again under its old id.
+    pub fn wipe(&self) {
+        self.kill(false);
+        self.disk.wipe(self.seed);
+        self.is_wiped.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_wiped(&self) -> bool {
+        self.is_wiped.load(Ordering::Relaxed)
+    }
+
+    pub fn is_removed_by_operator(&self) -> bool {
+        self.is_removed_by_operator.load(Ordering::Relaxed)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.lock_handles().as_ref().is_some_and(|handles| handles.metrics.raft.is_leader.get() == 1)
+    }
+
+    /// Kills the process, and cuts the power if `power` is set.
+    pub fn kill(&self, power: bool) {
+        Handle::current().kill(self.name());
+        self.is_up.store(false, Ordering::Relaxed);
+        self.serves.store(false, Ordering::Relaxed);
+        *self.lock_handles() = None;
+        if power {
+            self.disk.lock().lose_power();
+        }
+    }
+
+    /// Starts the process, unless it is running.
+    pub fn start(&self) {
+        if !self.is_up() {
+            self.is_up.store(true, Ordering::Relaxed);
+            Handle::current().restart(self.name());
+        }
+    }
+
+    /// Runs the process.
+    pub async fn run(self: Arc<SimMember>) {
+        let run = self.server.run.fetch_add(1, Ordering::Relaxed);
+        if self.disk.lock().names().any(|name| name.starts_with("ckpt/") && !name.ends_with(".tmp")) {
+            self.checkpoints_found.fetch_add(1, Ordering::Relaxed);
+        }
+        let host = Host {
+            disk: self.disk.clone(),
+            clock: self.clock.clone(),
+            peer_listener: PeerListener {
+                address: SocketAddr::new(ip(self.number), 2380),
+                transport: self.transport.clone(),
+            },
+            layout: self.layout,
+            seed: derive(self.seed, run as u64),
+            tokens: None,
+            journal: JournalWriter::default(),
+            progress: Progress::default(),
+        };
+        let started = start(&self.config, self.limits.clone(), host).await;
+        let Member { core_handle, metrics, mut core, published, .. } = match started {
+            Ok(member) => member,
+            // A joining member may have contacted one that had not applied the addition yet. It is then restarted.
+            Err(StartError::Bootstrap(_)) if self.joins => return self.kill(false),
+            Err(_) if self.is_wiped() => return self.kill(false),
+            Err(why) => return self.end(&format!("failed to start: {why}")),
+        };
+        *self.lock_handles() = Some(ProcessHandles { core_handle: core_handle.clone(), metrics });
+        let served = async {
+            if published.await.is_err() {
+                return std::future::pending().await;
+            }
+            self.serves.store(true, Ordering::Relaxed);
+            listen_madsim(SocketAddr::new(ip(self.number), 2379), core_handle).await
+        };
+        tokio::select! {
+            biased;
+            ended = &mut core.ended => match ended {
+                Ok(Err(ExitReason::Removed)) => {
+                    self.is_removed.store(true, Ordering::Relaxed);
+                    self.kill(false);
+                }
+                ended => self.end(&format!("ended by itself: {ended:?}")),
+            },
+            served = served => self.fail(format!("closed its client port: {served:?}")),
+        }
+    }
+
+    /// Handles a process that ended by itself. This is correct if a flush failed, or if there was no space for the boot
+    /// record.
+    fn end(&self, why: &str) {
+        let DiskCounts { syncs_failed, refused_for_space, .. } = self.disk.lock().counts;
+        match self.stopped_by_disk_error.fetch_add(1, Ordering::Relaxed) < syncs_failed + refused_for_space {
+            true => self.kill(false),
+            false => self.fail(why.to_owned()),
+        }
+    }
+
+    fn fail(&self, why: String) {
+        let why = format!("m{} {why}", self.number);
+        self.failed.lock().expect("no thread panics while it holds the lock").get_or_insert(why);
+    }
+}
+
+pub fn ip(number: usize) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, 1, number as u8 + 1))
+}
+
+/// The URL at which other members connect to a member.
+pub fn peer_url(number: usize) -> String {
+    format!("http://{}:2380", ip(number))
+}
+
+/// The cluster of a member that starts for the first time.
+#[derive(Clone, Debug)]
+pub enum Start {
+    /// This many members create a new cluster.
+    New(usize),
+    /// The member joins these members.
+    Join(Vec<usize>),
+}
+
+/// The configuration with which a member is started.
+pub fn config(number: usize, start: &Start, own: &[String]) -> ServerConfig {
+    let host = ip(number);
+    let members = match start {
+        Start::New(count) => (0..*count).collect(),
+        Start::Join(others) => [others.as_slice(), &[number]].concat(),
+    };
+    let all: Vec<String> = members.iter().map(|m| format!("m{m}={}", peer_url(*m))).collect();
+    let mut flags = vec![
+        format!("--name=m{number}"),
+        format!("--listen-client-urls=http://{host}:2379"),
+        format!("--advertise-client-urls=http://{host}:2379"),
+        format!("--initial-advertise-peer-urls={}", peer_url(number)),
+        format!("--listen-peer-urls={}", peer_url(number)),
+        format!("--initial-cluster={}", all.join(",")),
+    ];
+    if matches!(start, Start::Join(_)) {
+        flags.push("--initial-cluster-state=existing".to_owned());
+    }
+    flags.extend_from_slice(own);
+    let context = ReadContext {
+        environment: &[],
+        read_file: &|path| Err(format!("open {path}: no such file or directory")),
+        default_host: &|| None,
+    };
+    match parse(&flags, &context).expect("all flags are valid") {
+        StartAction::Run(config) => *config,
+        StartAction::Print(text) => unreachable!("no flag prints a text: {text}"),
+    }
+}

@@ -1,0 +1,81 @@
+//! `crash-at-every-effect`: runs short scenarios with a crash at every possible point of every member.
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use holdfast_sim::run::run_plan;
+use holdfast_sim_tools::every_effect::{EffectScenario, Loss, Variant, run_all};
+
+use super::parse_seed;
+
+#[derive(clap::Args)]
+pub struct CrashAtEveryEffect {
+    /// Scenario to run; default: all.
+    #[arg(long = "story", value_parser = parse_scenario)]
+    scenario: Option<EffectScenario>,
+    /// Decimal, or hexadecimal with 0x.
+    #[arg(long, default_value = "1", value_parser = parse_seed)]
+    seed: u64,
+    /// Run only every nth variant.
+    #[arg(long, default_value_t = 1)]
+    step: usize,
+    /// Threads.
+    #[arg(long, default_value_t = 2)]
+    jobs: usize,
+    /// Run only one variant and print its trace: the member that crashes.
+    #[arg(long, requires_all = ["scenario", "point", "loss"])]
+    member: Option<usize>,
+    /// Number of the crash point.
+    #[arg(long = "place", requires = "member")]
+    point: Option<u64>,
+    /// Which unflushed data its disk loses.
+    #[arg(long, requires = "member", value_parser = parse_loss)]
+    loss: Option<Loss>,
+}
+
+impl CrashAtEveryEffect {
+    pub fn run(&self) -> ExitCode {
+        if let (Some(scenario), Some(member), Some(point), Some(loss)) =
+            (self.scenario, self.member, self.point, self.loss)
+        {
+            return replay(&Variant { scenario, seed: self.seed, member, point, loss });
+        }
+        let start = Instant::now();
+        let scenarios = self.scenario.map_or_else(|| EffectScenario::ALL.to_vec(), |scenario| vec![scenario]);
+        let results = run_all(&scenarios, self.seed, self.step, self.jobs);
+        for (variant, failure) in results.failures.iter().take(5) {
+            let violation = &failure.violation;
+            println!("FAIL {}  {}", violation.check, violation.what);
+            println!(" replay   cargo sim crash-at-every-effect {variant}");
+        }
+        println!("{}", results.summary(start.elapsed().as_secs_f64()));
+        results.failures.first().map_or(ExitCode::SUCCESS, |(_, failure)| ExitCode::from(failure.exit_code()))
+    }
+}
+
+fn replay(variant: &Variant) -> ExitCode {
+    if variant.member >= variant.scenario.plan(variant.seed).members.len() {
+        return super::refuse("there is no such member");
+    }
+    let (result, lines) = run_plan(variant.plan(), true);
+    lines.iter().for_each(|line| println!("{line}"));
+    match result {
+        Ok(report) => {
+            println!("{report:?}");
+            ExitCode::SUCCESS
+        }
+        Err(failure) => {
+            println!("FAIL {}  {}", failure.violation.check, failure.violation.what);
+            ExitCode::from(failure.exit_code())
+        }
+    }
+}
+
+fn parse_scenario(text: &str) -> Result<EffectScenario, String> {
+    EffectScenario::by_name(text)
+        .ok_or_else(|| format!("one of {}", EffectScenario::ALL.map(|scenario| scenario.name()).join(", ")))
+}
+
+fn parse_loss(text: &str) -> Result<Loss, String> {
+    Loss::by_name(text).ok_or_else(|| format!("one of {}", Loss::ALL.map(|loss| loss.name()).join(", ")))
+}

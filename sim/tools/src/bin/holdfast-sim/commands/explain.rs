@@ -1,0 +1,63 @@
+//! `explain`: runs one seed again and writes it as an HTML page.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use holdfast_sim::run::{arguments, run_world};
+use holdfast_sim::world::World;
+use holdfast_sim_tools::explain::{Bound, Subject, Window};
+
+use super::demo::write;
+use super::{Seed, refuse};
+
+#[derive(clap::Args)]
+pub struct Explain {
+    #[command(flatten)]
+    seed: Seed,
+    /// Path of the page; default: a file in target/sim.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// First turn (48100) or time (12.7s, 300ms) on the page; default: some time before the failure.
+    #[arg(long, value_name = "TURN|TIME", value_parser = Bound::parse)]
+    from: Option<Bound>,
+    /// Last turn or time on the page; default: shortly after the failure.
+    #[arg(long, value_name = "TURN|TIME", value_parser = Bound::parse)]
+    to: Option<Bound>,
+}
+
+impl Explain {
+    /// Exit code 0: the page is written, even if the run failed; 2: it is not.
+    pub fn run(&self) -> ExitCode {
+        let plan = match self.seed.plan() {
+            Ok(plan) => plan,
+            Err(error) => return refuse(&error),
+        };
+        let (seed, arguments) = (plan.seed, arguments(&plan));
+        let (result, output) = run_world(World::new(plan, false).with_record());
+        let failure = result.as_ref().err();
+        let subject = Subject {
+            about: arguments.trim_start_matches('-').replace(" --", "  "),
+            failure,
+            output: &output,
+            replay: format!("cargo sim replay {arguments}"),
+        };
+        let path = self.output.clone();
+        let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/explain.html")));
+        let written = subject.page(Window { from: self.from, to: self.to }).and_then(|page| {
+            write(&path, &page.html).map_err(|error| format!("{}: {error}", path.display()))?;
+            Ok(page)
+        });
+        match (written, failure) {
+            (Err(error), _) => return refuse(&error),
+            (Ok(page), failure) => {
+                match failure {
+                    Some(failure) => println!("{failure}"),
+                    None => println!("all checks passed"),
+                }
+                let kib = page.html.len().div_ceil(1024);
+                println!(" page     {} ({} of {} events, {kib} KiB)", path.display(), page.events, page.of);
+            }
+        }
+        ExitCode::SUCCESS
+    }
+}

@@ -1,0 +1,126 @@
+//! `mutants`: plants known bugs one by one, and checks that they are found.
+
+use std::process::ExitCode;
+
+use holdfast_sim::workspace::workspace;
+use holdfast_sim_tools::mutants::{MutationRun, Ring};
+
+use super::parse_seed;
+
+#[derive(clap::Args)]
+pub struct Mutants {
+    /// Only mutants whose name begins with this.
+    #[arg(long)]
+    only: Option<String>,
+    /// Test the mutants of the server in ring 2 (docs/testing.md).
+    #[arg(long, conflicts_with = "scenarios")]
+    ring2: bool,
+    /// Test generic mutants instead: changed operators, function bodies and match arms, which the core's unit tests
+    /// must find. Needs cargo-mutants.
+    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds"])]
+    generic: bool,
+    /// Test the checks instead: each of their conditions is forced to true and to false, and corrupted histories or
+    /// planted faults must reveal that. `--only` takes the beginning of `FILE:LINE`.
+    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "generic", "table", "fresh"])]
+    checks: bool,
+    /// Number of generic mutants.
+    #[arg(long, default_value_t = 200, requires = "generic")]
+    count: usize,
+    /// Seeds for each mutant; default: 10,000, or 1,000 in ring 2.
+    #[arg(long)]
+    seeds: Option<u64>,
+    /// Base from which the seeds are derived; decimal, or hexadecimal with 0x.
+    #[arg(long, default_value = "1", value_parser = parse_seed)]
+    from: u64,
+    /// Threads.
+    #[arg(long, default_value_t = 2)]
+    jobs: usize,
+    /// Run each scenario that names mutants without and with them, and write the results to scenarios/results.tsv.
+    #[arg(long, conflicts_with_all = ["list", "seeds"])]
+    scenarios: bool,
+    /// Also test mutants that were already found.
+    #[arg(long)]
+    fresh: bool,
+    /// Print the names and descriptions of the mutants, without testing them.
+    #[arg(long)]
+    list: bool,
+    /// Print the known results and update their file, without testing anything. With --scenarios: those of scenarios.
+    #[arg(long)]
+    table: bool,
+}
+
+impl Mutants {
+    /// Exit code 0: all mutants were found, except for those that are known to survive; 1: others survived; 2: the
+    /// mutants could not be tested.
+    pub fn run(&self) -> ExitCode {
+        let ring = if self.ring2 { Ring::Server } else { Ring::Core };
+        let run = MutationRun {
+            workspace: workspace(),
+            ring,
+            only: self.only.clone(),
+            seeds: self.seeds.unwrap_or(if self.ring2 { 1_000 } else { 10_000 }),
+            base: self.from,
+            jobs: self.jobs,
+            fresh: self.fresh,
+        };
+        if self.list {
+            return list(&run);
+        }
+        if self.table && !self.generic {
+            return table(&MutationRun { only: None, ..run }, self.scenarios);
+        }
+        let print = &mut |line: &str| println!("{line}");
+        let summary = match (self.scenarios, self.generic) {
+            _ if self.checks => run.run_checks(print),
+            (true, _) => run.run_scenarios(print),
+            (_, true) if self.table => run.print_generic_results(self.count, print),
+            (_, true) => run.run_generic(self.count, print),
+            _ => run.run(print),
+        };
+        match summary {
+            Ok(summary) => {
+                for name in &summary.unexpectedly_found {
+                    println!("{name} was found, but its header says that it survives");
+                }
+                for name in &summary.undetected {
+                    println!("{name} survived");
+                }
+                println!("{}", summary.summary);
+                if !summary.too_many_survivors { ExitCode::SUCCESS } else { ExitCode::from(1) }
+            }
+            Err(error) => {
+                eprintln!("mutants: {error}");
+                ExitCode::from(2)
+            }
+        }
+    }
+}
+
+fn list(run: &MutationRun) -> ExitCode {
+    match run.patches() {
+        Ok(patches) => {
+            for patch in patches {
+                println!("{:48} {}  [{}]", patch.name, patch.what, patch.catalogue);
+            }
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("mutants: {error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn table(run: &MutationRun, of_scenarios: bool) -> ExitCode {
+    let table = if of_scenarios { run.write_scenario_docs() } else { run.write_docs() };
+    match table {
+        Ok(summary) => {
+            println!("{summary}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("mutants: {error}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,386 @@
+//! What clients see without the log: `blackbox/constraints.rs`, `blackbox/response.rs`, `blackbox/steps.rs`.
+
+use holdfast_core::base::LeaseId;
+use holdfast_core::request::{Request, RequestOp, Response};
+use holdfast_core::status::Status;
+
+use super::cluster::ModelCluster;
+use super::requests::*;
+use super::{Example, Steps, changed, play, refused, valid};
+use crate::corrupt::Checker;
+
+pub fn examples() -> Vec<Example> {
+    let all = [
+        real_time(),
+        lagging_members(),
+        revisions(),
+        refusals(),
+        unanswered(),
+        leases(),
+        lease_times(),
+        lease_keys(),
+        hashes(),
+    ];
+    play(Checker::Clients, || ModelCluster::new(2), all)
+}
+
+fn real_time() -> Vec<Steps> {
+    vec![
+        valid("clients write and read", |c| {
+            c.call(put("a", "1"));
+            c.call(range("a"));
+            c.call(delete("a", ""));
+            c.call(delete("a", ""));
+            c.call(range("a"));
+        }),
+        refused("blackbox_real_time", "a read misses what a watch has delivered", |c| {
+            let op = c.call(range("a"));
+            let before = c.recorded(op).result.clone();
+            let stream = c.watch(watch("a", ALL));
+            let write = c.send(put("a", "1"));
+            c.commit(write);
+            c.deliver_events(stream, 0, 2..=2);
+            c.answer(range("a"), before);
+        }),
+        refused("blackbox_real_time", "a write makes a revision that a client saw before", |c| {
+            c.call(put("a", "1"));
+            let op = c.send(put("b", "1"));
+            c.commit(op);
+            c.call(range("b"));
+            c.respond(op);
+            let late = c.moment();
+            (c.history.ops[op].call, c.history.ops[op].arrived) = (late, Some(late));
+            let at = c.moment();
+            c.recorded(op).at = at;
+        }),
+    ]
+}
+
+fn lagging_members() -> Vec<Steps> {
+    vec![
+        valid("a lagging member returns an old state to a serializable read", |c| {
+            let op = c.call(local_range("a"));
+            let before = c.recorded(op).result.clone();
+            c.call(put("a", "1"));
+            c.run = 1;
+            c.answer(local_range("a"), before);
+        }),
+        refused(
+            "blackbox_local",
+            "a member returns an older state to a serializable read than before",
+            |c| {
+                let op = c.call(local_range("a"));
+                let before = c.recorded(op).result.clone();
+                c.call(put("a", "1"));
+                c.answer(local_range("a"), before);
+            },
+        ),
+        refused("blackbox_local", "a serializable read misses a key", |c| {
+            let op = c.call(local_range("a"));
+            let before = c.recorded(op).result.clone();
+            c.call(put("a", "1"));
+            let op = c.answer(local_range("a"), before);
+            c.header(op).revision = 2;
+        }),
+        refused(
+            "blackbox_real_time",
+            "a member renews a lease at an older revision than it returned before",
+            |c| {
+                c.call(grant(5, 60));
+                c.call(put("a", "1"));
+                let op = c.call(keep_alive(5));
+                c.header(op).revision = 1;
+            },
+        ),
+        valid("a lagging member forwards the renewal of a lease", |c| {
+            c.call(grant(5, 60));
+            c.call(put("a", "1"));
+            c.run = 1;
+            let op = c.call(keep_alive(5));
+            c.header(op).revision = 1;
+        }),
+        refused("blackbox_real_time", "the list of alarms is older than what another client saw", |c| {
+            c.call(put("a", "1"));
+            c.run = 1;
+            let op = c.call(Request::AlarmList { alarm: Default::default() });
+            c.header(op).revision = 1;
+        }),
+        refused("blackbox_local", "a member reads a revision that it does not have", |c| {
+            c.call(put("a", "1"));
+            c.call(put("a", "2"));
+            c.run = 1;
+            let request = Request::Range(holdfast_core::request::RangeRequest {
+                serializable: true,
+                revision: 3,
+                ..range_op("a")
+            });
+            let op = c.call(request);
+            c.header(op).revision = 2;
+        }),
+    ]
+}
+
+fn revisions() -> Vec<Steps> {
+    vec![
+        refused("blackbox_twice", "two transactions made one revision", |c| {
+            let request = || txn(vec![RequestOp::Put(put_op("a", "1"))]);
+            let (one, two) = (c.send(request()), c.send(request()));
+            c.commit(one);
+            c.commit(two);
+            c.respond(one);
+            c.respond(two);
+            c.header(two).revision = 2;
+        }),
+        refused("blackbox_unexplained_revision", "no write made a revision", |c| {
+            let op = c.call(range("a"));
+            c.header(op).revision = 2;
+        }),
+        refused("blackbox_twice", "two writes made one revision", |c| {
+            let (one, two) = (c.send(put("a", "1")), c.send(put("b", "1")));
+            c.commit(one);
+            c.commit(two);
+            c.respond(one);
+            c.respond(two);
+            c.header(two).revision = 2;
+        }),
+    ]
+}
+
+fn refusals() -> Vec<Steps> {
+    vec![
+        valid("malformed requests are refused, and overloaded members refuse others", |c| {
+            c.answer(put("", "1"), Err(Status::EmptyKey));
+            c.answer(put("", "1"), Err(Status::TooManyRequests));
+            c.answer(put("a", "1"), Err(Status::TooManyRequests));
+            c.answer(put("a", "1"), Err(Status::NotSupportedForLearner));
+        }),
+        refused("blackbox_read", "a serializable read is refused for no reason", |c| {
+            c.answer(local_range("a"), Err(Status::Compacted));
+        }),
+        refused("blackbox_read", "a hash of a revision is refused for no reason", |c| {
+            c.answer(Request::HashKv { revision: 1 }, Err(Status::KeyNotFound));
+        }),
+        refused("blackbox_read", "the list of members is refused for no reason", |c| {
+            c.answer(Request::MemberList { linearizable: true }, Err(Status::FutureRev));
+        }),
+        valid("a hash of a later revision is refused", |c| {
+            c.answer(Request::HashKv { revision: 5 }, Err(Status::FutureRev));
+        }),
+        refused("blackbox_form", "a deletion is refused for missing space", |c| {
+            c.history.bounds.has_quota = true;
+            c.answer(delete("a", ""), Err(Status::NoSpace));
+        }),
+        refused("blackbox_lease", "a put is refused because its lease does not exist, but it does", |c| {
+            c.call(grant(5, 60));
+            c.answer(put_with("a", 5), Err(Status::LeaseNotFound));
+        }),
+        refused("blackbox_read", "a read is refused for no reason", |c| {
+            c.answer(range("a"), Err(Status::Compacted));
+        }),
+        valid("a read of a compacted revision is refused", |c| {
+            c.call(put("a", "1"));
+            c.call(put("a", "2"));
+            c.call(compact(3));
+            c.call(range_at("a", 2));
+        }),
+    ]
+}
+
+fn unanswered() -> Vec<Steps> {
+    vec![
+        valid("a write without a response took effect, another did not", |c| {
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.send(put("a", "2"));
+            c.call(range("a"));
+        }),
+        valid("a write took effect although it timed out", |c| {
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.respond_with(op, Err(Status::Timeout));
+            c.call(range("a"));
+        }),
+        refused("blackbox_unexplained_revision", "a write took effect although it was refused", |c| {
+            c.history.bounds.has_quota = true;
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.respond_with(op, Err(Status::NoSpace));
+            c.call(range("a"));
+        }),
+        refused("blackbox_unexplained_revision", "an overloaded member carried out a write", |c| {
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.respond_with(op, Err(Status::TooManyRequests));
+            c.call(range("a"));
+        }),
+        refused(
+            "blackbox_unexplained_revision",
+            "a write without a response took effect before it was sent",
+            |c| {
+                let op = c.send(put("a", "1"));
+                c.commit(op);
+                c.call(range("a"));
+                let late = c.moment();
+                c.history.ops[op].call = late;
+            },
+        ),
+        valid("a grant without a response is needed by a later transaction", |c| {
+            let op = c.send(grant(5, 60));
+            c.commit(op);
+            let Request::Put(put) = put_with("a", 5) else { return };
+            c.call(txn(vec![RequestOp::Put(put)]));
+            c.call(range("a"));
+        }),
+        valid("a revoke without a response deletes a key", |c| {
+            c.call(grant(5, 60));
+            c.call(put_with("a", 5));
+            let op = c.send(revoke(5));
+            c.commit(op);
+            c.call(range("a"));
+        }),
+        valid("a compaction without a response took effect", |c| {
+            c.call(put("a", "1"));
+            c.call(put("a", "2"));
+            let op = c.send(compact(3));
+            c.commit(op);
+            c.call(range_at("a", 2));
+        }),
+    ]
+}
+
+fn leases() -> Vec<Steps> {
+    vec![
+        valid("clients grant, renew and revoke leases", |c| {
+            c.call(grant(0, 1));
+            c.call(grant(5, 10));
+            c.call(grant(5, 10));
+            c.call(keep_alive(5));
+            c.call(revoke(5));
+            c.call(revoke(5));
+            c.call(keep_alive(5));
+        }),
+        refused("blackbox_write", "a lease has another id than requested", |c| {
+            changed!(c, grant(5, 10), Response::LeaseGrant { id, .. } => *id = LeaseId(6));
+        }),
+        refused("blackbox_write", "a member chooses a negative id for a lease", |c| {
+            changed!(c, grant(0, 10), Response::LeaseGrant { id, .. } => *id = LeaseId(-6));
+        }),
+        refused("blackbox_lease", "a revoked lease is renewed", |c| {
+            c.call(grant(5, 10));
+            let op = c.call(keep_alive(5));
+            let before = c.recorded(op).result.clone();
+            c.call(revoke(5));
+            c.answer(keep_alive(5), before);
+        }),
+    ]
+}
+
+/// A lease ends when its TTL has passed since its last renewal, or later.
+fn lease_times() -> Vec<Steps> {
+    vec![
+        valid("a lease with a key expires after its TTL", |c| {
+            c.call(grant(5, 10));
+            c.call(put_with("a", 5));
+            c.wait(10.0);
+            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.call(range("a"));
+        }),
+        refused("blackbox_lease", "a key disappears before the TTL of its lease has passed", |c| {
+            c.call(grant(5, 10));
+            c.call(put_with("a", 5));
+            c.wait(9.0);
+            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.call(range("a"));
+        }),
+        refused("blackbox_lease", "a key disappears before the TTL has passed since the last renewal", |c| {
+            c.call(grant(5, 10));
+            c.call(put_with("a", 5));
+            c.wait(9.0);
+            c.call(keep_alive(5));
+            c.wait(9.0);
+            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.call(range("a"));
+        }),
+        refused("blackbox_lease", "a lease without keys is gone before its TTL has passed", |c| {
+            c.call(grant(5, 10));
+            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.call(keep_alive(5));
+        }),
+        valid("a shorter lease with the same id expires", |c| {
+            c.call(grant(5, 60));
+            c.call(revoke(5));
+            c.call(grant(5, 2));
+            c.call(put_with("a", 5));
+            c.wait(2.0);
+            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.call(range("a"));
+        }),
+    ]
+}
+
+/// A client receives the TTL and the keys of a lease with a change.
+fn change_lease(c: &mut ModelCluster, change: fn(&mut LeaseId, &mut i64, &mut Vec<bytes::Bytes>)) {
+    c.call(grant(5, 60));
+    c.call(put_with("a", 5));
+    changed!(c, time_to_live(5),
+        Response::LeaseTimeToLive { id, granted_ttl, keys, .. } => change(id, granted_ttl, keys));
+}
+
+fn lease_keys() -> Vec<Steps> {
+    vec![
+        valid("a client reads the keys of a lease, and of one that does not exist", |c| {
+            change_lease(c, |_, _, _| {});
+            c.call(time_to_live(6));
+            c.call(Request::LeaseTimeToLive { id: LeaseId(5), keys: false });
+        }),
+        refused("blackbox_lease", "the response contains another lease", |c| {
+            change_lease(c, |id, _, _| *id = LeaseId(6));
+        }),
+        refused("blackbox_read", "the response contains another TTL", |c| {
+            change_lease(c, |_, granted_ttl, _| *granted_ttl += 1);
+        }),
+        refused("blackbox_read", "a lease lacks a key", |c| change_lease(c, |_, _, keys| keys.clear())),
+        refused("blackbox_read", "a lease lacks a key, which only a later write detaches", |c| {
+            change_lease(c, |_, _, keys| keys.clear());
+            c.call(put("a", "1"));
+        }),
+        refused("blackbox_read", "a lease has keys that were not requested", |c| {
+            c.call(grant(5, 60));
+            c.call(put_with("a", 5));
+            changed!(c, Request::LeaseTimeToLive { id: LeaseId(5), keys: false },
+                Response::LeaseTimeToLive { keys, .. } => keys.push(bytes("a")));
+        }),
+        valid("a key is detached while the keys of a lease are collected", |c| {
+            c.call(grant(5, 60));
+            c.call(put_with("a", 5));
+            let op = c.send(time_to_live(5));
+            c.call(put("a", "1"));
+            c.respond(op);
+        }),
+    ]
+}
+
+fn hashes() -> Vec<Steps> {
+    vec![
+        valid("two revisions have different hashes", |c| {
+            c.call(Request::HashKv { revision: 0 });
+            c.call(put("a", "1"));
+            c.call(Request::HashKv { revision: 0 });
+        }),
+        valid("a hash is computed after a compaction", |c| {
+            c.call(put("a", "1"));
+            c.call(put("a", "2"));
+            c.call(compact(2));
+            c.call(Request::HashKv { revision: 0 });
+            c.call(Request::HashKv { revision: 2 });
+        }),
+        refused("blackbox_hash", "a hash is of another revision", |c| {
+            changed!(c, Request::HashKv { revision: 0 },
+                Response::HashKv { hash_revision, .. } => *hash_revision += 1);
+        }),
+        refused("blackbox_hash", "a hash names a compaction that no client requested", |c| {
+            changed!(c, Request::HashKv { revision: 0 },
+                Response::HashKv { compact_revision, .. } => *compact_revision = 1);
+        }),
+    ]
+}

@@ -1,0 +1,330 @@
+//! Membership changes and leadership transfers: `check/members.rs`.
+
+use holdfast_core::base::MemberId;
+use holdfast_core::request::{Request, Response};
+use holdfast_core::status::Status;
+
+use super::cluster::ModelCluster;
+use super::requests::*;
+use super::{Example, Steps, changed, play, refused, valid};
+use crate::corrupt::Checker;
+use holdfast_sim::oracle::members::Change;
+use holdfast_sim::oracle::model::ModelCommand;
+
+pub fn examples() -> Vec<Example> {
+    let all = [changes(), unanswered(), promotions(), strict_checks(), refusals(), transfers()];
+    play(Checker::Log, || ModelCluster::new(3), all)
+}
+
+const URL: &str = "http://new:2380";
+
+fn add(url: &str, is_learner: bool) -> Request {
+    Request::MemberAdd { peer_urls: vec![url.to_owned()], is_learner, unix_s: 1 }
+}
+
+fn update(id: u64, url: &str) -> Request {
+    Request::MemberUpdate { id: MemberId(id), peer_urls: vec![url.to_owned()] }
+}
+
+fn remove(id: u64) -> Request {
+    Request::MemberRemove { id: MemberId(id) }
+}
+
+fn promote(id: MemberId) -> Request {
+    Request::MemberPromote { id }
+}
+
+/// Adds a learner. Returns its id.
+fn learner(c: &mut ModelCluster) -> MemberId {
+    let op = c.call(add(URL, true));
+    match c.response(op) {
+        Response::MemberAdd { member, .. } => member.id,
+        other => panic!("{other:?} adds no member"),
+    }
+}
+
+fn changes() -> Vec<Steps> {
+    vec![
+        valid("members are added, updated and removed", |c| {
+            learner(c);
+            c.call(update(2, "http://two:2380"));
+            c.call(remove(3));
+            c.call(remove(3));
+        }),
+        refused("members", "an acknowledged change has no entry", |c| {
+            let op = c.call(update(2, URL));
+            c.history.log.last_mut().expect("just added").command = ModelCommand::Nothing;
+            c.recorded(op);
+        }),
+        refused("members", "a change was not requested", |c| {
+            c.entry(ModelCommand::Member(Change::Remove(MemberId(3))));
+        }),
+        refused("members", "a change was requested later", |c| {
+            let entry = c.entry(ModelCommand::Member(Change::Remove(MemberId(3))));
+            c.answer(remove(3), c.predicted(entry));
+        }),
+        refused("members", "two acknowledged changes have one entry", |c| {
+            let op = c.call(update(2, URL));
+            let result = c.recorded(op).result.clone();
+            c.answer(update(2, URL), result);
+        }),
+        refused("members", "another run proposed the change", |c| {
+            let op = c.call(update(2, URL));
+            c.history.ops[op].run = 1;
+        }),
+        refused("members", "the member responds before it has applied the change", |c| {
+            let op = c.call(update(2, URL));
+            c.recorded(op).applied -= 1;
+        }),
+        valid("the entry of a change is repeated, and the change is requested again", |c| {
+            c.call(update(2, URL));
+            let last = c.history.log.last().expect("just added").clone();
+            let again = c.entry(ModelCommand::Nothing);
+            (c.history.log[again].id, c.history.log[again].command) = (last.id, last.command);
+            c.call(update(2, URL));
+        }),
+    ]
+}
+
+fn unanswered() -> Vec<Steps> {
+    vec![
+        valid("a change without a response took effect", |c| {
+            let op = c.send(remove(3));
+            c.commit(op);
+        }),
+        valid("after a timeout, a change may have taken effect", |c| {
+            let op = c.send(remove(3));
+            c.commit(op);
+            c.respond_with(op, Err(Status::Timeout));
+        }),
+        refused("members", "a change took effect although it was refused", |c| {
+            let op = c.send(remove(3));
+            c.commit(op);
+            c.respond_with(op, Err(Status::Unhealthy));
+        }),
+        refused("members", "a change took effect although the request is malformed", |c| {
+            let op = c.send(update(2, "http://two"));
+            c.commit(op);
+            c.respond_with(op, Err(Status::MemberBadUrls));
+        }),
+    ]
+}
+
+fn promotions() -> Vec<Steps> {
+    vec![
+        valid("a member forwards a promotion, and responds before it has applied the entry", |c| {
+            let id = learner(c);
+            c.run = 1;
+            let op = c.send(promote(id));
+            c.run = 0;
+            let entry = c.entry(ModelCommand::Member(Change::Promote(id)));
+            c.respond_with(op, c.predicted(entry));
+            c.recorded(op).applied -= 1;
+            c.header(op).raft_term = 0;
+        }),
+        valid("a forwarded promotion has two entries", |c| {
+            let id = learner(c);
+            c.call(promote(id));
+            c.entry(ModelCommand::Member(Change::Promote(id)));
+        }),
+        refused("members", "a promotion was not requested", |c| {
+            let id = learner(c);
+            c.entry(ModelCommand::Member(Change::Promote(id)));
+        }),
+        refused("members", "only the promotion of another member was requested", |c| {
+            let id = learner(c);
+            c.call(promote(MemberId(2)));
+            c.entry(ModelCommand::Member(Change::Promote(id)));
+        }),
+        refused("members", "a promotion was requested later", |c| {
+            let id = learner(c);
+            c.entry(ModelCommand::Member(Change::Promote(id)));
+            c.send(promote(id));
+        }),
+        refused("members", "a removal has two entries", |c| {
+            c.call(remove(3));
+            c.entry(ModelCommand::Member(Change::Remove(MemberId(3))));
+        }),
+        refused("members", "the response to a promotion lacks a member", |c| {
+            let id = learner(c);
+            changed!(c, promote(id), Response::MemberPromote { members, .. } => members.pop());
+        }),
+        refused("members", "an initial member is not found", |c| {
+            c.answer(promote(MemberId(2)), Err(Status::MemberNotFound));
+        }),
+        valid("a learner is not ready, or does not exist", |c| {
+            let id = learner(c);
+            c.answer(promote(id), Err(Status::LearnerNotReady));
+            c.answer(promote(MemberId(99)), Err(Status::MemberNotFound));
+        }),
+    ]
+}
+
+/// With the strict check, a voter is added only if enough voters have started. A new voter has not.
+fn strict_checks() -> Vec<Steps> {
+    vec![
+        refused("strict", "a voter is removed although too few others have started", |c| {
+            c.call(add("http://d:2380", false));
+            c.call(add("http://e:2380", false));
+            c.call(remove(1));
+        }),
+        valid("without the strict check, any voter may be removed", |c| {
+            c.history.bounds.strict_reconfig = false;
+            c.call(add("http://d:2380", false));
+            c.call(add("http://e:2380", false));
+            c.call(remove(1));
+        }),
+        valid("the strict check refuses a removal", |c| {
+            c.call(add("http://d:2380", false));
+            c.call(add("http://e:2380", false));
+            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+        }),
+        refused("members", "the strict check refuses a removal although all voters have started", |c| {
+            c.call(range("a"));
+            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+        }),
+        refused("members", "the strict check refuses a removal although it is off", |c| {
+            c.history.bounds.strict_reconfig = false;
+            c.call(add("http://d:2380", false));
+            c.call(add("http://e:2380", false));
+            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+        }),
+        refused("members", "a removal is refused for voters that started before the request", |c| {
+            c.call(add("http://d:2380", false));
+            let op = c.call(add("http://e:2380", false));
+            let Response::MemberAdd { member, .. } = c.response(op) else { return };
+            let id = member.id;
+            c.publish(id);
+            c.call(range("a"));
+            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+        }),
+        refused("members", "a removal is refused for voters that its member does not know yet", |c| {
+            c.run = 1;
+            c.call(range("a"));
+            let applied = c.history.log.len() as u64;
+            c.run = 0;
+            c.call(add("http://d:2380", false));
+            c.call(add("http://e:2380", false));
+            c.run = 1;
+            let op = c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+            c.recorded(op).applied = applied;
+        }),
+        valid("voters are disconnected", |c| {
+            c.answer(remove(1), Err(Status::Unhealthy));
+        }),
+        refused("members", "voters are disconnected, but the strict check is off", |c| {
+            c.history.bounds.strict_reconfig = false;
+            c.answer(remove(1), Err(Status::Unhealthy));
+        }),
+        refused("members", "an update is refused for disconnected voters", |c| {
+            c.answer(update(2, URL), Err(Status::Unhealthy));
+        }),
+    ]
+}
+
+fn refusals() -> Vec<Steps> {
+    vec![
+        valid("a peer URL is malformed", |c| {
+            for url in ["two:2380", "http://two", "http://two:2380/x", "http://a:b:c"] {
+                c.answer(update(2, url), Err(Status::MemberBadUrls));
+            }
+            c.answer(
+                Request::MemberUpdate { id: MemberId(2), peer_urls: vec![] },
+                Err(Status::MemberBadUrls),
+            );
+        }),
+        refused("members", "a right peer URL is refused", |c| {
+            c.answer(update(2, URL), Err(Status::MemberBadUrls));
+        }),
+        refused("members", "a malformed peer URL is refused for disconnected voters", |c| {
+            c.answer(add("http://two", false), Err(Status::Unhealthy));
+        }),
+        refused(
+            "members",
+            "a member that does not exist is not found, but the log does not have the request",
+            |c| {
+                c.answer(remove(99), Err(Status::MemberNotFound));
+            },
+        ),
+        refused("members", "a removal is refused because a learner is not ready", |c| {
+            c.answer(remove(3), Err(Status::LearnerNotReady));
+        }),
+        refused("members", "a change is refused for missing space", |c| {
+            c.answer(remove(3), Err(Status::NoSpace));
+        }),
+    ]
+}
+
+fn transfer(target: u64) -> Request {
+    Request::MoveLeader { target: MemberId(target) }
+}
+
+fn transfers() -> Vec<Steps> {
+    vec![
+        valid("leadership is transferred", |c| {
+            let op = c.send(transfer(2));
+            c.term = 2;
+            c.elect(1);
+            c.respond(op);
+        }),
+        refused("handover", "no other member became leader", |c| {
+            c.call(transfer(2));
+        }),
+        refused("handover", "another member became leader", |c| {
+            let op = c.send(transfer(2));
+            c.term = 2;
+            c.elect(2);
+            c.respond(op);
+        }),
+        refused("handover", "the target led only in an earlier term", |c| {
+            c.term = 2;
+            c.elect(1);
+            c.term = 3;
+            c.elect(0);
+            c.call(transfer(2));
+        }),
+        refused("handover", "the target became leader after the response", |c| {
+            c.call(transfer(2));
+            c.term = 2;
+            c.elect(1);
+        }),
+        valid("the target leads already", |c| {
+            c.call(transfer(1));
+        }),
+        valid("the target becomes leader in the turn of its own response", |c| {
+            c.run = 1;
+            let op = c.call(transfer(2));
+            c.term = 2;
+            c.elect(1);
+            let turn = c.history.ops[op].response.as_ref().map_or(0, |response| response.at.turn);
+            c.history.leaderships.last_mut().expect("just elected").at.turn = turn;
+        }),
+        refused("handover", "the target becomes leader in a later turn than the response", |c| {
+            c.run = 1;
+            c.call(transfer(2));
+            c.term = 2;
+            c.elect(1);
+        }),
+        refused("handover", "the target becomes leader in a turn of its own, after the response", |c| {
+            let op = c.call(transfer(2));
+            c.term = 2;
+            c.elect(1);
+            let turn = c.history.ops[op].response.as_ref().map_or(0, |response| response.at.turn);
+            c.history.leaderships.last_mut().expect("just elected").at.turn = turn;
+        }),
+        valid("the target is a learner", |c| {
+            let id = learner(c);
+            c.answer(Request::MoveLeader { target: id }, Err(Status::BadLeaderTransferee));
+        }),
+        refused("handover", "a voter is refused as the target", |c| {
+            c.answer(transfer(2), Err(Status::BadLeaderTransferee));
+        }),
+        refused("handover", "a transfer is refused for no reason", |c| {
+            c.answer(transfer(2), Err(Status::KeyNotFound));
+        }),
+        valid("a transfer is refused by a member without a leader", |c| {
+            c.answer(transfer(2), Err(Status::Unhealthy));
+            c.answer(transfer(2), Err(Status::NoLeader));
+        }),
+    ]
+}

@@ -1,0 +1,276 @@
+//! Real time, and the contents of reads: `check/order.rs`.
+
+use holdfast_core::base::MemberId;
+use holdfast_core::request::{LeaseGrantRequest, RangeRequest, Request, RequestOp, Response};
+use holdfast_core::status::Status;
+
+use super::cluster::ModelCluster;
+use super::requests::*;
+use super::{Example, Steps, changed, play, refused, valid};
+use crate::corrupt::Checker;
+use holdfast_sim::oracle::auth::EntryUser;
+use holdfast_sim::oracle::model::ModelCommand;
+
+pub fn examples() -> Vec<Example> {
+    let all = [real_time(), stale_members(), malformed(), refusals(), responses(), hashes()];
+    play(Checker::Log, || ModelCluster::new(2), all)
+}
+
+fn read_txn(serializable: bool) -> Request {
+    txn(vec![RequestOp::Range(RangeRequest { serializable, ..range_op("a") })])
+}
+
+fn real_time() -> Vec<Steps> {
+    vec![
+        refused("real_time", "a write precedes one that was acknowledged before it was sent", |c| {
+            let command = ModelCommand::Request(put("b", "1"));
+            let early = c.append(command, EntryUser::default(), 1);
+            c.call(put_with("a", 5));
+            c.run = 1;
+            let op = c.send(put("b", "1"));
+            c.history.log[early].seen = c.moment();
+            c.respond_with(op, c.predicted(early));
+        }),
+        refused("read", "a read misses an acknowledged write", |c| {
+            let op = c.call(range("a"));
+            let before = c.recorded(op).result.clone();
+            c.call(put("a", "1"));
+            c.answer(range("a"), before);
+        })
+        .for_clients(Some("blackbox_real_time")),
+        refused("read", "a read misses what a watch has delivered", |c| {
+            c.call(put("a", "1"));
+            let op = c.call(range("a"));
+            let before = c.recorded(op).result.clone();
+            let stream = c.watch(watch("a", ALL));
+            let op = c.send(put("a", "2"));
+            c.commit(op);
+            c.deliver_events(stream, 0, 3..=3);
+            c.answer(range("a"), before);
+        }),
+        valid("after a timeout, a write may be missing in later reads", |c| {
+            let op = c.call(range("a"));
+            let before = c.recorded(op).result.clone();
+            let write = c.send(put("a", "1"));
+            c.respond_with(write, Err(Status::Timeout));
+            c.answer(range("a"), before);
+            c.commit(write);
+        }),
+    ]
+}
+
+/// The second member lags behind the first.
+fn stale_members() -> Vec<Steps> {
+    vec![
+        valid("a lagging member returns an old state to a serializable read", |c| {
+            c.run = 1;
+            let op = c.call(local_range("a"));
+            let before = c.recorded(op).result.clone();
+            c.run = 0;
+            c.call(put("a", "1"));
+            c.run = 1;
+            c.answer(local_range("a"), before);
+        }),
+        refused("read", "a member returns an older state to a serializable read than before", |c| {
+            c.run = 1;
+            let op = c.call(local_range("a"));
+            let before = c.recorded(op).result.clone();
+            c.call(put("a", "1"));
+            c.answer(local_range("a"), before);
+        }),
+        refused("read", "a member forgets a lease that it granted", |c| {
+            let op = c.call(Request::LeaseLeases);
+            let before = c.recorded(op).result.clone();
+            c.call(grant(5, 10));
+            c.answer(Request::LeaseLeases, before);
+        }),
+        refused("read", "a lagging member returns an old state to a transaction", |c| {
+            c.run = 1;
+            let op = c.call(read_txn(false));
+            let before = c.recorded(op).result.clone();
+            c.run = 0;
+            c.call(put("a", "1"));
+            c.run = 1;
+            c.answer(read_txn(false), before);
+        }),
+        valid("a lagging member returns an old state to a serializable transaction", |c| {
+            c.run = 1;
+            let op = c.call(read_txn(true));
+            let before = c.recorded(op).result.clone();
+            c.run = 0;
+            c.call(put("a", "1"));
+            c.run = 1;
+            c.answer(read_txn(true), before);
+        }),
+        valid("a lagging member forwards the leader's response about a lease", |c| {
+            c.run = 1;
+            let op = c.call(local_range("a"));
+            let before = c.recorded(op).result.clone();
+            c.run = 0;
+            c.call(put("a", "1"));
+            c.call(grant(5, 10));
+            c.run = 1;
+            let op = c.call(keep_alive(5));
+            // The header is from its own state.
+            c.header(op).revision = 1;
+            c.answer(local_range("a"), before);
+        }),
+        refused("read", "a member returns a revision that it has not applied", |c| {
+            c.call(put("a", "1"));
+            c.run = 1;
+            let op = c.call(range("a"));
+            c.recorded(op).applied = 3;
+        }),
+    ]
+}
+
+/// Requests that must be refused by their form.
+fn malformed() -> Vec<Steps> {
+    vec![
+        valid("a put without a key is refused", |c| {
+            c.answer(put("", "1"), Err(Status::EmptyKey));
+        }),
+        refused("refusal", "a put without a key is refused for another reason", |c| {
+            c.answer(put("", "1"), Err(Status::KeyNotFound));
+        })
+        .for_clients(Some("blackbox_form")),
+        refused("refusal", "a put without a key is refused for missing permission", |c| {
+            c.answer(put("", "1"), Err(Status::PermissionDenied));
+        }),
+        refused("refusal", "a put without a key is refused for missing space, but there is no quota", |c| {
+            c.answer(put("", "1"), Err(Status::NoSpace));
+        }),
+        valid("a put without a key is refused for missing space", |c| {
+            c.history.bounds.has_quota = true;
+            c.answer(put("", "1"), Err(Status::NoSpace));
+        }),
+        refused("refusal", "a TTL that is too large is refused for another reason", |c| {
+            let request = Request::LeaseGrant(LeaseGrantRequest { ttl: 1 << 40, ..Default::default() });
+            c.answer(request, Err(Status::KeyNotFound));
+        }),
+        refused("permission", "a TTL that is too large is refused for missing permission", |c| {
+            let request = Request::LeaseGrant(LeaseGrantRequest { ttl: 1 << 40, ..Default::default() });
+            c.answer(request, Err(Status::UserEmpty));
+        }),
+    ]
+}
+
+fn refusals() -> Vec<Steps> {
+    vec![
+        valid("an overloaded member refuses a read", |c| {
+            c.answer(range("a"), Err(Status::TooManyRequests));
+        }),
+        refused("read", "a read is refused for no reason", |c| {
+            c.answer(range("a"), Err(Status::KeyNotFound));
+        }),
+        refused("read", "a read is refused for missing space", |c| {
+            c.history.bounds.has_quota = true;
+            c.answer(range("a"), Err(Status::NoSpace));
+        }),
+        refused("read", "a put is refused for missing space, but there is no quota", |c| {
+            c.answer(put("a", "1"), Err(Status::NoSpace));
+        })
+        .for_clients(Some("blackbox_form")),
+        refused("permission", "a read is refused for missing permission without users", |c| {
+            c.answer(range("a"), Err(Status::PermissionDenied));
+        }),
+    ]
+}
+
+fn responses() -> Vec<Steps> {
+    vec![
+        refused("read", "the list of members is from another term", |c| {
+            c.in_later_term(Request::MemberList { linearizable: true });
+        }),
+        refused("read", "the list of members is incomplete", |c| {
+            changed!(c, Request::MemberList { linearizable: true },
+                Response::MemberList { members, .. } => members.pop());
+        }),
+        refused("read", "the list of alarms is from another term", |c| {
+            c.in_later_term(Request::AlarmList { alarm: Default::default() });
+        }),
+        refused("read", "an alarm is missing", |c| {
+            c.entry(ModelCommand::NoSpace(MemberId(1)));
+            c.call(delete("a", ""));
+            changed!(c, Request::AlarmList { alarm: Default::default() },
+                Response::AlarmList { alarms, .. } => alarms.clear());
+        }),
+        refused("read", "a status is from another term", |c| {
+            c.in_later_term(Request::Status);
+        }),
+        refused("read", "a status has a wrong applied index", |c| {
+            changed!(c, Request::Status, Response::Status(status) => status.raft_applied_index += 1);
+        }),
+        refused("read", "the list of leases is from another term", |c| {
+            c.in_later_term(Request::LeaseLeases);
+        }),
+        refused("read", "a lease is missing", |c| {
+            c.call(grant(5, 10));
+            changed!(c, Request::LeaseLeases, Response::LeaseLeases { ids, .. } => ids.clear());
+        }),
+        refused("read", "a defragmentation fails", |c| {
+            c.answer(Request::Defragment, Err(Status::KeyNotFound));
+        }),
+    ]
+}
+
+/// Compacts at revision 3, of 4.
+fn compacted(c: &mut ModelCluster) {
+    for value in ["1", "2", "3"] {
+        c.call(put("a", value));
+    }
+    c.call(compact(3));
+}
+
+fn hashes() -> Vec<Steps> {
+    vec![
+        valid("hashes can be computed from the compact revision on", |c| {
+            compacted(c);
+            c.call(Request::HashKv { revision: 0 });
+            c.call(Request::HashKv { revision: 3 });
+            c.answer(Request::HashKv { revision: 2 }, Err(Status::Compacted));
+            c.answer(Request::HashKv { revision: 5 }, Err(Status::FutureRev));
+        }),
+        refused("read", "the hash of a later revision is refused as compacted", |c| {
+            c.answer(Request::HashKv { revision: 5 }, Err(Status::Compacted));
+        }),
+        refused("read", "the hash of a revision that exists is refused as a later one", |c| {
+            compacted(c);
+            c.answer(Request::HashKv { revision: 3 }, Err(Status::FutureRev));
+        }),
+        refused("read", "the hash of a revision that is not compacted is refused", |c| {
+            compacted(c);
+            c.answer(Request::HashKv { revision: 3 }, Err(Status::Compacted));
+        }),
+        refused("read", "a member returns the hash of a compacted revision", |c| {
+            compacted(c);
+            c.call(Request::HashKv { revision: 2 });
+        }),
+        refused("read", "a hash is from another term", |c| {
+            c.in_later_term(Request::HashKv { revision: 0 });
+        }),
+        refused("read", "a hash is of another revision", |c| {
+            compacted(c);
+            changed!(c, Request::HashKv { revision: 0 },
+                Response::HashKv { hash_revision, .. } => *hash_revision -= 1);
+        }),
+        refused("read", "a hash is of another requested revision", |c| {
+            compacted(c);
+            changed!(c, Request::HashKv { revision: 3 },
+                Response::HashKv { hash_revision, .. } => *hash_revision += 1);
+        }),
+        refused("read", "a hash names a compaction that never happened", |c| {
+            compacted(c);
+            changed!(c, Request::HashKv { revision: 0 },
+                Response::HashKv { compact_revision, .. } => *compact_revision -= 1);
+        }),
+        refused("hash_kv", "a revision has two hashes", |c| {
+            c.call(Request::HashKv { revision: 0 });
+            changed!(c, Request::HashKv { revision: 0 }, Response::HashKv { hash, .. } => *hash += 1);
+        })
+        .for_clients(Some("blackbox_hash")),
+        refused("read", "a hash of the whole state is from another term", |c| {
+            c.in_later_term(Request::Hash);
+        }),
+    ]
+}

@@ -1,0 +1,185 @@
+//! The page of `explain` loads nothing, matches the run, and works in a real browser if one is installed.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
+use holdfast_sim::run::{Failure, arguments, run_plan, run_world};
+use holdfast_sim::world::{RunOutput, World};
+use holdfast_sim_tools::explain::{Page, Subject, Window};
+use serde_json::Value;
+
+/// A plan whose planted fault is detected after some partitions and elections.
+fn broken_plan() -> Plan {
+    let mut plan = Plan::draw_sized(1, Profile::LeaderIsolation, 3);
+    // Partitions begin before the fault is detected.
+    plan.partitions.every_ns = 100 * MS;
+    plan.planted = Some(PlantedFault::EarlyAck);
+    plan
+}
+
+fn recorded(plan: Plan) -> (Option<Failure>, RunOutput) {
+    let (result, output) = run_world(World::new(plan, false).with_record());
+    (result.err(), output)
+}
+
+fn page(plan: Plan) -> (Option<Failure>, Page) {
+    let about = arguments(&plan);
+    let (failure, output) = recorded(plan);
+    let replay = format!("cargo sim replay {about}");
+    let subject = Subject { about, failure: failure.as_ref(), output: &output, replay };
+    let page = subject.page(Window::default()).expect("the run was recorded, and something happened");
+    (failure, page)
+}
+
+/// The run that a page contains.
+fn run_of(html: &str) -> Value {
+    let (_, from) =
+        html.split_once("<script type=\"application/json\" id=\"run\">").expect("the run's element");
+    let (json, _) = from.split_once("</script>").expect("its end");
+    serde_json::from_str(json).expect("the run is JSON")
+}
+
+fn rows<'a>(run: &'a Value, table: &str) -> &'a Vec<Value> {
+    run[table].as_array().unwrap_or_else(|| panic!("a table of {table}"))
+}
+
+#[test]
+fn recording_does_not_change_the_run() {
+    for (seed, profile) in
+        [(1, Profile::Standard), (2, Profile::TargetedCrashes), (3, Profile::LaggingMembers)]
+    {
+        let (plain, _) = run_plan(Plan::draw(seed, profile), false);
+        let (failure, output) = recorded(Plan::draw(seed, profile));
+        assert!(failure.is_none());
+        assert_eq!(plain.expect("all checks pass").trace_hash, output.trace.hash(), "seed {seed}");
+        let record = output.record.expect("the run was recorded");
+        assert_eq!(
+            record.sent_messages.len() as u64,
+            output.counts.messages + output.counts.messages_repeated
+        );
+        assert!(record.frames.is_sorted_by_key(|frame| (frame.at.at_ns, frame.at.seq)));
+    }
+}
+
+#[test]
+fn page_loads_nothing_else() {
+    let (_, Page { html, .. }) = page(broken_plan());
+    // URLs of members appear in requests of clients.
+    let html = html.replace("http://m", "");
+    for reference in ["http://", "https://", "src=", "href=", "url(", "@import", "fetch(", "import("] {
+        assert!(!html.contains(reference), "{reference}");
+    }
+    assert!(!html.contains("{{"), "every placeholder is replaced");
+    for element in ["html", "head", "body", "header", "main", "aside", "pre", "table", "style"] {
+        let (begins, ends) = (format!("<{element}"), format!("</{element}>"));
+        let is_open = |rest: &str| rest.starts_with(['>', ' ']);
+        let opened =
+            html.match_indices(&begins).filter(|(at, _)| is_open(&html[at + begins.len()..])).count();
+        assert_eq!(opened, 1, "<{element}>");
+        assert_eq!(html.matches(&ends).count(), 1, "</{element}>");
+    }
+    assert!(html.trim_end().ends_with("</html>"));
+}
+
+#[test]
+fn page_contains_the_failure_and_every_member() {
+    let (failure, Page { html, events, of }) = page(broken_plan());
+    let failure = failure.expect("the planted fault is found");
+    let run = run_of(&html);
+    assert_eq!(events, of, "the page has all events of a short run");
+    assert_eq!(rows(&run, "events").len(), 2 * events);
+    assert!(rows(&run, "members").len() >= 3, "a run may add members");
+    assert_eq!(run["failure"]["text"], failure.to_string());
+    assert_eq!(run["failure"]["turn"], failure.violation.at.turn);
+    let named: Vec<bool> = (0..3).map(|m| failure.violation.what.contains(&format!("m{m} "))).collect();
+    let members: Vec<u64> =
+        rows(&run["failure"], "members").iter().map(|m| m.as_u64().expect("a number")).collect();
+    assert_eq!((0..3).map(|m| members.contains(&m)).collect::<Vec<_>>(), named);
+    for member in 0..3 {
+        let has = |table: &str, column: usize| rows(&run, table).iter().any(|row| row[column] == member);
+        assert!(has("memberStates", 2), "states of m{member}");
+        assert!(has("messages", 0), "messages from m{member}");
+        assert!(has("processRuns", 0), "process runs of m{member}");
+    }
+    let is_failure = |event: &[Value]| event[0] == 13;
+    assert_eq!(rows(&run, "events").chunks(2).filter(|event| is_failure(event)).count(), 1);
+    for table in ["ops", "watchMessages", "committed", "spans", "notes"] {
+        assert!(!rows(&run, table).is_empty(), "{table}");
+    }
+}
+
+#[test]
+fn run_without_failure_has_a_page() {
+    let (failure, Page { html, events, of }) = page(Plan::draw_sized(5, Profile::NoFaults, 1));
+    assert!(failure.is_none());
+    assert!(events > 1000, "{events} of {of}");
+    assert!(run_of(&html)["failure"].is_null());
+    assert!(html.contains("all checks passed"));
+    assert!(html.len() < 4 << 20, "{} bytes", html.len());
+}
+
+/// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
+fn chromium() -> Option<PathBuf> {
+    if let Some(named) = std::env::var_os("HOLDFAST_CHROMIUM") {
+        return Some(PathBuf::from(named));
+    }
+    let path = std::env::var_os("PATH")?;
+    let names = ["chromium", "chromium-browser", "google-chrome"];
+    std::env::split_paths(&path)
+        .flat_map(|folder| names.map(|name| folder.join(name)))
+        .find(|candidate| candidate.is_file())
+}
+
+/// The document of a page after a browser has loaded it.
+fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
+    let file = folder.join("page.html");
+    std::fs::write(&file, html).expect("the folder was created by the test");
+    let output = Command::new(chromium)
+        .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"])
+        .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
+        .arg(format!("--user-data-dir={}", folder.join("profile").display()))
+        .args(["--virtual-time-budget=2000", "--dump-dom"])
+        .arg(format!("file://{}", file.display()))
+        .output()
+        .expect("the browser starts");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn browser_shows_the_failure_and_reacts_to_keys() {
+    let Some(chromium) = chromium() else {
+        let line =
+            "SKIPPED: no chromium on PATH or in HOLDFAST_CHROMIUM, the page of explain was not loaded\n";
+        std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
+        return;
+    };
+    let (failure, Page { html, events, .. }) = page(broken_plan());
+    let failure = failure.expect("the planted fault is found");
+    let folder = std::env::temp_dir().join(format!("holdfast-explain-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).expect("a folder for the browser");
+    let key =
+        |key: &str| format!("document.dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}));");
+    let pressed = |keys: &[&str]| {
+        let keys: String = keys.iter().map(|name| key(name)).collect();
+        html.replace("</body>", &format!("<script>{keys}</script></body>"))
+    };
+    let at = |dom: &str| -> usize {
+        let (_, from) = dom.split_once("data-event=\"").expect("the page has selected an event");
+        from.split('"').next().expect("a number").parse().expect("a number")
+    };
+    let fresh = loaded(&chromium, &folder, &html);
+    let stepped = loaded(&chromium, &folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
+    let home = loaded(&chromium, &folder, &pressed(&["Home", "ArrowDown"]));
+    let on_failure = loaded(&chromium, &folder, &pressed(&["Home", "f"]));
+    std::fs::remove_dir_all(&folder).expect("the folder was created above");
+    assert!(fresh.contains(&failure.violation.what), "the failure is shown");
+    assert!(fresh.contains("CHECK FAILED"), "the failure is selected");
+    let failure_event = at(&fresh);
+    assert!(failure_event > 3 && failure_event < events, "{failure_event} of {events}");
+    assert_eq!(at(&stepped), failure_event - 2);
+    assert_eq!(at(&home), 1);
+    assert_eq!(at(&on_failure), failure_event);
+    assert!(fresh.contains(">follower<"), "the panel shows the roles of members");
+}

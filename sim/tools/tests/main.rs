@@ -1,0 +1,23 @@
+//! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each file.
+
+mod blackbox;
+mod blackbox_brute;
+mod canary;
+mod canary_table;
+mod checkers;
+mod corruptions;
+mod crash_states;
+mod demo;
+mod every_effect;
+mod examples;
+mod explain;
+mod explicit;
+mod far_apart;
+mod golden;
+mod hostile;
+mod member_checkers;
+mod mutants;
+mod planted;
+mod porcupine;
+mod shrink;
+mod transcripts;
