@@ -68,12 +68,20 @@ pub fn built_example(name: &str) -> PathBuf {
     build("holdfast-ctl", "--example", name)
 }
 
+/// The directory of the profile with which the running program was built, such as `target/debug`.
+fn profile_directory() -> PathBuf {
+    let program = std::env::current_exe().expect("a running program has a path");
+    let directory = program.ancestors().find(|directory| directory.join("deps").is_dir());
+    directory.expect("the directory of a profile contains `deps`").to_owned()
+}
+
+/// Whether the running program was built with `--release`.
+pub fn is_release_build() -> bool {
+    profile_directory().ends_with("release")
+}
+
 fn build(package: &str, kind: &str, name: &str) -> PathBuf {
-    let here = std::env::current_exe().expect("a running program has a path");
-    let directory = here
-        .ancestors()
-        .find(|dir| dir.join("deps").is_dir())
-        .expect("test binaries are in a directory `deps`");
+    let directory = &profile_directory();
     let path = if kind == "--example" { directory.join("examples").join(name) } else { directory.join(name) };
     // Even if nothing has changed, cargo reads all manifests and fingerprints.
     static BUILT: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -86,7 +94,7 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
     // The selected packages decide on the features of their dependencies. Tests select what `cargo test` has selected,
     // and so use its builds; with examples, that includes the dependencies of tests. Benchmarks measure the program that
     // users build.
-    if directory.file_name().is_some_and(|name| name == "release") {
+    if is_release_build() {
         cargo.args(["--release", "-p", package]);
     } else {
         cargo.args(["-q", "--workspace", "--examples"]);

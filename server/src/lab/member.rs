@@ -105,7 +105,7 @@ impl LabMember {
         let any = Url::parse("http://127.0.0.1:0").expect("the URL is valid");
         let peer_port = Port::bind(&any, false).map_err(|refusal| refusal.to_string())?;
         let peer_address: SocketAddr = peer_port.address.parse().expect("the address of a bound port");
-        debug_assert_eq!(peer_address.ip(), Ipv4Addr::LOCALHOST);
+        assert_eq!(peer_address.ip(), Ipv4Addr::LOCALHOST);
         let proxies = surroundings.links.proxies(self.index).iter().copied();
         let proxies = surroundings.peer_urls.iter().cloned().zip(proxies).collect();
         let is_killed = Arc::new(AtomicBool::new(false));

@@ -560,7 +560,7 @@ async fn main() {
     if cli.benches.is_empty() {
         cli.benches = Bench::value_variants().to_vec();
     }
-    if cfg!(debug_assertions) {
+    if !holdfast_tests::process::is_release_build() {
         eprintln!("this build is not optimised, so its figures are meaningless");
     }
     println!("medians of {} runs, {} keys, {} s loops", cli.runs, cli.keys, cli.seconds);
