@@ -13,12 +13,12 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Every dependency in the workspace table must have its reason in a comment on its line.
+/// Every dependency in the workspace table must have its reason in a comment above it.
 fn check_reasons(tree: &Tree) -> Vec<Finding> {
     let Some(text) = tree.get("Cargo.toml") else { return Vec::new() };
     manifest::dependencies(text)
         .iter()
-        .filter(|dependency| !dependency.name.starts_with("holdfast-") && dependency.comment().is_empty())
+        .filter(|dependency| !dependency.name.starts_with("holdfast-") && !dependency.has_comment)
         .map(|dependency| {
             Finding::new("Cargo.toml", dependency.line, format!("{}: the reason is missing", dependency.name))
         })
@@ -114,13 +114,13 @@ mod tests {
 
     #[test]
     fn dependency_needs_a_reason() {
-        let table = "[workspace.dependencies]\nholdfast-core = { path = \"core\" }\n# net\na = \"1\" # sockets\n\
-                     b = \"1\"\nc = \"1\" #\n[workspace.lints.rust]\nd = \"1\"\n";
+        let table = "[workspace.dependencies]\nholdfast-core = { path = \"core\" }\n# Sockets.\na = \"1\"\n\
+                     b = \"1\"\n## A heading\nc = \"1\"\n[workspace.lints.rust]\nd = \"1\"\n";
         let tree =
             Tree::of(&[("Cargo.toml", table), ("net/Cargo.toml", "[dependencies]\na.workspace = true\n")]);
         assert_eq!(
             lines(&check(&tree)),
-            ["Cargo.toml:5: b: the reason is missing", "Cargo.toml:6: c: the reason is missing"]
+            ["Cargo.toml:5: b: the reason is missing", "Cargo.toml:7: c: the reason is missing"]
         );
     }
 

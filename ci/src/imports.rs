@@ -21,12 +21,16 @@ impl Rule {
         match self.folder {
             "sim/tools" => "sim_tools",
             "sim/madsim" => "madsim",
+            "tests/report" => REPORT,
             folder => folder,
         }
     }
 }
 
-const RULES: [Rule; 10] = [
+/// The package that the tests of all others may use.
+const REPORT: &str = "report";
+
+const RULES: [Rule; 11] = [
     Rule { folder: "core", may: &[], may_under_madsim: &[] },
     Rule { folder: "scenarios", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "net", may: &["core"], may_under_madsim: &[] },
@@ -36,9 +40,10 @@ const RULES: [Rule; 10] = [
     Rule { folder: "sim/madsim", may: &["sim", "scenarios", "core", "net"], may_under_madsim: &["server"] },
     Rule {
         folder: "tests",
-        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "core"],
+        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "core", REPORT],
         may_under_madsim: &[],
     },
+    Rule { folder: "tests/report", may: &[], may_under_madsim: &[] },
     Rule { folder: "ctl", may: &["net", "core"], may_under_madsim: &[] },
     Rule { folder: "ci", may: &[], may_under_madsim: &[] },
 ];
@@ -72,6 +77,7 @@ fn check_manifest(rule: &Rule, path: &str, text: &str, findings: &mut Vec<Findin
             findings.push(Finding::new(path, dependency.line, text));
         }
         let refusal = match name.strip_prefix("holdfast-") {
+            Some(REPORT) if dependency.is_dev() => continue,
             Some(package) if rule.may.contains(&package) => continue,
             Some(package) if rule.may_under_madsim.contains(&package) && dependency.is_madsim() => continue,
             Some(package) if rule.may_under_madsim.contains(&package) => {
@@ -97,6 +103,7 @@ fn check_sources(rule: &Rule, tree: &Tree, findings: &mut Vec<Finding>) {
                 let package = package.as_str();
                 let is_package = RULES.iter().any(|other| other.name() == package);
                 let may = package == rule.name()
+                    || package == REPORT
                     || rule.may.contains(&package)
                     || rule.may_under_madsim.contains(&package);
                 if is_package && !may {

@@ -10,6 +10,8 @@ pub struct Dependency<'a> {
     pub section: &'a str,
     /// The text after the name, including the comment.
     pub rest: &'a str,
+    /// Whether the line before it is a comment.
+    pub has_comment: bool,
 }
 
 impl Dependency<'_> {
@@ -28,25 +30,22 @@ impl Dependency<'_> {
         let value = without_comment(self.rest).replace(' ', "");
         value.contains("workspace=true")
     }
-
-    /// The comment on its line.
-    pub fn comment(&self) -> &str {
-        self.rest[without_comment(self.rest).len()..].trim_start_matches('#').trim()
-    }
 }
 
 /// The dependencies in all sections whose name ends in `dependencies`, including the workspace table.
 pub fn dependencies(text: &str) -> Vec<Dependency<'_>> {
     let mut found = Vec::new();
     let mut section = "";
+    let mut is_comment = false;
     for (at, line) in text.lines().enumerate() {
         let line = line.trim();
+        let has_comment = std::mem::replace(&mut is_comment, line.starts_with("# "));
         if let Some(header) = line.strip_prefix('[') {
             section = header.split(']').next().unwrap_or(header);
             // In `[dependencies.name]`, the name is in the header.
             if let Some((before, name)) = section.rsplit_once("dependencies.") {
                 let section = &section[..before.len() + "dependencies".len()];
-                found.push(Dependency { name, line: at + 1, section, rest: "" });
+                found.push(Dependency { name, line: at + 1, section, rest: "", has_comment });
             }
         } else if section.ends_with("dependencies") {
             let end = line
@@ -54,7 +53,7 @@ pub fn dependencies(text: &str) -> Vec<Dependency<'_>> {
                 .unwrap_or(line.len());
             let (name, rest) = line.split_at(end);
             if !name.is_empty() && without_comment(rest).contains('=') {
-                found.push(Dependency { name, line: at + 1, section, rest });
+                found.push(Dependency { name, line: at + 1, section, rest, has_comment });
             }
         }
     }
@@ -86,14 +85,14 @@ mod tests {
 
     #[test]
     fn dependencies_of_all_sections() {
-        let text = "[package]\nname = \"x\"\n[dependencies]\na.workspace = true # why\n# b = \"1\"\n\
+        let text = "[package]\nname = \"x\"\n[dependencies]\n# why\na.workspace = true\n# b = \"1\"\n\
                     [dev-dependencies]\nc = { workspace = true }\n[target.'cfg(madsim)'.dependencies]\nd = \"1#2\"\n\
                     [dependencies.e]\nversion = \"1\"\n[lints]\nworkspace = true\n";
         let found = dependencies(text);
         let names: Vec<(&str, usize, bool)> =
             found.iter().map(|found| (found.name, found.line, found.is_from_workspace())).collect();
-        assert_eq!(names, [("a", 4, true), ("c", 7, true), ("d", 9, false), ("e", 10, false)]);
-        assert_eq!((found[0].comment(), found[2].comment()), ("why", ""));
+        assert_eq!(names, [("a", 5, true), ("c", 8, true), ("d", 10, false), ("e", 11, false)]);
+        assert!(found[0].has_comment && !found[2].has_comment);
         assert!(found[1].is_dev() && found[2].is_madsim() && !found[0].is_dev() && !found[0].is_madsim());
     }
 }

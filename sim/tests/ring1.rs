@@ -3,13 +3,9 @@
 use std::io::Write;
 use std::time::Instant;
 
+use holdfast_report::rings::{self, Ring};
 use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{SeedResults, SeedRunner};
-
-#[path = "../../tests/src/rings.rs"]
-#[allow(dead_code, reason = "the module also contains what the last test needs")]
-mod rings;
-use rings::Ring;
 
 /// Number of seeds of each profile. `HOLDFAST_SIM_SEEDS` sets another total for all profiles together.
 const SEEDS: [(Profile, u64); 17] = [

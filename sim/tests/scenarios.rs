@@ -4,15 +4,11 @@
 use std::io::Write;
 use std::path::Path;
 
+use holdfast_report::rings::{self, Ring};
 use holdfast_sim::run::run_plan;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::runner::ScenarioRunner;
 use holdfast_sim::workspace::{scenarios, workspace};
-
-#[path = "../../tests/src/rings.rs"]
-#[allow(dead_code, reason = "the last test takes what this one leaves")]
-mod rings;
-use rings::Ring;
 
 /// Seeds of each scenario.
 const SEEDS: u64 = 8;

@@ -21,9 +21,6 @@ pub mod pki;
 pub mod process;
 pub mod proxy_process;
 pub mod ring3;
-pub mod rings;
-#[cfg(test)]
-mod rings_tests;
 pub mod script;
 pub mod send;
 pub mod send_auth;

@@ -10,9 +10,8 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use holdfast_report::rings;
 use holdfast_server::http::ports;
-
-use crate::rings;
 
 /// Ports of the servers under test. They are below those that labs choose and those of outgoing connections, either of
 /// which could otherwise occupy the port of a server that is not running. Recorded tables depend on their five digits.

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::rings;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{FailoverClient, ProcessCluster, status, until};
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::{Program, Server, free_port, http_get};
-use holdfast_tests::rings;
 use tonic::Code;
 
 /// A short election timeout keeps the tests fast.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::rings;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Server};
-use holdfast_tests::rings;
 use pb::watch_request::RequestUnion;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;

@@ -1,15 +1,13 @@
-//! Runs after all other tests, and prints a line for each ring with its figures from this run of `cargo test`.
+//! Runs after all other tests, and prints the figures of each ring and the checks that were skipped.
 
 #![cfg(not(madsim))]
-
-use holdfast_tests::rings;
 
 fn main() {
     // `--list` only lists tests, and there are none here.
     if std::env::args().any(|argument| argument == "--list") {
         return;
     }
-    for line in rings::take_closing_lines() {
+    for line in holdfast_report::take_closing_lines() {
         println!("{line}");
     }
 }

@@ -395,7 +395,9 @@ mod tests {
             Ok(_) => drop(
                 TcpStream::connect((Ipv6Addr::LOCALHOST, number)).expect("the port accepts IPv6 connections"),
             ),
-            Err(why) => eprintln!("SKIPPED: IPv6 ({why})"),
+            Err(why) => {
+                holdfast_report::skip(format!("this machine has no IPv6 address for loopback: {why}"))
+            }
         }
     }
 

@@ -2,12 +2,8 @@
 //! second cargo builds and runs it in a target directory of its own.
 #![cfg(not(madsim))]
 
+use holdfast_report::rings::{self, Ring};
 use holdfast_sim::workspace::{cargo, workspace};
-
-#[path = "../../../tests/src/rings.rs"]
-#[allow(dead_code, reason = "the module also contains what the last test needs")]
-mod rings;
-use rings::Ring;
 
 /// Fields of the closing line that are repeated at the end of `cargo test`. The line itself also counts each kind of
 /// fault.

@@ -1,0 +1,17 @@
+//! The closing lines of `cargo test`: the figures of the rings, and the checks that were skipped.
+//!
+//! cargo hides the output of successful tests, and runs them package by package. Therefore tests write what they want to
+//! report to files. The last test, `tests/tests/verdict.rs`, prints it.
+
+mod records;
+pub mod rings;
+mod skips;
+
+pub use skips::{is_installed, on_path, or_skip, skip};
+
+/// Returns the closing lines. Removes the records of this run, and those of aborted runs.
+pub fn take_closing_lines() -> Vec<String> {
+    let lines = [rings::closing_lines(), skips::closing_lines()].concat();
+    records::clear();
+    lines
+}
