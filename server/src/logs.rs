@@ -8,6 +8,7 @@
 
 pub mod announce;
 pub mod event_log;
+pub mod welcome;
 
 mod format;
 mod journal;

@@ -132,6 +132,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, String> {
     serving.extend(context.serve(&member, &client_ports, Surface::Client, acceptor)?);
     serving.extend(context.serve(&member, &http_ports, Surface::ClientHttp, secured.clients)?);
     log_served(&client_ports, &http_ports);
+    logs::welcome::show(config);
     drop(start_limit);
     supervisor::notify_ready();
     let watchdog = tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone()));
