@@ -52,9 +52,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// of power loss.
 const SYSCALL_LOG: &str = "HOLDFAST_DISK_TAPE";
 
-/// Timeout for the transfer of leadership at a shutdown.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Timeout for writing the last watermark at a shutdown.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -146,7 +143,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, String> {
     watchdog.abort();
     supervisor::notify_stopping();
     info!(name = config.name, "closing etcd server");
-    hand_over(&member).await;
+    hand_over(&member, config.election_timeout).await;
     shut_down(&mut member, &context.stop, serving).await;
     info!(name = config.name, "closed etcd server");
     Ok(ending)
@@ -227,10 +224,10 @@ fn log_served(client_ports: &[Port], http_ports: &[Port]) {
 }
 
 /// Transfers the leadership if this member is the leader, so that writes continue without an election. Clients are
-/// served meanwhile.
-async fn hand_over(member: &Member) {
+/// served meanwhile. Raft abandons a transfer after an election timeout, so a longer `timeout` would be of no use.
+async fn hand_over(member: &Member, timeout: Duration) {
     let call = member.core_handle.call_as_root(Request::HandOver);
-    let (error, detail) = match tokio::time::timeout(HAND_OVER_TIMEOUT, call).await {
+    let (error, detail) = match tokio::time::timeout(timeout, call).await {
         // A follower or the only member of a cluster has nothing to transfer, and returns this too.
         Ok(Ok(_)) => return,
         Ok(Err(status)) => (status.to_string(), "leadership was not handed over"),
