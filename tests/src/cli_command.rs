@@ -16,14 +16,13 @@
 //! durations, log lines, messages of stty about a pipe, and the help after a usage error. `{lease1}` and `{member1}`
 //! can be used in commands.
 
+use crate::process::clear_settings;
+use crate::wait::{CTL_TIMEOUTS, WITHIN};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
-
-/// Timeout for a command to end, or to print the expected number of lines.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A command in a file.
 #[derive(Debug, Default)]
@@ -159,15 +158,15 @@ fn run_one(runner: &CliRunner, recorded: &CliCommand, names: &mut Names) -> Stri
         line = line.replace(&format!("{{{name}}}"), hex);
     }
     let mut command = Command::new(&runner.program);
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCDCTL")) {
-        command.env_remove(name);
-    }
+    clear_settings(&mut command);
     if !line.contains("--endpoints") {
         command.args(["--endpoints", &format!("127.0.0.1:{}", runner.port)]);
     }
-    if line.contains(" --user ") {
-        // Checking passwords takes long on a busy machine, and counts towards both timeouts.
-        command.args(["--dial-timeout=1m", "--command-timeout=2m"]);
+    if !line.contains("--dial-timeout")
+        && !line.contains("--command-timeout")
+        && options.environment.is_empty()
+    {
+        command.args(CTL_TIMEOUTS);
     }
     command.args(words(&line)).envs(options.environment.iter().cloned());
     command.current_dir(&runner.scratch);
@@ -227,7 +226,7 @@ fn execute(mut command: Command, input: &str, until: Option<usize>) -> (String, 
             Err(mpsc::RecvTimeoutError::Timeout) => {}
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
         }
-        timed_out |= !killed && started.elapsed() > COMMAND_TIMEOUT;
+        timed_out |= !killed && started.elapsed() > WITHIN;
         if !killed && (timed_out || has_enough_lines(&out)) {
             killed = true;
             child.kill().expect("it is a child process");

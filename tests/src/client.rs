@@ -1,7 +1,6 @@
 //! A minimal gRPC client of the v3 API.
 
-use std::time::Duration;
-
+use crate::wait::WITHIN;
 use bytes::Bytes;
 use futures_util::stream::{Stream, unfold};
 use holdfast_net::proto::etcdserverpb as pb;
@@ -39,7 +38,7 @@ impl Client {
     /// Creates a client that connects at the first request.
     pub fn new(endpoint: &str) -> Client {
         let endpoint = Endpoint::from_shared(endpoint.to_owned()).expect("a valid URL");
-        let channel = endpoint.connect_timeout(Duration::from_secs(5)).tcp_nodelay(true).connect_lazy();
+        let channel = endpoint.connect_timeout(WITHIN).tcp_nodelay(true).connect_lazy();
         Client::over(channel)
     }
 

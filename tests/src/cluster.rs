@@ -1,8 +1,8 @@
 //! A cluster of real processes on the loopback interface.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::Path;
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use holdfast_net::proto::etcdserverpb as pb;
@@ -10,13 +10,14 @@ use tempfile::TempDir;
 use tonic::Status;
 
 use crate::client::Client;
-use crate::process::{Program, Schemes, Server, built};
+use crate::process::{Program, Schemes, Server, built, ctl_command};
+use crate::wait::{PAUSE, WITHIN, until};
 
-/// Timeout for anything that must happen. Test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+/// Flags with which a busy machine causes no election. A request may fail during one, which most tests must not accept.
+pub const STEADY: &[&str] = &["--heartbeat-interval=100", "--election-timeout=3000"];
+
 /// Timeout for a call before it is sent to another member.
 const CALL_WITHIN: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// Members, whose processes end when this value is dropped. After a panic, their directories and logs are kept.
 pub struct ProcessCluster {
@@ -31,9 +32,9 @@ pub struct ProcessCluster {
 }
 
 impl ProcessCluster {
-    /// Starts a new cluster, and waits until all members serve clients.
+    /// Starts a new cluster with the flags in `STEADY`, and waits until all members serve clients.
     pub fn start(program: Program, size: usize, flags: &[&str]) -> ProcessCluster {
-        ProcessCluster::start_in(&std::env::temp_dir(), program, size, flags)
+        ProcessCluster::start_in(&std::env::temp_dir(), program, size, &[STEADY, flags].concat())
     }
 
     /// Starts a new cluster with data directories in `parent`, and waits until all members serve clients.
@@ -121,9 +122,8 @@ impl ProcessCluster {
 
     /// Runs `holdfastctl` with the endpoints of the running members.
     pub fn ctl(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(built_ctl());
-        command.args(["--endpoints", &self.endpoints().join(",")]).args(arguments);
-        command.env_remove("ETCDCTL_ENDPOINTS").output().expect("holdfastctl can be started")
+        let mut command = ctl_command(&built("holdfastctl"), &self.endpoints().join(","));
+        command.args(arguments).output().expect("holdfastctl can be started")
     }
 
     /// Runs `holdfastctl`, which must succeed, and returns its output.
@@ -172,25 +172,11 @@ impl Drop for ProcessCluster {
     }
 }
 
-fn built_ctl() -> &'static Path {
-    static BUILT: std::sync::OnceLock<PathBuf> = std::sync::OnceLock::new();
-    BUILT.get_or_init(|| built("holdfastctl"))
-}
-
 /// The status of a member.
 pub async fn status(endpoint: &str) -> Result<pb::StatusResponse, Status> {
     let mut client = Client::new(endpoint);
-    let response = tokio::time::timeout(CALL_WITHIN, client.maintenance.status(pb::StatusRequest {})).await;
+    let response = tokio::time::timeout(WITHIN, client.maintenance.status(pb::StatusRequest {})).await;
     Ok(response.map_err(|_| Status::deadline_exceeded("status"))??.into_inner())
-}
-
-/// Waits until `holds` returns true. `what` describes the condition in the error message.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    while !holds().await {
-        assert!(started.elapsed() < WITHIN, "never happened: {what}");
-        tokio::time::sleep(PAUSE).await;
-    }
 }
 
 /// A client with several endpoints, which switches to the next one when a call fails.
@@ -216,20 +202,5 @@ impl FailoverClient {
             tokio::time::sleep(PAUSE).await;
         }
         put
-    }
-
-    /// A linearizable get, which is retried until a member responds.
-    pub async fn get(&mut self, key: &str) -> Option<(bytes::Bytes, i64)> {
-        let started = Instant::now();
-        loop {
-            let index = self.at % self.clients.len();
-            let get = self.clients[index].get(key.to_owned(), 0);
-            if let Ok(Ok(found)) = tokio::time::timeout(CALL_WITHIN, get).await {
-                return found;
-            }
-            assert!(started.elapsed() < WITHIN, "no member responds to a get of {key}");
-            self.at += 1;
-            tokio::time::sleep(PAUSE).await;
-        }
     }
 }

@@ -7,10 +7,13 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Timeout for a program. Test machines are slow and shared.
-pub const WITHIN: Duration = Duration::from_secs(120);
-/// Timeout for a build.
-const BUILD_WITHIN: Duration = Duration::from_secs(600);
+use holdfast_report::{is_installed, is_linux, on_path};
+use rustix::process::{Pid, Signal, kill_process_group};
+
+/// Limit for a program. It only ends a test that would otherwise hang.
+pub const WITHIN: Duration = Duration::from_secs(600);
+/// Limit for a build.
+const BUILD_WITHIN: Duration = Duration::from_secs(3600);
 
 /// Runs a command in a new directory. Processes that it leaves behind are killed. Returns its status, or `None` after a
 /// timeout, and its output.
@@ -29,33 +32,24 @@ pub fn run(mut command: Command, directory: &Path, limit: Duration) -> (Option<E
         ended = child.try_wait().expect("it is a child process");
         std::thread::sleep(Duration::from_millis(20));
     }
-    let group = format!("-{}", child.id());
     // Fails if no process is left, which is fine.
-    Command::new("kill")
-        .args(["-KILL", "--", &group])
-        .stderr(Stdio::null())
-        .status()
-        .expect("kill is installed");
+    kill_process_group(Pid::from_child(&child), Signal::KILL).ok();
     child.wait().expect("it is a child process");
     (ended, std::fs::read_to_string(&out).expect("the file was opened above"))
 }
 
-/// Checks whether a program is installed.
-/// Errors: it is not.
-pub fn find(program: &str, version: &str) -> Result<(), String> {
-    let found = Command::new(program).arg(version).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    match found {
-        Ok(status) if status.success() => Ok(()),
-        _ => Err(format!("there is no {program}")),
-    }
+/// A command that runs a line of the shell in a terminal, and prints what the terminal shows. Skips the check if this
+/// machine has no program for that.
+pub fn in_terminal(line: &str) -> Option<Command> {
+    let mut script = Command::new("script");
+    script.args(["-qec", line, "/dev/null"]).env("SHELL", "/bin/sh");
+    (is_linux() && is_installed(&["script"])).then_some(script)
 }
 
-/// Runs a build step, which must succeed unless it exceeds the timeout.
-pub fn build(command: Command, directory: &Path) -> Result<(), String> {
+/// Runs a build step, which must succeed.
+pub fn build(command: Command, directory: &Path) {
     let (ended, output) = run(command, directory, BUILD_WITHIN);
-    let ended = ended.ok_or("the build timed out")?;
-    assert!(ended.success(), "the build failed:\n{output}");
-    Ok(())
+    assert!(ended.is_some_and(|status| status.success()), "the build failed ({ended:?}):\n{output}");
 }
 
 /// Waits until no other test builds with Go. All Go programs contain gRPC and etcd's client, which concurrent builds
@@ -77,17 +71,17 @@ pub fn go(directory: &Path, args: &[&str]) -> Command {
 /// Builds the programs of a Go module, and returns the directory that contains them.
 /// Errors: Go is not installed, or the required modules cannot be downloaded.
 pub fn build_go(module: &Path, scratch: &Path) -> Result<PathBuf, String> {
-    find("go", "version")?;
+    on_path("go")?;
     let _lock = lock_go();
     // Only etcd's client must be downloaded.
     let (ended, output) = run(go(module, &["mod", "download"]), &scratch.join("download"), WITHIN);
     if !ended.is_some_and(|status| status.success()) {
-        return Err(format!("the modules cannot be downloaded: {output}"));
+        return Err(format!(
+            "Go needs a network to download modules: {}",
+            output.lines().last().unwrap_or_default()
+        ));
     }
     let programs = scratch.join("programs");
-    build(
-        go(module, &["build", "-o", &format!("{}/", programs.display()), "./..."]),
-        &scratch.join("build"),
-    )?;
+    build(go(module, &["build", "-o", &format!("{}/", programs.display()), "./..."]), &scratch.join("build"));
     Ok(programs)
 }

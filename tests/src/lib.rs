@@ -25,4 +25,5 @@ pub mod script;
 pub mod send;
 pub mod send_auth;
 pub mod transcript;
+pub mod wait;
 pub mod watch_stream;

@@ -21,11 +21,8 @@ pub struct Plan {
 
 /// The parameters from the environment, or else the given ones; `None` if there is no etcd to compare with.
 pub fn plan(seeds: &[u64], requests: u64) -> Option<Plan> {
-    let etcd = real_etcd().map_err(|why| {
-        eprintln!("SKIPPED: no comparison with a real etcd: {why}");
-    });
     Some(Plan {
-        etcd: etcd.ok()?,
+        etcd: holdfast_report::or_skip(real_etcd())?,
         seeds: numbers("HOLDFAST_DIFFERENTIAL_SEEDS").unwrap_or_else(|| seeds.to_vec()),
         requests: numbers("HOLDFAST_DIFFERENTIAL_REQUESTS").map_or(requests, |numbers| numbers[0]),
     })

@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_report::rings;
 use holdfast_server::http::ports;
+pub use rustix::process::Signal;
+use rustix::process::{Pid, kill_process};
+
+use crate::wait::{CTL_TIMEOUTS, WITHIN};
 
 /// Ports of the servers under test. They are below those that labs choose and those of outgoing connections, either of
 /// which could otherwise occupy the port of a server that is not running. Recorded tables depend on their five digits.
 const PORTS: Range<u16> = 13_000..20_000;
-
-/// Timeout for a server to become ready. Test machines are slow and shared.
-const READY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The program that is started.
 #[derive(Clone, Debug)]
@@ -111,13 +112,30 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
     path
 }
 
+/// A command line client that connects to `endpoints`, whatever the environment of the tests contains.
+pub fn ctl_command(ctl: &Path, endpoints: &str) -> Command {
+    let mut command = Command::new(ctl);
+    clear_settings(&mut command);
+    command.arg(format!("--endpoints={endpoints}")).args(CTL_TIMEOUTS).stdin(Stdio::null());
+    command
+}
+
+/// Removes the variables that etcd's programs read from the environment of a command.
+pub fn clear_settings(command: &mut Command) {
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
+        command.env_remove(name);
+    }
+}
+
 /// Runs a command of `ctl` against a server. Returns whether it succeeded, and its output.
 pub fn run_ctl(ctl: &Path, server: &Server, args: &[&str]) -> (bool, String) {
-    let mut command = Command::new(ctl);
-    command.arg(format!("--endpoints={}", server.endpoint())).args(args).stdin(Stdio::null());
-    let output = command.output().expect("the tool was built");
+    let output = ctl_command(ctl, &server.endpoint()).args(args).output().expect("the tool was built");
     let text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8_lossy(&text).into_owned())
+}
+
+pub fn send_signal(child: &Child, signal: Signal) {
+    kill_process(Pid::from_child(child), signal).expect("it is a child process");
 }
 
 /// The URL schemes of a server, for clients and for peers.
@@ -135,6 +153,8 @@ impl Schemes {
 /// A server, whose process is killed when this value is dropped.
 pub struct Server {
     program: Program,
+    /// A command that is started instead of the program, with the program and its flags as further arguments.
+    launcher: Vec<String>,
     child: Option<Child>,
     /// How many times the process was started.
     runs: usize,
@@ -183,6 +203,7 @@ impl Server {
         let peer_port = free_port();
         let mut server = Server {
             program,
+            launcher: Vec::new(),
             child: None,
             runs: 0,
             schemes,
@@ -220,6 +241,11 @@ impl Server {
         self.program = program;
     }
 
+    /// Sets a command that prepares the next start, and then executes its further arguments.
+    pub fn set_launcher(&mut self, words: &[&str]) {
+        self.launcher = words.iter().map(|word| (*word).to_owned()).collect();
+    }
+
     /// Sets environment variables for the name and the cluster, which replace the flags.
     pub fn set_variables(&mut self, variables: Vec<(String, String)>) {
         self.bootstrap.clear();
@@ -244,14 +270,14 @@ impl Server {
         let log_path = self.directory.with_extension("log");
         let log =
             fs::OpenOptions::new().create(true).append(true).open(&log_path).expect("scratch is writable");
-        let mut command = Command::new(self.program.path());
+        let mut words = self.launcher.iter().map(Path::new).chain([self.program.path()]);
+        let mut command = Command::new(words.next().expect("the program is one of the words"));
+        command.args(words);
         command.arg("--data-dir").arg(&self.directory);
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--listen-peer-urls", &peer]).args(&self.bootstrap);
         command.args(&self.flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
-            command.env_remove(name);
-        }
+        clear_settings(&mut command);
         command.envs(self.variables.iter().cloned());
         let child = command.spawn().unwrap_or_else(|e| panic!("{}: {e}", self.program.path().display()));
         self.pid.store(child.id(), Ordering::Relaxed);
@@ -267,7 +293,7 @@ impl Server {
         while !self.is_healthy() {
             let has_ended =
                 self.child.as_mut().is_some_and(|child| child.try_wait().is_ok_and(|s| s.is_some()));
-            if has_ended || started.elapsed() > READY_WITHIN {
+            if has_ended || started.elapsed() > WITHIN {
                 panic!("{} {} does not become ready:\n{}", self.program.name(), self.name, self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -298,15 +324,12 @@ impl Server {
 
     /// Sends SIGTERM, waits for the end of the process, and returns its exit status.
     pub fn terminate(&mut self) -> std::process::ExitStatus {
-        self.signal("TERM");
+        self.signal(Signal::TERM);
         self.child.take().expect("running").wait().expect("it is a child process")
     }
 
-    /// Sends a signal. `name`: as in the command `kill`.
-    pub fn signal(&self, name: &str) {
-        let pid = self.pid().to_string();
-        let sent = Command::new("kill").args(["-s", name, &pid]).status().expect("kill is installed");
-        assert!(sent.success(), "{name} to {pid}");
+    pub fn signal(&self, signal: Signal) {
+        send_signal(self.child.as_ref().expect("running"), signal);
     }
 
     /// Waits until the process ends by itself.
@@ -317,7 +340,7 @@ impl Server {
             if let Some(status) = child.try_wait().expect("it is a child process") {
                 return status;
             }
-            if started.elapsed() > READY_WITHIN {
+            if started.elapsed() > WITHIN {
                 self.child = Some(child);
                 panic!("{} does not end:\n{}", self.name, self.log_tail());
             }
@@ -425,7 +448,7 @@ impl Drop for Server {
 pub fn http_get(port: u16, path: &str) -> Option<String> {
     use std::io::Write;
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
+    stream.set_read_timeout(Some(WITHIN)).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n").ok()?;
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;

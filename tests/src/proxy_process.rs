@@ -7,10 +7,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::NamedTempFile;
 
-use crate::process::{built, free_port};
-
-/// Timeout for anything that must happen. Test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+use crate::process::{built, ctl_command, free_port};
+use crate::wait::WITHIN;
 
 /// The process, which ends when this value is dropped.
 pub struct ProxyProcess {
@@ -67,23 +65,16 @@ impl ProxyProcess {
     }
 
     pub fn ctl(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(built("holdfastctl"));
-        command.arg(format!("--endpoints={}", self.address)).args(args).stdin(Stdio::null());
+        let mut command = ctl_command(&built("holdfastctl"), &self.address.to_string());
+        command.args(args);
         command
     }
 
-    /// Runs `holdfastctl` through the proxy until it succeeds, and returns its output. The proxy may need some time to
-    /// notice that a member has stopped.
+    /// Runs `holdfastctl` through the proxy, which must succeed, and returns its output.
     pub fn run_ctl(&self, args: &[&str]) -> String {
-        let began = Instant::now();
-        loop {
-            let Output { status, stdout, stderr } = self.ctl(args).output().expect("the tool was built");
-            if status.success() {
-                return String::from_utf8_lossy(&stdout).into_owned();
-            }
-            let error = String::from_utf8_lossy(&stderr).into_owned();
-            assert!(began.elapsed() < WITHIN, "{args:?}: {error}\n{}", self.log());
-        }
+        let Output { status, stdout, stderr } = self.ctl(args).output().expect("the tool was built");
+        assert!(status.success(), "{args:?}: {}\n{}", String::from_utf8_lossy(&stderr), self.log());
+        String::from_utf8_lossy(&stdout).into_owned()
     }
 }
 

@@ -18,12 +18,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{ProcessCluster, status, until};
+use crate::cluster::{ProcessCluster, status};
 use crate::links::{LinkState, Links};
 use crate::process::{Program, Schemes};
+use crate::wait::until;
 
-/// Short election timeouts, which make runs fast.
-pub const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
+/// Short election timeouts, which make runs fast. The clients of a run expect elections at any time.
+const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
 
 /// Smallest TTL of a lease with the flags in `QUICK`: one and a half elections, in whole seconds.
 const LEASE_S_MIN: i64 = 1;
@@ -144,6 +145,14 @@ impl Run {
             };
             self.watchers.push(tokio::spawn(watcher.run()));
         }
+    }
+
+    /// Waits until the clients have received this many more acknowledgements.
+    pub async fn await_writes(&self, count: u64) {
+        let acknowledged =
+            || self.shared.history.lock().expect("no thread panics with the lock").acknowledged();
+        let before = acknowledged();
+        until("writes are acknowledged", async || acknowledged() >= before + count).await;
     }
 
     /// Records the description of a fault, for the report of a failure.

@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use crate::wait::WITHIN;
 use futures_util::StreamExt;
 use holdfast_net::proto::etcdserverpb as pb;
 use tonic::Status;
@@ -13,8 +14,6 @@ use crate::script::Request;
 
 /// Interval between the progress requests of a watch. A server may leave one without a response.
 const PROGRESS_EVERY: Duration = Duration::from_millis(20);
-/// Timeout for a watch to receive everything. If it is exceeded, that is the result.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
 
 /// The response of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,7 +140,7 @@ async fn watch(client: &mut Client, create: pb::WatchCreateRequest) -> Result<Ma
     let mut responses = client.watch.watch(client.request(queue)).await?.into_inner();
     let (mut control, mut events) = (Vec::new(), Vec::new());
     let started = std::time::Instant::now();
-    while started.elapsed() < PROGRESS_WITHIN {
+    while started.elapsed() < WITHIN {
         let response = match tokio::time::timeout(PROGRESS_EVERY, responses.next()).await {
             Ok(response) => {
                 response.ok_or_else(|| Status::unavailable("the response stream is closed"))??

@@ -1,16 +1,12 @@
 //! A watch stream that is controlled step by step.
 
-use std::time::Duration;
-
+use crate::wait::WITHIN;
 use holdfast_net::proto::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use crate::client::{self, Client};
-
-/// Timeout for an expected response.
-const WITHIN: Duration = Duration::from_secs(30);
 
 pub struct WatchStream {
     /// `None` after the client has ended its requests.

@@ -8,6 +8,7 @@ mod site;
 mod table;
 mod ways;
 
+use holdfast_report::skip;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::Program;
 
@@ -72,6 +73,6 @@ async fn etcd_grants_the_same_rights() {
             check_rights(etcd.clone(), Tokens::Simple).await;
             check_rights(etcd, Tokens::Signed).await;
         }
-        Err(why) => eprintln!("SKIPPED: the table of rights is not compared with a real etcd: {why}"),
+        Err(why) => skip(why),
     }
 }

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use holdfast_report::skip;
 use holdfast_tests::etcd::etcdctl;
-use holdfast_tests::process::{Program, Server, built, http_get};
+use holdfast_tests::process::{Program, Server, built, ctl_command, http_get};
+use holdfast_tests::wait::{WITHIN, block_until};
 
 /// A command, and its expected result.
 struct Case {
@@ -140,13 +142,8 @@ struct Shell<'a> {
 
 impl Shell<'_> {
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.etcdctl);
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCDCTL"))
-        {
-            command.env_remove(name);
-        }
-        command.args(["--endpoints", &self.server.endpoint(), "--command-timeout=20s"]).args(arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut command = ctl_command(&self.etcdctl, &self.server.endpoint());
+        command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
@@ -178,8 +175,7 @@ impl Shell<'_> {
             }
         });
         let (mut printed, started) = (Vec::new(), Instant::now());
-        while !String::from_utf8_lossy(&printed).contains(end) && started.elapsed() < Duration::from_secs(20)
-        {
+        while !String::from_utf8_lossy(&printed).contains(end) && started.elapsed() < WITHIN {
             match receiver.recv_timeout(Duration::from_secs(1)) {
                 Ok(chunk) => printed.extend(chunk),
                 Err(std::sync::mpsc::RecvTimeoutError::Timeout) => {}
@@ -259,7 +255,7 @@ fn run_watches(shell: &Shell, failures: &mut Vec<String>) {
     let output = shell.run_until(&["watch", "foo", "--rev=2"], events);
     check(failures, "a watch prints history", output == events, &output);
     let script = "echo saw $ETCD_WATCH_KEY at $ETCD_WATCH_REVISION";
-    let arguments = ["watch", "foo", "--rev=2", "--", "sh", "-c", script];
+    let arguments = ["watch", "foo", "--rev=2", "--", "/bin/sh", "-c", script];
     let output = shell.run_until(&arguments, "saw \"foo\"");
     check(failures, "a watch runs a command", output.contains("saw \"foo\" at "), &output);
 }
@@ -300,7 +296,7 @@ fn check_client(etcdctl: PathBuf) {
 fn etcdctl_output_and_exit_codes_match_etcd() {
     match etcdctl() {
         Ok(etcdctl) => check_client(etcdctl),
-        Err(why) => eprintln!("SKIPPED: etcdctl is not tested: {why}"),
+        Err(why) => skip(why),
     }
 }
 
@@ -326,12 +322,9 @@ const PAGES: &[(&str, &[&str])] = &[
 fn plain_http_responses_match_etcd() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let server = Server::start(Program::holdfast(), scratch.path(), &[]);
-    let started = Instant::now();
-    // The cluster version is set shortly after the start.
-    while !http_get(server.client_port, "/version").is_some_and(|body| body.contains("\"3.7.0\"")) {
-        assert!(started.elapsed() < Duration::from_secs(20), "the cluster version is not set");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    block_until("the cluster version is set", || {
+        http_get(server.client_port, "/version").expect("it serves").contains("\"3.7.0\"")
+    });
     for (path, parts) in PAGES {
         let body = http_get(server.client_port, path).unwrap_or_else(|| panic!("{path} does not return 200"));
         let parts: Vec<String> = parts.iter().map(|part| (*part).to_owned()).collect();

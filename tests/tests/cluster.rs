@@ -2,35 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures_util::stream;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_report::rings;
+use holdfast_report::{or_skip, rings};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{FailoverClient, ProcessCluster, status, until};
+use holdfast_tests::cluster::{FailoverClient, ProcessCluster, STEADY, status};
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::{Program, Server, free_port, http_get};
+use holdfast_tests::wait::until;
 use tonic::Code;
-
-/// A short election timeout keeps the tests fast.
-const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
 
 const WRITERS: usize = 4;
 
 /// Clients that write to keys of their own until they are stopped. They return the acknowledged writes by revision.
 struct Writers {
     end: Arc<AtomicBool>,
+    acknowledged: Arc<AtomicUsize>,
     tasks: Vec<tokio::task::JoinHandle<BTreeMap<i64, (String, String)>>>,
 }
 
 impl Writers {
     fn start(endpoints: &[String], round: usize) -> Writers {
         let end = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::new(AtomicUsize::new(0));
         let tasks = (0..WRITERS)
             .map(|writer| {
                 let (mut client, end) = (FailoverClient::new(endpoints, writer), Arc::clone(&end));
+                let acknowledged = Arc::clone(&acknowledged);
                 tokio::spawn(async move {
                     let mut reported = BTreeMap::new();
                     for i in 0.. {
@@ -41,13 +41,20 @@ impl Writers {
                         let value = format!("{round}-{writer}-{i}-{}", "v".repeat(i % 300));
                         if let Ok(revision) = client.put(key.clone(), value.clone()).await {
                             reported.insert(revision, (key, value));
+                            acknowledged.fetch_add(1, Ordering::Relaxed);
                         }
                     }
                     reported
                 })
             })
             .collect();
-        Writers { end, tasks }
+        Writers { end, acknowledged, tasks }
+    }
+
+    /// Waits until this many more writes are acknowledged.
+    async fn await_writes(&self, count: usize) {
+        let total = self.acknowledged.load(Ordering::Relaxed) + count;
+        until("writes are acknowledged", async || self.acknowledged.load(Ordering::Relaxed) >= total).await;
     }
 
     async fn end(self, reported: &mut BTreeMap<i64, (String, String)>) {
@@ -75,7 +82,7 @@ async fn check_acknowledged(server: &Server, reported: &BTreeMap<i64, (String, S
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_serves_writes_of_the_others() {
-    let cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
+    let cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let leader = cluster.leader().await;
     for (i, member) in cluster.members.iter().enumerate() {
         let (key, value) = (format!("from-{i}"), format!("value-{i}"));
@@ -130,21 +137,16 @@ async fn every_member_serves_writes_of_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
-    let (mut reported, mut outages) = (BTreeMap::new(), Vec::new());
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    let mut reported = BTreeMap::new();
     for round in 0..4 {
         let leader = cluster.leader().await;
         let writers = Writers::start(&cluster.endpoints(), round);
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        writers.await_writes(30).await;
         cluster.members[leader].kill();
-        let killed = Instant::now();
-        // The other two members continue to serve, still under load.
-        let mut client = FailoverClient::new(&cluster.endpoints(), 0);
-        while client.put("first".to_owned(), "v".to_owned()).await.is_err() {}
-        outages.push(killed.elapsed());
         let next = cluster.leader().await;
         assert_ne!(next, leader);
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        writers.await_writes(30).await;
         writers.end(&mut reported).await;
         cluster.members[leader].spawn();
         cluster.members[leader].wait_ready();
@@ -153,14 +155,11 @@ async fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
     for member in &cluster.members {
         check_acknowledged(member, &reported).await;
     }
-    println!("4 leaders killed, {} puts acknowledged, all found on 3 members", reported.len());
-    println!("time from each kill to the first put: {outages:?}");
-    assert!(reported.len() > 100, "too few puts were acknowledged");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_transfers_leadership() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let leader = cluster.leader().await;
     let term = status(&cluster.members[leader].endpoint()).await.expect("served").raft_term;
     let writers = Writers::start(&cluster.endpoints(), 0);
@@ -179,7 +178,7 @@ async fn stopping_leader_transfers_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_joins_with_the_printed_variables_and_catches_up_under_load() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     fill(&cluster).await;
     let writers = Writers::start(&cluster.endpoints(), 0);
     let joining = cluster.new_member();
@@ -216,7 +215,7 @@ async fn member_joins_with_the_printed_variables_and_catches_up_under_load() {
 /// The first lists that the new member receives do not contain it, like those of a follower that lags.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn joining_member_waits_for_a_list_with_its_addition() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[]);
     let mut joining = cluster.new_member();
     let all = format!("{},{}={}", cluster.initial_cluster(), joining.name(), joining.peer_url());
     joining.bootstrap(&["--initial-cluster", &all, "--initial-cluster-state", "existing"]);
@@ -231,7 +230,7 @@ async fn joining_member_waits_for_a_list_with_its_addition() {
 /// This happens with a firewall, or if the variables that `member add` prints are used without a listen URL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_without_incoming_connections_joins_and_restarts() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[]);
     fill(&cluster).await;
     let mut joining = cluster.new_member();
     // No process listens on this port.
@@ -247,10 +246,9 @@ async fn member_without_incoming_connections_joins_and_restarts() {
         cluster.members[1].wait_ready();
         for member in &cluster.members {
             let (key, value) = (format!("{}-{round}", member.name()), format!("value-{round}"));
-            let mut client = FailoverClient::new(&[member.endpoint()], 0);
-            while client.put(key.clone(), value.clone()).await.is_err() {}
+            Client::new(&member.endpoint()).put(key.clone(), value.clone()).await.expect("served");
             for other in &cluster.members {
-                let found = FailoverClient::new(&[other.endpoint()], 0).get(&key).await;
+                let found = Client::new(&other.endpoint()).get(key.clone(), 0).await.expect("served");
                 assert_eq!(
                     found.map(|(found, _)| found),
                     Some(value.clone().into()),
@@ -286,7 +284,7 @@ async fn fill(cluster: &ProcessCluster) {
 /// Q73: a learner serves only serializable ranges, Status and Snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn learner_serves_few_requests_until_promoted() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[]);
     cluster.ctl_text(&["put", "a", "1"]);
     let learner = cluster.new_member();
     cluster.add(&learner, true).await;
@@ -311,9 +309,9 @@ async fn learner_serves_few_requests_until_promoted() {
     let range = pb::RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
     let streamed = client.kv.range_stream(range).await.expect_err("a learner");
     assert_eq!(streamed.message(), refused);
-    let status = status(&endpoint).await.expect("served");
-    assert!(status.is_learner, "{status:?}");
-    let id = status.header.unwrap_or_default().member_id;
+    let before = status(&endpoint).await.expect("served");
+    assert!(before.is_learner, "{before:?}");
+    let id = before.header.unwrap_or_default().member_id;
     cluster.ctl_text(&[
         "--endpoints",
         &cluster.members[0].endpoint(),
@@ -321,18 +319,20 @@ async fn learner_serves_few_requests_until_promoted() {
         "promote",
         &format!("{id:x}"),
     ]);
-    until("it serves as a voter", async || Client::new(&endpoint).put("a", "3").await.is_ok()).await;
+    until("it is a voter", async || !status(&endpoint).await.expect("served").is_learner).await;
+    client.put("a", "3").await.expect("a voter");
     cluster.ctl_text(&["get", "a"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_with_an_empty_disk_is_refused_under_its_old_id() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
-    let mut client = FailoverClient::new(&cluster.endpoints(), 0);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    let leader = cluster.leader().await;
+    let mut client = Client::new(&cluster.members[leader].endpoint());
     for i in 0..20 {
         client.put(format!("k{i}"), "v".to_owned()).await.expect("served");
     }
-    let index = (cluster.leader().await + 1) % 3;
+    let index = (leader + 1) % 3;
     cluster.members[index].kill();
     std::fs::remove_dir_all(cluster.members[index].directory()).expect("it existed");
     for state in ["new", "existing"] {
@@ -342,15 +342,12 @@ async fn member_with_an_empty_disk_is_refused_under_its_old_id() {
         let log = cluster.members[index].log_tail();
         assert!(log.contains("has already been bootstrapped"), "{state}: {log}");
     }
-    assert!(client.get("k19").await.is_some());
+    assert!(client.get("k19", 0).await.expect("served").is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_refused_as_a_peer_and_logged() {
-    let etcd = match real_etcd() {
-        Ok(etcd) => etcd,
-        Err(why) => return eprintln!("SKIPPED: {why}"),
-    };
+    let Some(etcd) = or_skip(real_etcd()) else { return };
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut ours = Server::new(Program::holdfast(), &scratch.path().join("ours"), "ours");
     let mut theirs = Server::new(etcd, &scratch.path().join("theirs"), "theirs");
@@ -378,14 +375,14 @@ async fn etcd_is_refused_as_a_peer_and_logged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_members_tolerate_two_failures_and_one_continues_alone() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 5, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 5, &[]);
     let leader = cluster.leader().await;
     let writers = Writers::start(&cluster.endpoints(), 0);
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    writers.await_writes(30).await;
     cluster.members[leader].kill();
     cluster.members[(leader + 1) % 5].kill();
     let next = cluster.leader().await;
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    writers.await_writes(30).await;
     let mut reported = BTreeMap::new();
     writers.end(&mut reported).await;
     check_acknowledged(&cluster.members[next], &reported).await;
@@ -394,11 +391,11 @@ async fn five_members_tolerate_two_failures_and_one_continues_alone() {
         cluster.members[index].kill();
     }
     let alone = &mut cluster.members[next];
-    alone.set_flags(&[QUICK, &["--force-new-cluster"]].concat());
+    alone.set_flags(&[STEADY, &["--force-new-cluster"]].concat());
     alone.spawn();
     alone.wait_ready();
     alone.kill();
-    alone.set_flags(QUICK);
+    alone.set_flags(STEADY);
     alone.spawn();
     alone.wait_ready();
     let list = cluster.ctl_text(&["member", "list"]);

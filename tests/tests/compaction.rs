@@ -4,60 +4,60 @@ use std::time::{Duration, Instant};
 
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::wait::{WITHIN, block_until};
 
-/// Timeout for anything that must happen; test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+/// Puts a key, and returns the revision.
+fn put(server: &Server) -> i64 {
+    let (is_done, text) = run_ctl(&built("holdfastctl"), server, &["put", "k", "v", "-w", "json"]);
+    assert!(is_done, "{text}");
+    let response: serde_json::Value = serde_json::from_str(&text).expect("the output is JSON");
+    response["header"]["revision"].as_i64().expect("a put has a revision")
+}
+
+/// Reads the key at a revision. Any other error than that of a compaction fails the test.
+fn is_compacted(server: &Server, revision: i64) -> bool {
+    let (is_done, text) = run_ctl(&built("holdfastctl"), server, &["get", "k", &format!("--rev={revision}")]);
+    assert!(is_done || text.contains("required revision has been compacted"), "{text}");
+    !is_done
+}
 
 #[test]
 fn history_older_than_the_retention_is_compacted() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let ctl = built("holdfastctl");
     let server = Server::start(Program::holdfast(), scratch.path(), &["--auto-compaction-retention=2s"]);
     let began = Instant::now();
-    let mut revision = 1;
-    loop {
-        assert!(run_ctl(&ctl, &server, &["put", "k", "v"]).0);
-        revision += 1;
-        let (is_there, _) = run_ctl(&ctl, &server, &["get", "k", "--rev=2"]);
-        if !is_there {
-            break;
-        }
-        assert!(began.elapsed() < WITHIN, "nothing was compacted:\n{}", server.log_tail());
-    }
+    let oldest = put(&server);
+    let newest = put(&server);
+    block_until("the oldest revision is compacted", || is_compacted(&server, oldest));
     assert!(began.elapsed() >= Duration::from_secs(2), "history younger than the retention was compacted");
-    // The newest value still exists: if the test was quick, it is younger than a tenth of the retention.
-    let newest = format!("--rev={revision}");
-    assert!(run_ctl(&ctl, &server, &["get", "k", &newest]).0);
+    assert!(!is_compacted(&server, newest));
     assert!(server.log().contains(r#""msg":"starting auto periodic compaction""#));
 }
 
 #[test]
 fn periodic_compaction_works_if_restarts_are_more_frequent_than_its_period() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let ctl = built("holdfastctl");
     let retention = Duration::from_secs(12);
-    let mut server = Server::start(Program::holdfast(), scratch.path(), &["--auto-compaction-retention=12s"]);
-    assert!(run_ctl(&ctl, &server, &["put", "k", "first"]).0);
-    let began = Instant::now();
-    let mut runs = 1;
     let mut started = Instant::now();
-    loop {
-        assert!(run_ctl(&ctl, &server, &["put", "k", "v"]).0);
-        if !run_ctl(&ctl, &server, &["get", "k", "--rev=2"]).0 {
-            break;
-        }
+    let mut server = Server::start(Program::holdfast(), scratch.path(), &["--auto-compaction-retention=12s"]);
+    let mut written = Instant::now();
+    let mut revision = put(&server);
+    block_until("a short run compacts what an earlier run has written", || {
         if started.elapsed() > retention / 3 {
             server.kill();
             started = Instant::now();
             server.spawn();
             server.wait_ready();
-            runs += 1;
         }
-        assert!(began.elapsed() < 2 * WITHIN, "nothing was compacted in {runs} runs");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    assert!(began.elapsed() >= retention, "history younger than the retention was compacted");
-    assert!(runs > 1 && started.elapsed() < retention, "a single run was longer than the period");
+        let newest = (Instant::now(), put(&server));
+        if !is_compacted(&server, revision) {
+            return false;
+        }
+        assert!(written.elapsed() >= retention, "history younger than the retention was compacted");
+        // If the machine has stalled, this run may have lasted a whole period, and then it proves nothing.
+        (written, revision) = newest;
+        started.elapsed() < retention
+    });
 }
 
 /// Members with equal data that compare it all the time find no difference, and log the comparisons. One of them is

@@ -7,11 +7,9 @@ use holdfast_net::proto::{authpb, etcdserverpb as pb, v3electionpb as election, 
 use holdfast_tests::client::Client;
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::Server;
+use holdfast_tests::wait::WITHIN;
 use tokio::task::JoinHandle;
 use tonic::{Code, Request, Status};
-
-/// Timeout for anything that must happen.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs a test on each server that is available.
 async fn for_each_program<F: Future<Output = ()>>(test: impl Fn(Client) -> F) {
@@ -24,7 +22,7 @@ async fn for_each_program<F: Future<Output = ()>>(test: impl Fn(Client) -> F) {
 }
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("timeout: {what}"))
+    tokio::time::timeout(WITHIN, future).await.unwrap_or_else(|_| panic!("timeout: {what}"))
 }
 
 /// Waits until there are `wanted` keys under a prefix.

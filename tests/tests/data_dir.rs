@@ -1,9 +1,13 @@
 //! The files of a member as operators handle them: unmounted, removed, copied, moved, and mixed with other files. The
 //! member starts with its data, or refuses with a remedy and changes nothing.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_report::{is_installed, is_linux};
 use holdfast_tests::process::{Program, Server, built, run_ctl};
 use tempfile::TempDir;
 
@@ -23,8 +27,8 @@ impl Machine {
     }
 
     fn sh(&self, command: &str) -> String {
-        let output = Command::new("sh").args(["-ec", command]).current_dir(self.0.path()).output();
-        let output = output.expect("sh is installed");
+        let output = Command::new("/bin/sh").args(["-ec", command]).current_dir(self.0.path()).output();
+        let output = output.expect("there is a shell");
         assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -44,22 +48,47 @@ impl Machine {
         server.set_flags(flag.as_deref().as_slice());
     }
 
-    /// Names, times and contents of everything except for the output of the servers.
-    fn files(&self) -> String {
-        self.sh("find . -mindepth 1 ! -name '*.log' -printf '%p %C@ %l\\n' -type f -exec cksum {} + | sort")
+    /// The paths of everything in a directory, with the deepest ones first.
+    fn walk(&self, dir: &str) -> Vec<PathBuf> {
+        let mut paths = vec![self.0.path().join(dir)];
+        let mut next = 0;
+        while let Some(path) = paths.get(next) {
+            // A directory without permissions cannot be listed.
+            let entries = fs::read_dir(path).ok().filter(|_| !path.is_symlink());
+            paths.extend(entries.into_iter().flatten().map(|entry| entry.expect("it is listed").path()));
+            next += 1;
+        }
+        paths.into_iter().skip(1).rev().collect()
+    }
+
+    /// The checksums of the files in a directory, except for the output of the servers.
+    fn contents(&self, dir: &str) -> BTreeMap<PathBuf, u32> {
+        let files = self.walk(dir).into_iter().filter(|path| path.is_file() && !is_output(path));
+        files.map(|path| (path.clone(), crc32c::crc32c(&fs::read(path).expect("it is readable")))).collect()
+    }
+
+    /// The times of the last change of all files, links and directories, except for the output of the servers.
+    fn times(&self) -> BTreeMap<PathBuf, (i64, i64)> {
+        let time = |status: fs::Metadata| (status.ctime(), status.ctime_nsec());
+        let paths = self.walk(".").into_iter().filter(|path| !is_output(path));
+        paths.map(|path| (path.clone(), time(path.symlink_metadata().expect("it exists")))).collect()
     }
 
     /// Checks that the member does not start, that its last line contains these texts, and that nothing has changed.
     #[track_caller]
     fn assert_refused(&self, server: &mut Server, texts: &[&str]) {
-        let before = self.files();
+        let before = (self.contents("."), self.times());
         server.spawn();
         assert_eq!(server.wait_end().code(), Some(1), "{}", server.log_tail());
         let log = server.log();
         let line = log.lines().last().expect("the server has logged");
         texts.iter().for_each(|text| assert!(line.contains(text), "{text}: {line}"));
-        assert_eq!(self.files(), before, "{line}");
+        assert_eq!((self.contents("."), self.times()), before, "{line}");
     }
+}
+
+fn is_output(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
 }
 
 fn ctl(server: &Server, args: &[&str]) -> String {
@@ -120,6 +149,9 @@ fn member_without_one_of_its_disks_is_refused_until_it_is_back() {
 
 #[test]
 fn incomplete_or_replaced_log_is_refused() {
+    if !is_installed(&["truncate"]) {
+        return;
+    }
     let machine = Machine::new();
     let mut server = machine.member("data", None);
     run(&mut server, 3, "earlier cluster");
@@ -191,6 +223,9 @@ fn restored_member_needs_its_checkpoint_and_its_log() {
 
 #[test]
 fn copy_never_writes_to_the_original_and_starts_with_its_own_log() {
+    if !(is_linux() && is_installed(&["tar"])) {
+        return;
+    }
     for preparation in ["true", AS_EARLIER_RELEASE] {
         let machine = Machine::new();
         let mut original = machine.member("data", Some("wal"));
@@ -222,10 +257,13 @@ fn copy_never_writes_to_the_original_and_starts_with_its_own_log() {
 
 #[test]
 fn copy_with_linked_files_never_writes_to_the_original() {
+    if !is_linux() {
+        return;
+    }
     let machine = Machine::new();
     let mut original = machine.member("data", None);
     run(&mut original, 1, "original");
-    let contents = || machine.sh("find data -type f -exec cksum {} + | sort");
+    let contents = || machine.contents("data");
     let before = contents();
     machine.sh("cp -rl data hard; cp -rs \"$PWD/data\" symbolic");
     for name in ["hard", "symbolic"] {
@@ -273,6 +311,9 @@ fn earlier_copy_that_is_copied_back_starts_or_names_the_remedy() {
 
 #[test]
 fn stray_files_get_one_warning_and_stay() {
+    if !is_linux() {
+        return;
+    }
     let machine = Machine::new();
     let add_strays = |dir: &str| {
         machine.sh(&format!(
@@ -294,5 +335,8 @@ fn stray_files_get_one_warning_and_stay() {
     for dir in ["data/member/ckpt", "data/member/wal.replaced-1", "disk"] {
         assert!(fs::exists(machine.path(&format!("{dir}/notes.tmp"))).expect("scratch is readable"), "{dir}");
     }
-    machine.sh("find . -name lost+found -prune -exec rmdir {} +");
+    // Only root could remove the scratch directory with these.
+    for path in machine.walk(".").iter().filter(|path| path.ends_with("lost+found")) {
+        fs::remove_dir(path).expect("it is empty");
+    }
 }

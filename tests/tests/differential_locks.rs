@@ -10,6 +10,7 @@ use holdfast_net::proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb
 use holdfast_tests::client::Client;
 use holdfast_tests::pair::{Pair, plan};
 use holdfast_tests::process::Program;
+use holdfast_tests::wait::WITHIN;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinHandle;
@@ -21,8 +22,6 @@ const STEPS: u64 = 250;
 const LEASES: i64 = 5;
 const LOCKS: &[&str] = &["l", "l/", ""];
 const ELECTIONS: &[&str] = &["e", "ee"];
-/// Time after which a difference between the servers counts as permanent.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One step. Lease ids start at 1; the last one is never granted.
 #[derive(Clone, Debug)]
@@ -205,16 +204,17 @@ impl Side {
     }
 }
 
-/// Waits until nothing is in progress on either server, or until the timeout. Returns the state of both.
+/// Waits until nothing is in progress on either server. Returns the state of both.
 async fn settle(sides: &mut [Side; 2]) -> [View; 2] {
     let (mut views, started) = ([View::default(), View::default()], Instant::now());
     loop {
         let [theirs, ours] = sides;
         let [wanted, got] = &mut views;
         let settled = tokio::join!(theirs.update(wanted), ours.update(got));
-        if settled == (true, true) || started.elapsed() > TIMEOUT {
+        if settled == (true, true) {
             return views;
         }
+        assert!(started.elapsed() < WITHIN, "calls are still in progress (etcd, Holdfast): {views:#?}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -14,6 +14,7 @@ use holdfast_tests::pair::{Pair, plan};
 use holdfast_tests::process::Program;
 use holdfast_tests::script::{Request, Script};
 use holdfast_tests::send::send_request;
+use holdfast_tests::wait::WITHIN;
 use holdfast_tests::watch_stream::WatchStream;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -27,7 +28,6 @@ const REQUEST_BYTES_MAX: &str = "--max-request-bytes=8000";
 const SHOWN_MAX: usize = 5;
 /// Time after which a progress request is repeated. A server ignores it while a watch is catching up.
 const PROGRESS_RETRY: Duration = Duration::from_millis(20);
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What one stream received, by watch. Each list grows until it is compared.
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl Side {
         self.stream.request_progress().await;
         loop {
             assert!(
-                started.elapsed() < TIMEOUT,
+                started.elapsed() < WITHIN,
                 "{} reports no progress up to revision {revision}",
                 self.name
             );

@@ -1,15 +1,16 @@
 //! Members of a new cluster that find each other through a discovery service, which is a Holdfast or a real etcd.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
+use holdfast_report::skip;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Schemes, Server, built};
+use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command};
 
 fn ctl(server: &Server, flags: &[&str], args: &[&str]) -> String {
-    let mut command = Command::new(built("holdfastctl"));
-    command.arg(format!("--endpoints={}", server.endpoint())).args(flags).args(args).stdin(Stdio::null());
+    let mut command = ctl_command(&built("holdfastctl"), &server.endpoint());
+    command.args(flags).args(args);
     let Output { status, stdout, stderr } = command.output().expect("the tool was built");
     assert!(status.success(), "{args:?}: {}", String::from_utf8_lossy(&stderr));
     String::from_utf8_lossy(&stdout).into_owned()
@@ -79,7 +80,7 @@ fn members_discover_each_other_through_holdfast() {
 fn members_discover_each_other_through_etcd() {
     match real_etcd() {
         Ok(etcd) => check_discovery(etcd),
-        Err(why) => eprintln!("SKIPPED: discovery with a real etcd: {why}"),
+        Err(why) => skip(why),
     }
 }
 

@@ -13,13 +13,14 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::service::all_refusals;
 use holdfast_tests::auth_script::{By, Call};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{ProcessCluster, status, until};
+use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::{Program, Server};
 use holdfast_tests::script::Request as Keys;
 use holdfast_tests::transcript::{
     Transcript, allow, compact, get, give, grant, login, put, put_leased, role, txn, user,
 };
+use holdfast_tests::wait::until;
 use pb::alarm_request::AlarmAction::{Activate, Deactivate};
 use pb::downgrade_request::DowngradeAction;
 use tonic::metadata::MetadataValue;
@@ -213,7 +214,7 @@ async fn provoke_membership_errors(program: Program, errors: &mut ReceivedErrors
 }
 
 async fn provoke_learner_errors(program: Program, errors: &mut ReceivedErrors) {
-    let mut cluster = ProcessCluster::start(program, 1, QUICK);
+    let mut cluster = ProcessCluster::start(program, 1, &["--unsafe-no-fsync"]);
     let learner = cluster.new_member();
     let mut client = Client::new(&cluster.members[0].endpoint());
     client
@@ -231,11 +232,9 @@ async fn provoke_learner_errors(program: Program, errors: &mut ReceivedErrors) {
     errors.record(Client::new(&endpoint).watch.watch(stream::pending()).await);
 }
 
-const QUICK: &[&str] = &["--heartbeat-interval=50", "--election-timeout=500", "--unsafe-no-fsync"];
-
 async fn provoke_cluster_errors(program: Program, errors: &mut ReceivedErrors) {
     let is_ours = matches!(program, Program::Holdfast(_));
-    let mut cluster = ProcessCluster::start(program, 3, QUICK);
+    let mut cluster = ProcessCluster::start(program, 3, &["--unsafe-no-fsync"]);
     let leader = cluster.leader().await;
     let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
     let id = async |index: usize| {

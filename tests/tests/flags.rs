@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::until;
 use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::wait::until;
 
 #[tokio::test]
 async fn server_logs_its_settings_first_and_ignores_unsupported_log_flags() {

@@ -6,6 +6,7 @@
 
 use std::fmt::Write as _;
 
+use holdfast_report::skip;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::http::{HttpReply, send, send_stream};
 use holdfast_tests::json_response::{mask, mask_reason};
@@ -228,9 +229,7 @@ async fn gateway_responses_match_the_recorded_ones() {
 async fn recorded_responses_match_etcd() {
     match real_etcd() {
         Ok(etcd) => compare(&responses(etcd).await),
-        Err(why) => {
-            eprintln!("SKIPPED: no comparison of the gateway with a real etcd: {why}")
-        }
+        Err(why) => skip(why),
     }
 }
 

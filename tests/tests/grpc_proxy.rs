@@ -6,19 +6,20 @@ use std::process::{Command, Output, Stdio};
 use futures_util::StreamExt;
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::tls::{Connector, Settings};
+use holdfast_net::tls::{Connector, Settings, Socket};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{FailoverClient, ProcessCluster, until};
+use holdfast_tests::cluster::{FailoverClient, ProcessCluster};
+use holdfast_tests::http::send_over;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Program, Schemes, Server, built, http_get};
 use holdfast_tests::proxy_process::{ProxyProcess, free_address};
 use holdfast_tests::script::{Request, Script};
 use holdfast_tests::send::{MaskedResponse, send_request};
+use holdfast_tests::wait::until;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
 
-const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
 const REQUESTS: usize = 3_000;
 
 fn start(endpoints: &[String], flags: &[&str]) -> ProxyProcess {
@@ -180,7 +181,7 @@ async fn read_until(responses: &mut Streaming<pb::WatchResponse>, value: &str) -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watchers_miss_nothing_when_the_leader_is_killed() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let proxy = start(&cluster.endpoints(), &[]);
     let mut client = Client::new(&proxy.endpoint());
     let (_first, mut now) = watch(&mut client, create("k", 0)).await.expect("it watches");
@@ -192,15 +193,19 @@ async fn watchers_miss_nothing_when_the_leader_is_killed() {
         }
         let leader = cluster.leader().await;
         cluster.members[leader].kill();
-        for n in 20..40 {
-            acknowledged.extend(writer.put("k".into(), format!("{round} {n}")).await.ok());
-        }
-        // The proxy must find a running member for this write.
-        until("the proxy serves", async || client.put("other", "x").await.is_ok()).await;
+        // These writes may fail until there is a new leader.
+        let goal = acknowledged.len() + 20;
+        until("writes are acknowledged", async || {
+            acknowledged.extend(writer.put("k".into(), format!("{round} later")).await.ok());
+            acknowledged.len() == goal
+        })
+        .await;
+        cluster.leader().await;
+        client.put("other", "x").await.expect("the proxy finds a running member");
         cluster.members[leader].spawn();
         cluster.members[leader].wait_ready();
     }
-    until("the last write is done", async || writer.put("k".into(), "last".into()).await.is_ok()).await;
+    client.put("k", "last").await.expect("served");
     let (_second, mut past) = watch(&mut client, create("k", 1)).await.expect("it watches");
     let received = read_until(&mut now, "last").await;
     assert!(received.is_sorted_by(|a, b| a < b), "{received:?}");
@@ -211,7 +216,7 @@ async fn watchers_miss_nothing_when_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_finds_new_members_and_survives_a_stopped_one() {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, QUICK);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[]);
     let proxy = start(&cluster.endpoints(), &["--endpoints-auto-sync-interval=200ms"]);
     proxy.run_ctl(&["put", "k", "v"]);
     let mut joining = cluster.new_member();
@@ -357,15 +362,16 @@ async fn tls_on_both_sides() {
         key_file: text(&named.key),
         ..Settings::default()
     };
-    let transport = PeerTransport::secure(Connector::new(settings).expect("good files"));
+    let transport = PeerTransport::secure(Connector::new(settings.clone()).expect("good files"));
     let channel = transport.channel(&format!("https://{address}")).await.expect("it serves");
     assert!(Client::over(channel).put("k", "v").await.is_ok());
+    let connector = Connector::new(settings).expect("good files");
     let healthy = async || {
-        let files = [text(&ca), text(&named.cert), text(&named.key)];
-        let mut curl = Command::new("curl");
-        curl.args(["-s", "--cacert", &files[0], "--cert", &files[1], "--key", &files[2]]);
-        let page = curl.arg(format!("https://{address}/proxy/health")).output().expect("curl is installed");
-        String::from_utf8_lossy(&page.stdout).contains("\"health\":\"true\"")
+        let socket = tokio::net::TcpStream::connect(address).await.expect("it listens");
+        let stream = connector.connect("127.0.0.1", &[b"http/1.1"], Socket::Tcp(socket)).await;
+        let page =
+            send_over(stream.expect("it is trusted"), "GET", "/proxy/health", &[("host", "proxy")], "");
+        page.await.text().await.contains("\"health\":\"true\"")
     };
     until("the proxy reports that it is healthy", healthy).await;
 }
@@ -388,7 +394,8 @@ fn invalid_settings_are_reported_with_exit_code_1() {
         ("--cert=/nonexistent --key=/nonexistent", "open /nonexistent: no such file or directory"),
     ] {
         let mut command = Command::new(built("holdfast"));
-        command.args(["grpc-proxy", "start"]).args(flags.split(' ')).stdin(Stdio::null());
+        command.args(["grpc-proxy", "start", &format!("--listen-addr={}", free_address())]);
+        command.args(flags.split(' ')).stdin(Stdio::null());
         let Output { status, stderr, .. } = command.output().expect("the program was built");
         let error = String::from_utf8_lossy(&stderr).into_owned();
         assert_eq!(status.code(), Some(1), "{flags}: {error}");

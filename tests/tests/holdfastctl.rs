@@ -10,10 +10,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use holdfast_report::{is_installed, or_skip, skip};
 use holdfast_tests::cli_command::{self, CliRunner};
-use holdfast_tests::cluster::{ProcessCluster, until};
+use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::{etcdctl, real_etcd};
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::foreign::in_terminal;
+use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, send_signal};
+use holdfast_tests::wait::until;
 
 /// Files whose output depends on etcd's storage, such as the size of its database.
 const ONLY_WITH_ETCD: &[&str] = &["sizes"];
@@ -31,11 +34,10 @@ fn golden() -> PathBuf {
 }
 
 /// Runs each file on a new server. Returns path, expected and actual output.
-fn run_all(program: &Path, server: &Program, skipped: &[&str]) -> Vec<(PathBuf, String, String)> {
+fn run_all(program: &Path, server: &Program, excluded: &[&str]) -> Vec<(PathBuf, String, String)> {
     let mut all = Vec::new();
     for (name, path) in cli_command::files(&golden()) {
-        if skipped.contains(&name.as_str()) {
-            eprintln!("SKIPPED: {name}.txt, whose output depends on etcd's storage");
+        if excluded.contains(&name.as_str()) {
             continue;
         }
         let scratch = tempfile::tempdir().expect("a scratch directory");
@@ -72,21 +74,13 @@ fn holdfastctl_output_matches_the_recorded_one() {
 fn holdfastctl_output_matches_with_a_real_etcd() {
     match real_etcd() {
         Ok(etcd) => check(run_all(&built("holdfastctl"), &etcd, &[])),
-        Err(why) => {
-            eprintln!("SKIPPED: holdfastctl is not tested with a real etcd: {why}")
-        }
+        Err(why) => skip(why),
     }
 }
 
 #[test]
 fn recorded_output_is_that_of_etcdctl() {
-    let (etcdctl, etcd) = match (etcdctl(), real_etcd()) {
-        (Ok(etcdctl), Ok(etcd)) => (etcdctl, etcd),
-        (Err(why), _) | (_, Err(why)) => {
-            eprintln!("SKIPPED: the recorded output is not compared with the real etcdctl: {why}");
-            return;
-        }
-    };
+    let Some((etcdctl, etcd)) = or_skip(etcdctl()).zip(or_skip(real_etcd())) else { return };
     let runs = run_all(&etcdctl, &etcd, &[]);
     if std::env::var_os("UPDATE").is_some() {
         for (path, _, found) in runs {
@@ -98,11 +92,8 @@ fn recorded_output_is_that_of_etcdctl() {
 }
 
 fn holdfastctl(endpoints: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(built("holdfastctl"));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCDCTL")) {
-        command.env_remove(name);
-    }
-    command.args(["--endpoints", endpoints]).args(args).stdin(Stdio::null());
+    let mut command = ctl_command(&built("holdfastctl"), endpoints);
+    command.args(args);
     command
 }
 
@@ -196,8 +187,7 @@ fn signal_ends_a_command_that_is_still_connecting() {
     for args in [&["lock", "l"][..], &["elect", "e", "me"]] {
         let mut child = waiting("127.0.0.1:9", args);
         // Not SIGINT: tests that a shell runs in the background ignore it.
-        let sent = Command::new("kill").arg(child.id().to_string()).status();
-        assert!(sent.expect("kill is installed").success());
+        send_signal(&child, Signal::TERM);
         assert_eq!(child.wait().expect("it is a child process").signal(), Some(15), "{args:?}");
     }
 }
@@ -234,17 +224,8 @@ fn passwords_may_be_typed_ahead() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let server = Server::start(Program::holdfast(), scratch.path(), &[]);
     let line = format!("{} --endpoints={} user add u", built("holdfastctl").display(), server.endpoint());
-    let script = Command::new("script")
-        .args(["-qec", &line, "/dev/null"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn();
-    let mut script = match script {
-        Ok(script) => script,
-        Err(why) => {
-            return eprintln!("SKIPPED: typed passwords, which need the program `script`: {why}");
-        }
-    };
+    let Some(mut script) = in_terminal(&line).filter(|_| is_installed(&["stty"])) else { return };
+    let mut script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it is installed");
     script.stdin.take().expect("piped").write_all(b"secret\nsecret\n").expect("it reads");
     let (printed, _) = describe(&script.wait_with_output().expect("it is a child process"));
     assert!(printed.ends_with("User u created\r\n"), "{printed}");
@@ -278,9 +259,9 @@ fn completion_scripts_source_cleanly() {
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let path = scratch.path().join("script");
         std::fs::write(&path, &script.stdout).expect("scratch is writable");
-        match Command::new(shell).arg(check).arg(&path).output() {
-            Ok(output) => assert!(output.status.success(), "{}", describe(&output).1),
-            Err(why) => eprintln!("SKIPPED: the completion script for {shell}: {why}"),
+        if is_installed(&[shell]) {
+            let output = Command::new(shell).arg(check).arg(&path).output().expect("it is installed");
+            assert!(output.status.success(), "{}", describe(&output).1);
         }
     }
 }

@@ -2,17 +2,15 @@
 //! nothing else.
 
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb::CompactionRequest;
+use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::{Program, Server, built, run_ctl};
-
-/// Timeout for anything that must happen; test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+use holdfast_tests::wait::block_until;
 
 fn describe(ctl: &Path, server: &Server, args: &[&str]) -> String {
     let (is_done, text) = run_ctl(ctl, server, args);
@@ -20,21 +18,9 @@ fn describe(ctl: &Path, server: &Server, args: &[&str]) -> String {
     text
 }
 
-/// Repeats a check until it succeeds: the journal is written after the response to the write.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < WITHIN, "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
+/// The current time in RFC 3339.
 fn now() -> String {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
-    // In the format of `date -u`, in seconds with a fraction.
-    let mut date = Command::new("date");
-    date.args(["-u", "-d", &format!("@{:.3}", since.as_secs_f64()), "+%FT%T.%3NZ"]);
-    String::from_utf8(date.output().expect("date is installed").stdout).expect("text").trim().to_owned()
+    chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
 }
 
 #[test]
@@ -43,27 +29,31 @@ fn keys_are_read_at_an_earlier_time() {
     let ctl = built("holdfastctl");
     let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
     describe(&ctl, &server, &["put", "k", "one"]);
-    until("the journal contains the first value", || {
+    block_until("the journal contains the first value", || {
         run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\none\n"
     });
     let then = now();
     std::thread::sleep(Duration::from_millis(300));
     describe(&ctl, &server, &["put", "k", "two"]);
-    until("the journal contains the second value", || {
+    block_until("the journal contains the second value", || {
         run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\ntwo\n"
     });
     assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &then]), "k\none\n");
     let early = run_ctl(&ctl, &server, &["get", "k", "--at=-1000h"]).1;
     assert!(early.contains("does not go back to") && early.contains("it begins at"), "{early}");
-    // After a restart, the journal still has what had reached the disk.
-    std::thread::sleep(Duration::from_millis(2500));
+    // After a crash, the journal still has what had reached its file. It writes in order, so a later action marks that.
+    describe(&ctl, &server, &["role", "add", "marker"]);
+    block_until("the journal has written its file", || {
+        let file = std::fs::read(server.directory().join("member/journal/db")).expect("it exists");
+        file.windows(7).any(|bytes| bytes == b"RoleAdd")
+    });
     server.kill();
     server.spawn();
     server.wait_ready();
     assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &then]), "k\none\n");
     // Administrative requests are recorded too.
     describe(&ctl, &server, &["compaction", "3"]);
-    until("the journal contains the compaction", || {
+    block_until("the journal contains the compaction", || {
         describe(&ctl, &server, &["journal"]).contains(", Compact, ")
     });
     let compacted = run_ctl(&ctl, &server, &["get", "k", "--at", &then]).1;
@@ -83,9 +73,10 @@ fn keys_are_read_at_an_earlier_time() {
     server.spawn();
     server.wait_ready();
     assert_eq!(describe(&ctl, &server, &["get", "k"]), "k\ntwo\n");
-    assert!(!run_ctl(&ctl, &server, &["get", "k", "--at", &then]).0);
+    let lost = run_ctl(&ctl, &server, &["get", "k", "--at", &then]).1;
+    assert!(lost.contains("does not go back to") || lost.contains("is empty"), "{lost}");
     assert!(server.log().contains("the journal is damaged and is created again"));
-    until("the new journal is written", || {
+    block_until("the new journal is written", || {
         run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\ntwo\n"
     });
     server.kill();
@@ -110,7 +101,7 @@ fn journal_contains_its_member_and_the_callers() {
     // This request invalidates the token that it is sent with.
     describe(&ctl, &server, &["--user=root:pw", "auth", "disable"]);
     let mut journal = String::new();
-    until("the last change is recorded", || {
+    block_until("the last change is recorded", || {
         journal = describe(&ctl, &server, &["journal"]);
         journal.contains(", AuthDisable, ")
     });
@@ -139,7 +130,7 @@ async fn refused_requests_do_not_displace_actions_and_their_loss_is_reported() {
         assert_eq!(refused.message(), "etcdserver: user name is empty");
     }
     let mut journal = String::new();
-    until("the loss is reported", || {
+    block_until("the loss is reported", || {
         journal = describe(&ctl, &server, &["--user=root:pw", "journal"]);
         journal.contains("the list is truncated: there were too many refused requests")
     });
@@ -156,7 +147,7 @@ async fn abandoned_action_is_recorded_and_can_be_read_without_a_quorum() {
     cluster.members[1].kill();
     let survivor = &cluster.members[0];
     assert!(!run_ctl(&ctl, survivor, &["--command-timeout=3s", "role", "add", "hidden"]).0);
-    until("the request is recorded", || describe(&ctl, survivor, &["journal"]).contains(", RoleAdd, "));
+    block_until("the request is recorded", || describe(&ctl, survivor, &["journal"]).contains(", RoleAdd, "));
 }
 
 /// Queries of the past that work with any server of etcd's API.
@@ -206,6 +197,6 @@ fn history_and_diff_work_with_any_server() {
             let (is_done, text) = run_ctl(&built("holdfastctl"), &server, &["get", "a", "--at=-1s"]);
             assert!(!is_done && text.contains("does not remember when its revisions were"), "{text}");
         }
-        Err(why) => eprintln!("SKIPPED: history and diff with a real etcd: {why}"),
+        Err(why) => skip(why),
     }
 }

@@ -1,16 +1,17 @@
 //! Users authenticated by signed tokens (JWT).
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
+use holdfast_report::or_skip;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::http;
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, built, ctl_command};
 
 fn send_request(server: &Server, args: &[&str]) -> (bool, String) {
-    let mut command = Command::new(built("holdfastctl"));
-    command.arg(format!("--endpoints={}", server.endpoint())).args(args).stdin(Stdio::null());
+    let mut command = ctl_command(&built("holdfastctl"), &server.endpoint());
+    command.args(args);
     let Output { status, stdout, stderr } = command.output().expect("the tool was built");
     (status.success(), String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned())
 }
@@ -75,10 +76,7 @@ async fn signed_token_is_valid_on_every_member_until_auth_changes() {
 
 #[tokio::test]
 async fn tokens_are_interchangeable_with_etcd() {
-    let etcd = match real_etcd() {
-        Ok(etcd) => etcd,
-        Err(why) => return println!("SKIPPED tokens_are_interchangeable_with_etcd: {why}"),
-    };
+    let Some(etcd) = or_skip(real_etcd()) else { return };
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let flag = flag(scratch.path());
     let [ours, theirs] = [(Program::holdfast(), "ours"), (etcd, "theirs")].map(|(program, name)| {

@@ -2,6 +2,8 @@
 //! after its last event misses none.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -9,6 +11,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_report::rings;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Server};
+use holdfast_tests::wait::until;
 use pb::watch_request::RequestUnion;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -24,15 +27,21 @@ struct AckedWrites {
     leases: Vec<i64>,
 }
 
+/// The highest revision that was acknowledged.
+type Latest = Arc<AtomicI64>;
+
 /// Puts keys of this writer until the server is gone; returns the acknowledged puts.
-async fn write(endpoint: String, writer: u32, round: u32) -> Vec<(i64, String, String)> {
+async fn write(endpoint: String, writer: u32, round: u32, latest: Latest) -> Vec<(i64, String, String)> {
     let mut client = Client::new(&endpoint);
     let mut reported = Vec::new();
     for i in 0.. {
         let (key, value) =
             (format!("key-{writer}-{}", i % 20), format!("{round}-{i}-{}", "v".repeat(i % 700)));
         match client.put(key.clone(), value.clone()).await {
-            Ok(revision) => reported.push((revision, key, value)),
+            Ok(revision) => {
+                latest.fetch_max(revision, Ordering::Relaxed);
+                reported.push((revision, key, value));
+            }
             Err(_) => return reported,
         }
     }
@@ -129,16 +138,19 @@ async fn nothing_acknowledged_is_lost_over_thirty_kills() {
     let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
     let (mut reported, mut seen) = (AckedWrites::default(), WatchedPuts::default());
     let mut rng = ChaCha8Rng::seed_from_u64(9);
+    let latest = Latest::default();
     for round in 0..ROUNDS {
-        let writers: Vec<_> =
-            (0..WRITERS).map(|writer| tokio::spawn(write(server.endpoint(), writer, round))).collect();
+        let goal = latest.load(Ordering::Relaxed) + rng.random_range(10..100);
+        let writers: Vec<_> = (0..WRITERS)
+            .map(|writer| tokio::spawn(write(server.endpoint(), writer, round, Arc::clone(&latest))))
+            .collect();
         let granter = tokio::spawn(grant(server.endpoint()));
         let endpoint = server.endpoint();
         let watcher = tokio::spawn(async move {
             seen.watch(&endpoint, i64::MAX).await;
             seen
         });
-        tokio::time::sleep(Duration::from_millis(rng.random_range(20..300))).await;
+        until("puts are acknowledged", async || latest.load(Ordering::Relaxed) >= goal).await;
         server.kill();
         for writer in writers {
             for (revision, key, value) in writer.await.expect("writers do not panic") {
@@ -162,5 +174,4 @@ async fn nothing_acknowledged_is_lost_over_thirty_kills() {
         reported.puts.len(),
         reported.leases.len()
     );
-    assert!(reported.puts.len() > 1000, "too few puts were acknowledged");
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_report::or_skip;
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::foreign::{WITHIN, build_go, run};
 use holdfast_tests::process::Server;
@@ -44,10 +45,7 @@ watch of a compacted revision true true
 fn requests_of_an_api_server_get_the_responses_of_etcd() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kubernetes");
-    let programs = match build_go(&module, scratch.path()) {
-        Ok(programs) => programs,
-        Err(why) => return eprintln!("SKIPPED: the requests of Kubernetes: {why}"),
-    };
+    let Some(programs) = or_skip(build_go(&module, scratch.path())) else { return };
     for program in all_programs() {
         let directory = scratch.path().join(program.name());
         std::fs::create_dir(&directory).expect("scratch is writable");

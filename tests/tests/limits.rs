@@ -6,8 +6,9 @@ use std::path::Path;
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{status, until};
+use holdfast_tests::cluster::status;
 use holdfast_tests::process::{Program, Server};
+use holdfast_tests::wait::until;
 
 /// A server with a limit of open files.
 fn with_files(scratch: &Path, files: u32) -> Program {

@@ -3,11 +3,11 @@
 mod monitoring;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 
+use holdfast_report::or_skip;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::http;
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, built, ctl_command};
 
 /// Metric families by name: type, and the labels of their samples.
 type Families = BTreeMap<String, (String, BTreeSet<String>)>;
@@ -40,8 +40,8 @@ async fn page(program: Program) -> String {
     let server = Server::start(program, scratch.path(), &["--metrics=extensive"]);
     let ctl = built("holdfastctl");
     for line in ["put a b", "get a", "compaction 2", "defrag", "lease grant 100"] {
-        let mut command = Command::new(&ctl);
-        command.arg(format!("--endpoints={}", server.endpoint())).args(line.split(' '));
+        let mut command = ctl_command(&ctl, &server.endpoint());
+        command.args(line.split(' '));
         assert!(command.output().expect("the tool was built").status.success(), "{line}");
     }
     metrics(&server).await
@@ -106,10 +106,8 @@ async fn metrics_of_common_alerts_and_dashboards_exist() {
 /// Dashboards depend on names, types, labels and buckets; the help texts are etcd's too.
 #[tokio::test]
 async fn names_types_labels_and_help_match_etcd() {
-    let etcd = match real_etcd() {
-        Ok(etcd) => page(etcd).await,
-        Err(why) => return println!("SKIPPED names_types_labels_and_help_match_etcd: {why}"),
-    };
+    let Some(etcd) = or_skip(real_etcd()) else { return };
+    let etcd = page(etcd).await;
     let ours = page(Program::holdfast()).await;
     let help = |text: &str| -> BTreeSet<String> {
         let lines =

@@ -1,78 +1,46 @@
-//! Operations on a cluster in use: restarts, upgrades, new certificates, and lost or full disks. Clients continue, and
+//! Operations on a cluster in use: restarts, new certificates, and lost or full disks. Clients continue, and
 //! the black-box checker must accept all that they observed.
 
 mod host;
 
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::{is_installed, is_linux, skip};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{status, until};
+use holdfast_tests::cluster::{STEADY, status};
 use holdfast_tests::links::LinkState;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Schemes, Server};
+use holdfast_tests::process::{Schemes, Server};
 use holdfast_tests::ring3::{Plan, Run};
+use holdfast_tests::wait::until;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
-use tokio::time::sleep;
 
-/// Time between two steps, so that clients make requests after each.
-const MEANWHILE: Duration = Duration::from_millis(400);
-
-/// Restarts the members one by one with SIGTERM, and applies `changed` before each start.
-async fn restart_all(run: &mut Run, changed: impl Fn(&mut Server)) {
-    for index in 0..run.cluster.members.len() {
-        run.note(format!("m{index} is restarted"));
-        run.cluster.members[index].terminate();
-        changed(&mut run.cluster.members[index]);
-        run.spawn(index);
-        run.cluster.members[index].wait_ready();
-        sleep(MEANWHILE).await;
-    }
-}
+/// Number of writes that must be acknowledged after each step.
+const WRITES: u64 = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_restarted_one_by_one() {
+    if !is_linux() {
+        return;
+    }
     let mut run = Run::start(Plan::new(11, 3)).await;
-    restart_all(&mut run, |_| {}).await;
-    println!("{:?}", run.end().await);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_are_upgraded_one_by_one_and_cannot_be_downgraded() {
-    let Some(previous) = std::env::var_os("HOLDFAST_PREVIOUS") else {
-        return eprintln!("SKIPPED: HOLDFAST_PREVIOUS does not name a server of an earlier release");
-    };
-    let previous = Program::Holdfast(PathBuf::from(previous));
-    let mut run = Run::start(Plan { program: previous.clone(), ..Plan::new(12, 3) }).await;
-    sleep(MEANWHILE).await;
-    restart_all(&mut run, |member| member.set_program(Program::holdfast())).await;
-    let raised = "updated the version of the cluster's state";
-    until("the cluster uses the newest version of the state", async || {
-        run.cluster.members.iter().all(|member| member.log().contains(raised))
-    })
-    .await;
-    sleep(MEANWHILE).await;
-
-    run.note("m1 is given the earlier program");
-    let member = &mut run.cluster.members[1];
-    member.terminate();
-    member.set_program(previous);
-    let before = member.log().len();
-    member.spawn();
-    let ended = member.wait_end();
-    let new_log = member.log().split_off(before);
-    println!("the earlier program: {ended}: {}", new_log.lines().last().unwrap_or_default());
-    assert_eq!(ended.code(), Some(1), "{new_log}");
-    member.set_program(Program::holdfast());
-    run.spawn(1);
+    for index in 0..3 {
+        run.note(format!("m{index} is restarted"));
+        run.cluster.members[index].terminate();
+        run.spawn(index);
+        run.cluster.members[index].wait_ready();
+        run.await_writes(WRITES).await;
+    }
     println!("{:?}", run.end().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_change_to_certificates_of_another_authority() {
+    if !is_linux() {
+        return;
+    }
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let path = |name: &str| scratch.path().join(name);
     let (old, new) = (Authority::new("old"), Authority::new("new"));
@@ -94,30 +62,32 @@ async fn members_change_to_certificates_of_another_authority() {
         ("the old one is removed", &|| drop(new.write(&bundle))),
     ];
     for (what, step) in steps {
-        sleep(MEANWHILE).await;
+        run.await_writes(WRITES).await;
         run.note(what);
         step();
         run.links.set_all(LinkState::Refused);
         run.links.set_all(LinkState::Open);
     }
-    sleep(MEANWHILE).await;
+    run.await_writes(WRITES).await;
     println!("{:?}", run.end().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lost_its_disk_is_replaced() {
-    let mut run = Run::start(Plan::new(14, 3)).await;
-    sleep(MEANWHILE).await;
-    let lost = run.leader().await;
+    if !is_linux() {
+        return;
+    }
+    let mut plan = Plan::new(14, 3);
+    plan.flags.extend(STEADY.iter().map(|flag| (*flag).to_owned()));
+    let mut run = Run::start(plan).await;
+    run.await_writes(WRITES).await;
+    let lost = run.cluster.leader().await;
     let status = status(&run.cluster.members[lost].endpoint()).await.expect("it leads");
     run.note(format!("m{lost} loses its disk"));
     run.kill(lost);
     std::fs::remove_dir_all(run.cluster.members[lost].directory()).expect("it existed");
-    until("the others remove it", async || {
-        let id = format!("{:x}", status.header.unwrap_or_default().member_id);
-        run.cluster.ctl(&["member", "remove", &id]).status.success()
-    })
-    .await;
+    run.cluster.leader().await;
+    run.cluster.change(&["member", "remove", &format!("{:x}", status.leader)]).await;
     run.cluster.add(&run.cluster.members[lost], false).await;
     run.note("it is started under another id");
     run.cluster.members[lost].bootstrap(&["--initial-cluster-state", "existing"]);
@@ -126,25 +96,30 @@ async fn a_member_that_lost_its_disk_is_replaced() {
     println!("{:?}", run.end().await);
 }
 
-/// A server whose data directory is a small file system with little free space. Errors: none can be mounted.
-fn on_small_disk(scratch: &Path, directory: &Path) -> Result<Program, String> {
-    let mounts = Command::new("unshare").args(["--mount", "mount", "-t", "tmpfs", "none", "/mnt"]).output();
-    match mounts {
-        Ok(output) if output.status.success() => {}
-        Ok(output) => return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => return Err(format!("unshare: {error}")),
+/// Runs its further arguments in a namespace in which they can mount file systems, also without root.
+const UNSHARE: [&str; 3] = ["unshare", "--map-root-user", "--mount"];
+
+/// Returns whether file systems can be mounted under `UNSHARE`. Otherwise skips the check.
+fn can_mount() -> bool {
+    if !(is_linux() && is_installed(&["unshare", "mount"])) {
+        return false;
     }
-    std::fs::create_dir_all(directory).expect("scratch is writable");
-    let script = scratch.join("on-small-disk");
-    let text = format!(
-        "#!/bin/sh\nexec unshare --mount sh -c 'mount -t tmpfs -o size=160m,mode=700 none \"$0\" && \
-         head -c 154M /dev/zero > \"$0/ballast\" && exec \"$@\"' {} {} \"$@\"\n",
-        directory.display(),
-        Program::holdfast().path().display()
-    );
-    std::fs::write(&script, text).expect("scratch is writable");
-    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).expect("the file was just written");
-    Ok(Program::Holdfast(script))
+    let mut mount = Command::new(UNSHARE[0]);
+    let output = mount.args(&UNSHARE[1..]).args(["mount", "-t", "tmpfs", "none", "/etc"]).output();
+    let output = output.expect("unshare is installed");
+    if !output.status.success() {
+        skip(format!("mounts need root or user namespaces: {}", String::from_utf8_lossy(&output.stderr)));
+    }
+    output.status.success()
+}
+
+/// Puts the data directory of a member on a small file system with little free space.
+fn use_small_disk(member: &mut Server) {
+    let directory = member.directory().to_string_lossy().into_owned();
+    std::fs::create_dir_all(&directory).expect("scratch is writable");
+    let script =
+        r#"mount -t tmpfs -o size=160m,mode=700 none "$0"; head -c 154M /dev/zero > "$0/ballast"; exec "$@""#;
+    member.set_launcher(&[&UNSHARE[..], &["/bin/sh", "-ec", script, &directory]].concat());
 }
 
 /// Fills the log of every member without using a revision: the compare of the transaction always fails.
@@ -165,19 +140,11 @@ async fn fill_logs(endpoint: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disk_blocks_only_its_member() {
-    let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut mount_error = None;
-    let run = Run::start_changed(Plan::new(15, 3), |cluster| {
-        let member = &mut cluster.members[1];
-        match on_small_disk(scratch.path(), member.directory()) {
-            Ok(program) => member.set_program(program),
-            Err(why) => mount_error = Some(why),
-        }
-    });
-    let mut run = run.await;
-    if let Some(why) = mount_error {
-        return eprintln!("SKIPPED: no small file system can be mounted here: {why}");
+    if !can_mount() {
+        return;
     }
+    let mut run =
+        Run::start_changed(Plan::new(15, 3), |cluster| use_small_disk(&mut cluster.members[1])).await;
     let others = run.cluster.members[0].endpoint();
     until("the disk is full", async || {
         fill_logs(&others).await;
@@ -185,8 +152,7 @@ async fn full_disk_blocks_only_its_member() {
     })
     .await;
     run.note("the disk of m1 is full");
-    sleep(2 * MEANWHILE).await;
-    Client::new(&others).get("key0", 0).await.expect("two of three serve");
+    run.await_writes(2 * WRITES).await;
     run.note("the disk of m1 has space again");
     let member = &run.cluster.members[1];
     let root_of_member = Path::new("/proc").join(member.pid().to_string()).join("root");

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use holdfast_tests::cluster::{ProcessCluster, until};
+use holdfast_report::skip;
+use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::{all_programs, real_etcd};
 use holdfast_tests::http;
 use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::wait::until;
 use serde_json::Value;
 
 static CTL: LazyLock<PathBuf> = LazyLock::new(|| built("holdfastctl"));
@@ -181,6 +183,6 @@ async fn top_names_prefixes_and_clients() {
     check_top(&Server::start(Program::holdfast(), scratch[0].path(), &[]), true).await;
     match real_etcd() {
         Ok(etcd) => check_top(&Server::start(etcd, scratch[1].path(), &[]), false).await,
-        Err(why) => eprintln!("SKIPPED: top of a real etcd, because there is none: {why}"),
+        Err(why) => skip(why),
     }
 }

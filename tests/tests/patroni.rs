@@ -3,20 +3,17 @@
 //!
 //! Source: Patroni 4.1.5 `patroni/dcs/etcd3.py`, with the spelling used there.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_tests::cluster::until;
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::http::{HttpReply, send};
 use holdfast_tests::process::{Server, http_get};
+use holdfast_tests::wait::{WITHIN, until};
 use serde_json::{Value, json};
 
 const LEADER: &str = "/service/demo/leader";
 /// In seconds. The first leader does not renew its lease.
 const TTL: i64 = 2;
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn base64(text: &str) -> String {
     STANDARD.encode(text)
@@ -63,7 +60,7 @@ async fn updates(port: u16, name: &str, lease: &str) -> bool {
 
 /// The next event of the leader key: its type and value.
 async fn next_leader(watch: &mut HttpReply) -> (String, String) {
-    let line = tokio::time::timeout(TIMEOUT, watch.line()).await.expect("an event arrives in time");
+    let line = tokio::time::timeout(WITHIN, watch.line()).await.expect("an event arrives in time");
     let message: Value = serde_json::from_str(&line.expect("the watch stays open")).expect("JSON");
     let events = message["result"]["events"].as_array().unwrap_or_else(|| panic!("{message}"));
     assert_eq!((events.len(), &events[0]["kv"]["key"]), (1, &json!(base64(LEADER))), "{message}");

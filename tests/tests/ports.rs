@@ -8,21 +8,21 @@ use std::process::{Command, Output};
 use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::etcd::etcdctl;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Server, built, free_port, http_get};
+use holdfast_tests::process::{Program, Server, Signal, built, clear_settings, free_port, http_get};
 use holdfast_tests::proxy_process::ProxyProcess;
+use holdfast_tests::wait::{CTL_TIMEOUTS, until};
 use pb::watch_request::RequestUnion;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 fn run(program: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
-        command.env_remove(name);
-    }
-    command.args(arguments).output().expect("it can be started")
+    clear_settings(&mut command);
+    command.args(CTL_TIMEOUTS).args(arguments).output().expect("it can be started")
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn clients_connect_to_socket_files_with_and_without_tls() {
     let mut clients = vec![built("holdfastctl")];
     match etcdctl() {
         Ok(real) => clients.push(real),
-        Err(why) => eprintln!("SKIPPED: etcdctl over socket files ({why})"),
+        Err(why) => skip(why),
     }
     for client in &clients {
         for (url, insecure) in [(&plain_url, ""), (&secure_url, "--insecure-skip-tls-verify")] {
@@ -197,9 +197,10 @@ async fn plain_http_can_have_separate_ports() {
     server.set_flags(&["--listen-client-http-urls", &urls]);
     server.spawn();
     let mut client = Client::new(&server.endpoint());
-    holdfast_tests::cluster::until("it serves", async || client.put("k", "v").await.is_ok()).await;
+    until("it serves", async || http_get(metrics, "/health").is_some()).await;
+    client.put("k", "v").await.expect("served");
     for path in ["/health", "/version", "/metrics"] {
-        holdfast_tests::cluster::until("it serves", async || http_get(metrics, path).is_some()).await;
+        assert!(http_get(metrics, path).is_some(), "{path} on the HTTP port");
         assert_eq!(http_get(server.client_port, path), None, "{path} on the gRPC port");
     }
     let range = holdfast_tests::http::send(metrics, "POST", "/v3/kv/range", &[], r#"{"key":"aw=="}"#).await;
@@ -242,7 +243,7 @@ async fn keep_alive_stream_reports_that_the_member_stops() {
     let requests = stream::iter([pb::LeaseKeepAliveRequest { id }]).chain(stream::pending());
     let mut responses = client.lease.lease_keep_alive(requests).await.expect("it serves").into_inner();
     responses.message().await.expect("it is ours").expect("one response for each request");
-    server.signal("TERM");
+    server.signal(Signal::TERM);
     let ended = responses.message().await.expect_err("it ends with the member");
     assert_eq!(ended.message(), "etcdserver: server stopped");
     server.wait_end();

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::{is_installed, skip};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::until;
 use holdfast_tests::http;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Schemes, Server, built, free_port};
+use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command, free_port};
+use holdfast_tests::wait::until;
 use pb::watch_request::RequestUnion;
 
 /// The proxies' timeout: longer than the interval of progress notifications on a silent watch, shorter than the test.
@@ -114,8 +115,8 @@ impl ProxySetup {
     }
 
     fn ctl(&self, endpoint: &str, args: &[&str]) -> String {
-        let mut command = Command::new(built("holdfastctl"));
-        command.args(["--endpoints", endpoint, "--cacert"]).arg(&self.ca).args(args).stdin(Stdio::null());
+        let mut command = ctl_command(&built("holdfastctl"), endpoint);
+        command.arg("--cacert").arg(&self.ca).args(args);
         let Output { status, stdout, stderr } = command.output().expect("the tool was built");
         assert!(status.success(), "{endpoint} {args:?}: {}", String::from_utf8_lossy(&stderr));
         String::from_utf8_lossy(&stdout).into_owned()
@@ -165,16 +166,14 @@ impl ProxySetup {
     }
 }
 
-fn is_installed(program: &str) -> bool {
-    let found = Command::new(program).arg("-v").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    found.is_ok_and(|status| status.success())
-}
-
 #[tokio::test]
 async fn a_member_is_reached_through_nginx() {
     const STREAM: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
-    if !is_installed("nginx") || !Path::new(STREAM).exists() {
-        return eprintln!("SKIPPED: nginx or its stream module is not installed");
+    if !is_installed(&["nginx"]) {
+        return;
+    }
+    if !Path::new(STREAM).exists() {
+        return skip(format!("{STREAM} is missing; install libnginx-mod-stream"));
     }
     let setup = ProxySetup::new();
     let prefix = setup.scratch.path().to_string_lossy().into_owned();
@@ -186,8 +185,8 @@ async fn a_member_is_reached_through_nginx() {
 
 #[tokio::test]
 async fn a_member_is_reached_through_haproxy() {
-    if !is_installed("haproxy") {
-        return eprintln!("SKIPPED: HAProxy is not installed");
+    if !is_installed(&["haproxy"]) {
+        return;
     }
     let setup = ProxySetup::new();
     let proxy = setup.proxy("haproxy", "haproxy.cfg", &["-db", "-f", "haproxy.cfg"]).await;

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_tests::foreign::{WITHIN, build, build_go, find, go, run};
+use holdfast_tests::foreign::{WITHIN, build, build_go, go, run};
 use holdfast_tests::process::{Program, Server, built, built_example};
 
 /// Each script with its output.
@@ -99,7 +99,7 @@ fn programs_in_rust() {
 #[test]
 fn programs_in_python() {
     check_programs("Python", |_| {
-        find("python3", "--version")?;
+        holdfast_report::on_path("python3")?;
         Ok(Box::new(|name| {
             let mut command = Command::new("python3");
             command.arg("-B").arg(recipes().join("python").join(format!("{name}.py")));
@@ -111,14 +111,14 @@ fn programs_in_python() {
 #[test]
 fn programs_in_java() {
     check_programs("Java", |scratch| {
-        find("javac", "-version")?;
+        holdfast_report::on_path("javac")?;
         let classes = scratch.join("classes");
         let files = std::fs::read_dir(recipes().join("java")).expect("they are in the repository");
         let files = files.map(|file| file.expect("readable").path());
         let sources = files.filter(|path| path.extension().is_some_and(|extension| extension == "java"));
         let mut javac = Command::new("javac");
         javac.arg("-d").arg(&classes).args(sources);
-        build(javac, &scratch.join("javac"))?;
+        build(javac, &scratch.join("javac"));
         Ok(Box::new(move |name| {
             let mut command = Command::new("java");
             let class = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
@@ -160,7 +160,7 @@ fn check_faults(language: &str, prepare: impl Fn(&Path) -> Result<Command, Strin
 }
 
 fn pytest(folder: &Path) -> Result<Command, String> {
-    find("pytest", "--version")?;
+    holdfast_report::on_path("pytest")?;
     let mut command = Command::new("pytest");
     command.args(["-q", "-p", "no:cacheprovider"]).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(folder);
     Ok(command)
@@ -203,7 +203,7 @@ fn recipes_in_go_survive_faults() {
 #[test]
 fn recipes_in_java_survive_faults() {
     check_faults("Java", |scratch| {
-        find("mvn", "--version")?;
+        holdfast_report::on_path("mvn")?;
         let folder = scratch.join("java");
         let copied = Command::new("cp").arg("-r").arg(recipes().join("java")).arg(&folder).status();
         assert!(copied.is_ok_and(|status| status.success()), "scratch is writable");
@@ -224,7 +224,7 @@ fn recipes_in_java_survive_faults() {
 #[test]
 fn programs_in_javascript_can_use_a_lab() {
     check_faults("JavaScript", |_| {
-        find("node", "--version")?;
+        holdfast_report::on_path("node")?;
         let mut command = Command::new("node");
         command.arg("--test").current_dir(recipes().join("javascript"));
         Ok(command)

@@ -3,23 +3,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use holdfast_report::is_linux;
 use holdfast_tests::cluster::ProcessCluster;
-use holdfast_tests::process::{Program, Schemes, Server, built, http_get, run_ctl};
-
-/// Timeout for anything that must happen. Test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command, http_get, run_ctl};
+use holdfast_tests::wait::block_until;
 
 const MB: usize = 1_000_000;
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < WITHIN, "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
 
 fn run_ok(server: &Server, args: &[&str]) -> String {
     let (is_done, text) = run_ctl(&built("holdfastctl"), server, args);
@@ -55,15 +46,9 @@ fn restart_keeps_the_size_and_logs_no_old_alarms() {
     let file = scratch.path().join("value");
     std::fs::write(&file, &value).expect("scratch is writable");
     let put = || {
-        let endpoint = format!("--endpoints={}", server.endpoint());
         let stdin = std::fs::File::open(&file).expect("just written");
-        let mut ctl = Command::new(built("holdfastctl"));
-        ctl.args([&endpoint, "put", "big"])
-            .stdin(stdin)
-            .output()
-            .expect("the tool was built")
-            .status
-            .success()
+        let mut ctl = ctl_command(&built("holdfastctl"), &server.endpoint());
+        ctl.args(["put", "big"]).stdin(stdin).output().expect("the tool was built").status.success()
     };
     assert!(put() && put() && !put(), "two puts fit into the quota");
     run_ok(&server, &["compact", "3"]);
@@ -83,7 +68,7 @@ fn restart_keeps_the_size_and_logs_no_old_alarms() {
     run_ok(&server, &["defrag"]);
     let small = size(&server);
     assert!(small < MB / 10, "{small}");
-    until("the new size is on the disk", || {
+    block_until("the new size is on the disk", || {
         let text = std::fs::read_to_string(server.directory().join("member/db-size")).unwrap_or_default();
         text.trim_end().ends_with(&format!(" {small}"))
     });
@@ -101,7 +86,9 @@ fn member_raises_the_alarm_when_another_members_write_exceeds_its_quota() {
     cluster.start_all();
     let value = "x".repeat(30_000);
     run_ok(&cluster.members[1], &["put", "k", &value]);
-    until("the alarm is raised", || run_ok(&cluster.members[1], &["alarm", "list"]).contains("NOSPACE"));
+    block_until("the alarm is raised", || {
+        run_ok(&cluster.members[1], &["alarm", "list"]).contains("NOSPACE")
+    });
     let (is_done, text) = run_ctl(&built("holdfastctl"), &cluster.members[1], &["put", "l", "v"]);
     assert!(!is_done && text.contains("database space exceeded"), "{text}");
 }
@@ -125,14 +112,14 @@ fn false_clock(scratch: &Path, ahead_s: i64) -> PathBuf {
 
 /// The current time in RFC 3339.
 fn now() -> String {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    let mut date = Command::new("date");
-    date.args(["-u", "-d", &format!("@{:.3}", since.as_secs_f64()), "+%FT%T.%3NZ"]);
-    String::from_utf8(date.output().expect("date is installed").stdout).expect("text").trim().to_owned()
+    chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
 }
 
 #[test]
 fn reads_at_a_time_are_correct_or_refused_after_a_run_with_a_wrong_clock() {
+    if !is_linux() {
+        return;
+    }
     for ahead_s in [-7200, 7200] {
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let library = false_clock(scratch.path(), ahead_s);
@@ -141,7 +128,7 @@ fn reads_at_a_time_are_correct_or_refused_after_a_run_with_a_wrong_clock() {
         let at = |server: &Server, time: &str| run_ctl(&ctl, server, &["get", "k", "--at", time]);
         let mut times = Vec::new();
         run_ok(&server, &["put", "k", "0"]);
-        until("the journal contains the first value", || at(&server, &now()).1 == "k\n0\n");
+        block_until("the journal contains the first value", || at(&server, &now()).1 == "k\n0\n");
         times.push(now());
         server.terminate();
         server.set_variable("LD_PRELOAD", &library.to_string_lossy());
@@ -158,7 +145,7 @@ fn reads_at_a_time_are_correct_or_refused_after_a_run_with_a_wrong_clock() {
         server.spawn();
         server.wait_ready();
         run_ok(&server, &["put", "k", "2"]);
-        until("the journal contains the last value", || at(&server, &now()).1 == "k\n2\n");
+        block_until("the journal contains the last value", || at(&server, &now()).1 == "k\n2\n");
         for (value, time) in times.iter().enumerate() {
             let (is_ok, text) = at(&server, time);
             assert!(!is_ok || text == format!("k\n{value}\n"), "{time}: {text}");

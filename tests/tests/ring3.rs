@@ -4,16 +4,18 @@
 
 use std::time::Duration;
 
+use holdfast_report::is_linux;
 use holdfast_sim::rng::derive;
 use holdfast_tests::links::LinkState;
+use holdfast_tests::process::Signal;
 use holdfast_tests::ring3::{Plan, Report, Run};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// Number of seeds in a plain `cargo test`.
 const SEEDS: u64 = 4;
 
-/// Length of the fault phase of a run.
-const FAULT_PHASE: Duration = Duration::from_secs(4);
+/// Number of faults in a run.
+const FAULT_COUNT: usize = 6;
 
 /// A fault of a member, which ends after a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +68,9 @@ async fn inject_fault(run: &mut Run) {
             }
         }
         MemberFault::Pause => {
-            run.cluster.members[target].signal("STOP");
+            run.cluster.members[target].signal(Signal::STOP);
             sleep(duration).await;
-            run.cluster.members[target].signal("CONT");
+            run.cluster.members[target].signal(Signal::CONT);
         }
         MemberFault::Isolate(state) => {
             run.links.set_around(target, state);
@@ -87,9 +89,13 @@ async fn inject_fault(run: &mut Run) {
 async fn run_fault_phase(seed: u64) -> Report {
     let members = if seed.is_multiple_of(4) { 5 } else { 3 };
     let mut run = Run::start(Plan::new(seed, members)).await;
-    let until = Instant::now() + FAULT_PHASE;
-    while Instant::now() < until {
-        let pause = run.rng.log_between(10_000_000, 800_000_000);
+    run.await_writes(20).await;
+    for _ in 0..FAULT_COUNT {
+        // Half of the faults may hit a cluster that has not recovered from the previous one.
+        if run.rng.chance(0.5) {
+            run.await_writes(10).await;
+        }
+        let pause = run.rng.log_between(10_000_000, 400_000_000);
         sleep(Duration::from_nanos(pause)).await;
         inject_fault(&mut run).await;
     }
@@ -107,6 +113,9 @@ fn number(variable: &str) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn observations_of_clients_are_linearizable_under_faults() {
+    if !is_linux() {
+        return;
+    }
     let seeds = match number("HOLDFAST_RING3_SEED") {
         Some(seed) => vec![seed],
         // One seed in four has five members.
@@ -125,5 +134,4 @@ async fn observations_of_clients_are_linearizable_under_faults() {
         "ring3 seeds={} failed=0 faults={faults} ops={calls} acked={acknowledged} revisions={revisions} events={events} undecided={undecided}",
         seeds.len()
     );
-    assert!(acknowledged > 20 * seeds.len() as u64, "too few writes were acknowledged");
 }

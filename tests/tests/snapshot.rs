@@ -12,12 +12,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::or_skip;
 use holdfast_tests::client::Client;
-use holdfast_tests::etcd::{etcdutl, real_etcd};
-use holdfast_tests::process::{Program, Server, built, http_get};
+use holdfast_tests::etcd::{VERSION, release};
+use holdfast_tests::foreign::in_terminal;
+use holdfast_tests::process::{Program, Server, Signal, built, http_get, send_signal};
+use holdfast_tests::wait::{CTL_TIMEOUTS, block_until};
 use tempfile::TempDir;
 
 /// Result of a command: standard output, standard error and exit code.
@@ -84,7 +86,8 @@ impl Bench {
     /// Runs `holdfastctl` with this command line on a server.
     fn run_holdfastctl(&self, server: &Server, line: &str) -> String {
         let endpoint = format!("--endpoints={}", server.endpoint());
-        let args: Vec<&str> = std::iter::once(endpoint.as_str()).chain(line.split(' ')).collect();
+        let args: Vec<&str> =
+            [endpoint.as_str()].into_iter().chain(CTL_TIMEOUTS).chain(line.split(' ')).collect();
         run_ok(&self.ctl, self.path(), &args)
     }
 
@@ -235,11 +238,7 @@ fn running_member_replaces_its_only_checkpoint_when_a_bit_flips() {
     restored.wait_ready();
     fs::write(file.path(), bytes).expect("the checkpoint is writable");
 
-    let began = Instant::now();
-    while !restored.log().contains("saved snapshot") {
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", restored.log_tail());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    block_until("the checkpoint is replaced", || restored.log().contains("saved snapshot"));
     let log = restored.log();
     let line = log.lines().find(|line| line.contains("a snapshot is damaged")).expect("the damage is logged");
     assert!(line.contains(&format!("ckpt/{}: ", file.file_name().display())), "{line}");
@@ -368,12 +367,7 @@ fn failed_restore_reports_its_reason_and_leaves_no_files() {
 /// Holdfast and etcd each read and restore what the other one saved.
 #[test]
 fn snapshots_are_interchangeable_with_etcd() {
-    let (etcd, theirs) = match (real_etcd(), etcdutl()) {
-        (Ok(etcd), Ok(etcdutl)) => (etcd, etcdutl),
-        (Err(why), _) | (_, Err(why)) => {
-            return println!("SKIPPED snapshots_are_interchangeable_with_etcd: {why}");
-        }
-    };
+    let Some((etcd, theirs)) = or_skip(release(VERSION)) else { return };
     let bench = Bench::new();
     for (saved_by, restored_by) in [(Program::holdfast(), etcd.clone()), (etcd, Program::holdfast())] {
         let scratch = bench.path().join(saved_by.name());
@@ -470,13 +464,10 @@ fn a_snapshot_can_be_written_to_standard_output() {
     assert!(messages.ends_with("Error: could not write snapshot: broken pipe\n"), "{messages}");
 
     let line = format!("{} snapshot save -", bench.ctl.display());
-    match Command::new("script").args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output() {
-        Ok(output) => {
-            let text = String::from_utf8_lossy(&output.stdout);
-            assert!(text.starts_with("Error: standard output is a terminal; redirect"), "{text}");
-        }
-        Err(why) => eprintln!("SKIPPED: no snapshot is saved to a terminal, since there is no script: {why}"),
-    }
+    let Some(mut terminal) = in_terminal(&line) else { return };
+    let output = terminal.stdin(Stdio::null()).output().expect("it is installed");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.starts_with("Error: standard output is a terminal; redirect"), "{text}");
 }
 
 #[test]
@@ -521,14 +512,6 @@ fn value(file: &Path, metric: &str) -> u64 {
     line.map_or(0, |value| value.parse().expect("a whole number"))
 }
 
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(60), "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn scheduled_backups_replace_old_ones_and_remain_when_the_server_is_gone() {
     let bench = Bench::new();
@@ -544,13 +527,12 @@ fn scheduled_backups_replace_old_ones_and_remain_when_the_server_is_gone() {
     let mut saving = Saving(command.stdout(Stdio::null()).stderr(log).spawn().expect("the tool was built"));
     let failures = || value(&metrics, "holdfast_backup_failures_total");
     let attempts = || value(&metrics, "holdfast_backup_attempts_total");
-    wait_until("four backups are saved", || attempts().saturating_sub(failures()) >= 4);
+    block_until("four backups are saved", || attempts().saturating_sub(failures()) >= 4);
     let failures_before = failures();
     server.kill();
-    wait_until("a backup fails", || failures() > failures_before);
+    block_until("a backup fails", || failures() > failures_before);
 
-    let stop = Command::new("kill").args(["-s", "TERM", &saving.0.id().to_string()]).status();
-    assert!(stop.expect("kill is everywhere").success());
+    send_signal(&saving.0, Signal::TERM);
     assert_eq!(saving.0.wait().expect("the process is ours").code(), Some(0));
     let names = fs::read_dir(&directory).expect("readable").map(|entry| entry.expect("readable").file_name());
     let mut names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();

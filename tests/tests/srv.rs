@@ -1,11 +1,11 @@
 //! Members of a new cluster that find each other through DNS SRV records.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use holdfast_tests::dns::NameServer;
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, built, ctl_command};
 
 fn members(scratch: &Path, count: usize) -> Vec<Server> {
     let name = |n: usize| format!("m{n}");
@@ -29,8 +29,8 @@ fn resolv_conf(scratch: &Path, domain: &str, ports: &[u16]) -> PathBuf {
 }
 
 fn ctl(server: &Server, args: &[&str]) -> String {
-    let mut command = Command::new(built("holdfastctl"));
-    command.arg(format!("--endpoints={}", server.endpoint())).args(args).stdin(Stdio::null());
+    let mut command = ctl_command(&built("holdfastctl"), &server.endpoint());
+    command.args(args);
     let Output { status, stdout, stderr } = command.output().expect("the tool was built");
     assert!(status.success(), "{args:?}: {}", String::from_utf8_lossy(&stderr));
     String::from_utf8_lossy(&stdout).into_owned()

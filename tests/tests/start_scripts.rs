@@ -1,10 +1,9 @@
 //! Log lines for which start scripts and test libraries wait. Each test runs against etcd too, if it is installed.
 
-use holdfast_tests::cluster::{ProcessCluster, status, until};
+use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::Server;
-
-const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
+use holdfast_tests::wait::until;
 
 /// Bitnami's image starts a member on its old data, and keeps the data only if the first of these texts appears.
 const STILL_A_MEMBER: &str = r#""msg":"established TCP streaming connection with remote peer""#;
@@ -25,7 +24,7 @@ async fn start_and_stop_have_the_messages_of_etcd() {
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let mut server = Server::new(program, &scratch.path().join("m1"), "m1");
         server.bootstrap(&["--initial-cluster", &format!("m1={}", server.peer_url())]);
-        server.set_flags(QUICK);
+        server.set_flags(STEADY);
         server.set_variable("ETCD_QUOTA_BACKEND_BYTES", "9000000000");
         server.set_variable("ETCD_ON_K8S", "yes");
         server.spawn();
@@ -54,7 +53,7 @@ async fn start_and_stop_have_the_messages_of_etcd() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_member_logs_whether_it_still_belongs_to_its_cluster() {
     for program in all_programs() {
-        let flags = [QUICK, &["--strict-reconfig-check=false"]].concat();
+        let flags = [STEADY, &["--strict-reconfig-check=false"]].concat();
         let mut cluster = ProcessCluster::start(program, 3, &flags);
         let index = (cluster.leader().await + 1) % 3;
         let status = status(&cluster.members[index].endpoint()).await;
@@ -74,7 +73,7 @@ async fn restarted_member_logs_whether_it_still_belongs_to_its_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_of_another_cluster_logs_the_mismatch() {
     for program in all_programs() {
-        let mut cluster = ProcessCluster::start(program, 1, QUICK);
+        let mut cluster = ProcessCluster::start(program, 1, &[]);
         let mut other = cluster.new_member();
         let both = format!("{},{}={}", cluster.initial_cluster(), other.name(), other.peer_url());
         other.bootstrap(&["--initial-cluster", &both]);
@@ -90,8 +89,7 @@ async fn member_of_another_cluster_logs_the_mismatch() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_at_the_url_of_another_logs_the_mismatch() {
     for program in all_programs() {
-        let cluster =
-            ProcessCluster::start(program, 2, &[QUICK, &["--strict-reconfig-check=false"]].concat());
+        let cluster = ProcessCluster::start(program, 2, &["--strict-reconfig-check=false"]);
         let url = cluster.members[0].peer_url().replace("127.0.0.1", "localhost");
         cluster.change(&["member", "add", "m3", "--learner", "--peer-urls", &url]).await;
         wait_for(&cluster.members[0], 0, OTHER_MEMBER).await;

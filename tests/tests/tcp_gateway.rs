@@ -7,29 +7,32 @@ use std::process::{ChildStdout, Command, Output, Stdio};
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::dns;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Schemes, Server, built};
+use holdfast_tests::process::{Program, Schemes, Server, built, http_get};
 use holdfast_tests::proxy_process::ProxyProcess;
+use holdfast_tests::wait::until;
 
 fn start(flags: &[&str], name_server: Option<&Path>) -> ProxyProcess {
     ProxyProcess::start("gateway", flags, name_server)
 }
 
-#[test]
-fn clients_continue_while_one_server_is_down() {
+#[tokio::test]
+async fn clients_continue_while_one_server_is_down() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let endpoints = cluster.endpoints().join(",");
     let gateway = start(&["--endpoints", &endpoints, "--retry-delay=200ms"], None);
-    assert_eq!(gateway.run_ctl(&["put", "a", "1"]), "OK\n");
     for index in 0..3 {
         cluster.members[index].kill();
-        // Each client makes a new connection, and connections alternate between the servers, so some would have gone to
-        // the stopped one.
-        for n in 0..4 {
-            assert_eq!(gateway.run_ctl(&["put", "a", &n.to_string()]), "OK\n");
+        // Connections alternate between the servers, so one of these would have gone to the stopped one. Unlike
+        // holdfastctl, this client does not connect again after a failure.
+        for _ in 0..4 {
+            assert!(http_get(gateway.address.port(), "/version").is_some(), "{}", gateway.log());
         }
-        assert_eq!(gateway.run_ctl(&["get", "a", "--print-value-only"]), "3\n");
+        cluster.leader().await;
+        assert_eq!(gateway.run_ctl(&["put", "a", "1"]), "OK\n");
         cluster.members[index].spawn();
         cluster.members[index].wait_ready();
+        until("the server is used again", async || gateway.log().matches("\"activated\"").count() > index)
+            .await;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,11 +12,13 @@ use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tls::{Connector, Settings, Version};
+use holdfast_report::skip;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::until;
+use holdfast_tests::cluster::{STEADY, status};
 use holdfast_tests::etcd::{etcdctl, real_etcd};
 use holdfast_tests::pki::{Authority, Pair};
-use holdfast_tests::process::{Program, Schemes, Server, built};
+use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command};
+use holdfast_tests::wait::until;
 use tempfile::TempDir;
 use tonic::{Request, Status};
 
@@ -26,8 +28,6 @@ mod kinds;
 
 const HERE: &[&str] = &["127.0.0.1", "localhost"];
 const CLIENTS: Schemes = Schemes { client: "https", peer: "http" };
-const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
-
 /// A certificate authority, with a directory for its certificates.
 struct Pki {
     scratch: TempDir,
@@ -59,11 +59,8 @@ fn text(path: &Path) -> String {
 /// Runs a command line client against a server, with the client certificate `pair`. The client trusts the authority
 /// `ca`.
 fn ctl(program: &Path, server: &Server, ca: &Path, pair: Option<&Pair>, command: &[&str]) -> Output {
-    let mut run = Command::new(program);
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
-        run.env_remove(name);
-    }
-    run.args(["--endpoints", &server.endpoint(), "--cacert", &text(ca), "--command-timeout", "20s"]);
+    let mut run = ctl_command(program, &server.endpoint());
+    run.arg("--cacert").arg(ca);
     if let Some(Pair { cert, key, .. }) = pair {
         run.args(["--cert", &text(cert), "--key", &text(key)]);
     }
@@ -117,16 +114,22 @@ fn one_port_serves_clients_with_and_without_tls() {
     let mut clients = vec![built("holdfastctl")];
     match etcdctl() {
         Ok(real) => clients.push(real),
-        Err(why) => eprintln!("SKIPPED: etcdctl over TLS ({why})"),
+        Err(why) => skip(why),
     }
     for client in clients {
         assert!(is_ok(&ctl(&client, &server, &pki.ca, None, &["put", "k", "v"]), "OK"));
         assert!(is_ok(&ctl(&client, &server, &pki.ca, None, &["get", "k", "--print-value-only"]), "v"));
-        let mut run = Command::new(&client);
-        let run = run.args(["--endpoints", &plain, "get", "k", "--print-value-only"]);
+        let mut run = ctl_command(&client, &plain);
+        let run = run.args(["get", "k", "--print-value-only"]);
         assert!(is_ok(&run.output().expect("it can be started"), "v"));
         let other_ca = Authority::new("other").write(&pki.path("other-ca.pem"));
-        let refused = ctl(&client, &server, &other_ca, None, &["get", "k", "--command-timeout", "1s"]);
+        let refused = ctl(
+            &client,
+            &server,
+            &other_ca,
+            None,
+            &["get", "k", "--dial-timeout=1s", "--command-timeout=1s"],
+        );
         assert!(!refused.status.success());
     }
     let health = holdfast_tests::process::http_get(server.client_port, "/health");
@@ -462,7 +465,7 @@ async fn users_are_identified_by_their_certificates_as_in_etcd() {
     assert_eq!(ours, expected);
     match real_etcd() {
         Ok(etcd) => assert_eq!(run(etcd).await, expected),
-        Err(why) => eprintln!("SKIPPED: users by certificate on a real etcd ({why})"),
+        Err(why) => skip(why),
     }
     // With a trusted authority alone, certificates are requested but do not authenticate users.
     let flags = ["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &ca];
@@ -483,7 +486,7 @@ fn start_members(scratch: &Path, schemes: Schemes, flags: impl Fn(usize) -> Vec<
     for (number, member) in members.iter_mut().enumerate() {
         member.bootstrap(&["--initial-cluster", &cluster]);
         let flags = flags(number);
-        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(QUICK.iter().copied()).collect();
+        let flags: Vec<&str> = flags.iter().map(String::as_str).chain(STEADY.iter().copied()).collect();
         member.set_flags(&flags);
         member.spawn();
     }
@@ -549,9 +552,14 @@ async fn members_authenticate_with_certificates() {
     members[2].wait_ready();
     let found = Client::new(&members[2].endpoint()).get("k", 0).await.expect("served");
     assert_eq!(found.map(|(value, _)| value), Some("two".into()));
+    let killed = status(&members[0].endpoint()).await.expect("served").header.expect("a header").member_id;
     members[0].kill();
-    until("two of three serve", async || Client::new(&members[1].endpoint()).put("k", "three").await.is_ok())
-        .await;
+    let endpoint = members[1].endpoint();
+    until("the other two have a leader", async || {
+        ![0, killed].contains(&status(&endpoint).await.expect("served").leader)
+    })
+    .await;
+    Client::new(&endpoint).put("k", "three").await.expect("two of three serve");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

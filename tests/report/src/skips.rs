@@ -53,6 +53,16 @@ pub fn is_installed(programs: &[&str]) -> bool {
     has_all
 }
 
+/// Returns whether this system is Linux. Otherwise [skips](skip) the check that needs it.
+#[must_use]
+#[track_caller]
+pub fn is_linux() -> bool {
+    if !cfg!(target_os = "linux") {
+        skip("this check needs Linux");
+    }
+    cfg!(target_os = "linux")
+}
+
 /// Finds a program in the `PATH`. The error is a reason to [`skip`].
 pub fn on_path(program: &str) -> Result<PathBuf, String> {
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -10,10 +10,11 @@ mod messages;
 mod mutator;
 mod requests;
 
+use crate::wait::WITHIN;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mutator::Mutator;
 
@@ -21,8 +22,6 @@ use mutator::Mutator;
 const INPUT_BYTES_MAX: usize = 64 << 10;
 /// Limit for the number of inputs that are mutated further.
 const POOL_MAX: usize = 4000;
-/// An input that takes longer counts as a failure. The limit allows for a busy machine.
-const SLOW: Duration = Duration::from_secs(20);
 
 /// Code that reads bytes from outside.
 #[derive(Clone, Copy)]
@@ -80,7 +79,7 @@ impl Target {
         let started = Instant::now();
         let finding = |why: String| Finding { input: input.to_vec(), why };
         match catch_unwind(AssertUnwindSafe(|| (self.run)(input))) {
-            Ok(_) if started.elapsed() > SLOW => Err(finding(format!("it took {:?}", started.elapsed()))),
+            Ok(_) if started.elapsed() > WITHIN => Err(finding(format!("it took {:?}", started.elapsed()))),
             Ok(result) => Ok(result),
             Err(panic) => {
                 let text = panic.downcast_ref::<String>().map(String::as_str);

@@ -4,13 +4,13 @@
 
 use std::error::Error;
 use std::io::Write as _;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
 use holdfast_net::tls::{Connector, Socket, Stream};
+use holdfast_tests::wait::WITHIN;
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -28,9 +28,6 @@ use super::callers::{Caller, Identity, Token};
 use super::site::{Address, Site};
 use super::table::{ENDS, OK, Row};
 use super::ways::{ABSENT, CLOSED, NAME_IGNORED, Protocol, Shape, Way};
-
-/// Timeout for a call. Test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
 
 const CLAIMS: [&str; 4] =
     ["holdfast-certified-user", "grpc-metadata-holdfast-certified-user", "x-remote-user", "x-forwarded-user"];

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use holdfast_tests::cluster::{ProcessCluster, until};
-use holdfast_tests::foreign::find;
+use holdfast_report::is_installed;
+use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::process::{Program, Schemes, built};
+use holdfast_tests::wait::until;
 use serde_json::Value;
 
 use super::{families, metrics};
@@ -164,8 +165,8 @@ fn runbooks_of_alerts_exist() {
 
 #[test]
 fn promtool_accepts_the_rules_and_their_tests() {
-    if let Err(why) = find("promtool", "--version") {
-        return println!("SKIPPED promtool_accepts_the_rules_and_their_tests: {why}");
+    if !is_installed(&["promtool"]) {
+        return;
     }
     for words in [["check", "rules", "rules.yml"], ["test", "rules", "rules_test.yml"]] {
         let mut promtool = Command::new("promtool");

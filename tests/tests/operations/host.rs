@@ -1,38 +1,39 @@
 //! One member and its machine: service managers, signals, limits, and missing files.
 
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
-use holdfast_tests::process::{Program, Server, built, run_ctl};
-
-/// Timeout for anything that must happen; test machines are slow and shared.
-const WITHIN: Duration = Duration::from_secs(60);
+use holdfast_report::is_linux;
+use holdfast_tests::foreign::in_terminal;
+use holdfast_tests::process::{Program, Server, Signal, built, free_port, run_ctl};
+use holdfast_tests::wait::{WITHIN, block_until};
 
 const SIGTERM: i32 = 15;
 
 /// A cluster with a single member, not started.
-fn sole_member(program: Program, scratch: &Path) -> Server {
-    let mut server = Server::new(program, &scratch.join("data"), "m");
+fn sole_member(scratch: &Path) -> Server {
+    let mut server = Server::new(Program::holdfast(), &scratch.join("data"), "m");
     let cluster = format!("m={}", server.peer_url());
     server.bootstrap(&["--initial-cluster", &cluster]);
     server
 }
 
-/// The server, started by a shell that first runs `setup`.
-fn with_setup(scratch: &Path, setup: &str) -> Program {
-    let script = scratch.join("start");
-    let server = Program::holdfast();
-    let text =
-        format!("#!/bin/sh\n{}\n", setup.replace("SERVER", &format!("{} \"$@\"", server.path().display())));
-    std::fs::write(&script, text).expect("scratch is writable");
-    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).expect("the file was just written");
-    Program::Holdfast(script)
+/// The socket of a service manager with its value of `NOTIFY_SOCKET`. On Linux, the name is an abstract one.
+fn bind_manager(scratch: &Path) -> (UnixDatagram, String) {
+    let name = scratch.join("notify").to_string_lossy().into_owned();
+    #[cfg(target_os = "linux")]
+    let (address, name) = {
+        use std::os::linux::net::SocketAddrExt;
+        (SocketAddr::from_abstract_name(&name), format!("@{name}"))
+    };
+    #[cfg(not(target_os = "linux"))]
+    let address = SocketAddr::from_pathname(&name);
+    (UnixDatagram::bind_addr(&address.expect("a short name")).expect("the name is unused"), name)
 }
 
 /// Reads messages up to the first that has this line.
@@ -48,19 +49,20 @@ fn read_until(manager: &UnixDatagram, line: &str) {
 
 #[test]
 fn service_manager_is_notified_of_start_health_and_stop() {
+    if !is_linux() {
+        return;
+    }
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let name = format!("holdfast-operations-{}", std::process::id());
-    let address = SocketAddr::from_abstract_name(&name).expect("a short name");
-    let manager = UnixDatagram::bind_addr(&address).expect("no other process has this name");
+    let (manager, name) = bind_manager(scratch.path());
     manager.set_read_timeout(Some(WITHIN)).expect("a time above 0");
-    let mut server = sole_member(Program::holdfast(), scratch.path());
-    server.set_variable("NOTIFY_SOCKET", &format!("@{name}"));
+    let mut server = sole_member(scratch.path());
+    server.set_variable("NOTIFY_SOCKET", &name);
     server.set_variable("WATCHDOG_USEC", "200000");
     server.spawn();
     read_until(&manager, "READY=1");
     assert!(run_ctl(&built("holdfastctl"), &server, &["put", "k", "v"]).0, "it serves when it is ready");
     read_until(&manager, "WATCHDOG=1");
-    server.signal("TERM");
+    server.signal(Signal::TERM);
     read_until(&manager, "STOPPING=1");
     assert_eq!(server.wait_end().signal(), Some(SIGTERM));
 }
@@ -68,13 +70,26 @@ fn service_manager_is_notified_of_start_health_and_stop() {
 #[test]
 fn ignored_signals_do_not_stop_a_member() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut server = sole_member(Program::holdfast(), scratch.path());
+    let mut server = sole_member(scratch.path());
     server.spawn();
     server.wait_ready();
-    for name in ["USR1", "USR2", "ALRM", "VTALRM", "PROF", "IO", "PWR", "XCPU", "XFSZ", "PIPE", "WINCH"] {
-        server.signal(name);
-        let (is_done, text) = run_ctl(&built("holdfastctl"), &server, &["put", "k", name]);
-        assert!(is_done && !server.has_ended(), "SIG{name}: {text}");
+    for signal in [
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ALARM,
+        Signal::VTALARM,
+        Signal::PROF,
+        Signal::IO,
+        #[cfg(target_os = "linux")]
+        Signal::POWER,
+        Signal::XCPU,
+        Signal::XFSZ,
+        Signal::PIPE,
+        Signal::WINCH,
+    ] {
+        server.signal(signal);
+        let (is_done, text) = run_ctl(&built("holdfastctl"), &server, &["put", "k", "v"]);
+        assert!(is_done && !server.has_ended(), "{signal:?}: {text}");
     }
 }
 
@@ -88,17 +103,18 @@ fn sigterm_stops_a_member_that_waits_for_others() {
     let cluster = format!("m={},other=http://{other}", server.peer_url());
     server.bootstrap(&["--initial-cluster", &cluster]);
     server.spawn();
-    while !server.log().contains("serving peer traffic") {
+    block_until("it serves its peers", || {
         assert!(!server.has_ended(), "{}", server.log_tail());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        server.log().contains("serving peer traffic")
+    });
     assert_eq!(server.terminate().signal(), Some(SIGTERM));
 }
 
 #[test]
 fn file_size_limit_is_reported() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut server = sole_member(with_setup(scratch.path(), "ulimit -f 100; exec SERVER"), scratch.path());
+    let mut server = sole_member(scratch.path());
+    server.set_launcher(&["/bin/sh", "-ec", r#"ulimit -f 100; exec "$@""#, "sh"]);
     server.spawn();
     let status = server.wait_end();
     let log = server.log();
@@ -109,13 +125,12 @@ fn file_size_limit_is_reported() {
 #[test]
 fn member_runs_without_environment_standard_streams_etc_and_proc() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mounts = Command::new("unshare").args(["--mount", "true"]).output();
-    if !mounts.is_ok_and(|output| output.status.success()) {
-        return eprintln!("SKIPPED: no file system can be mounted here");
+    if !super::can_mount() {
+        return;
     }
-    let setup = "exec unshare --mount sh -c 'mount -t tmpfs -o ro none /etc && mount -t tmpfs -o ro none /proc && \
-                 umask 000 && exec env -i \"$@\" <&- >&-' sh SERVER";
-    let mut server = sole_member(with_setup(scratch.path(), setup), scratch.path());
+    let script = r#"for path in /etc /proc; do mount -t tmpfs -o ro none $path; done; umask 0; exec env -i "$@" <&- >&-"#;
+    let mut server = sole_member(scratch.path());
+    server.set_launcher(&[&super::UNSHARE[..], &["/bin/sh", "-ec", script, "sh"]].concat());
     server.spawn();
     server.wait_ready();
     assert!(run_ctl(&built("holdfastctl"), &server, &["put", "k", "v"]).0);
@@ -124,4 +139,30 @@ fn member_runs_without_environment_standard_streams_etc_and_proc() {
         let mode = std::fs::metadata(&path).expect("the server created it").permissions().mode();
         assert_eq!(mode & 0o777, 0o700, "{}", path.display());
     }
+}
+
+#[test]
+fn first_request_is_shown_in_a_terminal_and_never_in_a_log() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let log = Server::start(Program::holdfast(), scratch.path(), &[]).log();
+    assert!(log.lines().all(|line| line.starts_with('{')), "{log}");
+
+    let [clients, peers] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+    let flags = format!(
+        "--listen-client-urls={clients} --advertise-client-urls={clients} --listen-peer-urls={peers}"
+    );
+    let Some(mut terminal) = in_terminal(&format!("exec '{}' {flags}", built("holdfast").display())) else {
+        return;
+    };
+    terminal.current_dir(scratch.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut terminal = terminal.spawn().expect("it is installed");
+    let mut screen = BufReader::new(terminal.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    let shown = screen.find(|line| line.contains("put greeting")).expect("a command is shown");
+    let directory = built("holdfastctl").with_file_name("");
+    let put = Command::new("/bin/sh").args(["-c", &shown]).env("PATH", directory).output();
+    // Ctrl-C.
+    terminal.stdin.as_mut().expect("piped").write_all(b"\x03").expect("the terminal is open");
+    assert!(screen.any(|line| line.contains("closed etcd server")));
+    terminal.wait().expect("it is a child process");
+    assert_eq!(put.expect("there is a shell").stdout, b"OK\n", "{shown}");
 }

@@ -1,21 +1,20 @@
 //! Members, with and without a quorum.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{ProcessCluster, status, until};
+use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::transcript::{get, grant, put, put_leased, txn};
+use holdfast_tests::wait::until;
 use tonic::{Code, Request, Status};
-
-const QUICK: &[&str] = &["--heartbeat-interval=20", "--election-timeout=200", "--unsafe-no-fsync"];
 
 async fn for_each_program<F: Future<Output = ()>>(test: impl Fn(ProcessCluster) -> F) {
     for program in all_programs() {
         println!("server: {}", program.name());
-        test(ProcessCluster::start(program, 3, QUICK)).await;
+        test(ProcessCluster::start(program, 3, &["--unsafe-no-fsync"])).await;
     }
 }
 
@@ -51,23 +50,21 @@ async fn q30_hashes_are_equal_and_q50_new_leader_resets_the_ttl_of_leases() {
         let mut hashes = Vec::new();
         for member in &cluster.members {
             let mut client = Client::new(&member.endpoint());
-            until("the member has applied revision 21", async || {
-                client.get("a", 21).await.is_ok_and(|found| found.is_some())
-            })
-            .await;
+            client.get("a", 21).await.expect("a linearizable read waits for the revision");
             let hash = pb::HashKvRequest { revision: 21 };
             let hash = client.maintenance.hash_kv(hash).await.expect("served").into_inner();
             hashes.push((hash.hash, hash.compact_revision));
         }
         assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
         let moved = pb::MoveLeaderRequest { target_id: id };
-        client.maintenance.move_leader(moved).await.expect("it leads");
         let time_to_live = pb::LeaseTimeToLiveRequest { id: 7, keys: false };
-        until("the new leader has reset the TTL of the lease", async || {
-            let time_to_live = other.lease.lease_time_to_live(time_to_live).await;
-            time_to_live.is_ok_and(|time_to_live| time_to_live.into_inner().ttl >= 999)
-        })
-        .await;
+        let mut ttl =
+            async || other.lease.lease_time_to_live(time_to_live).await.expect("served").into_inner().ttl;
+        until("the lease has aged", async || ttl().await < 998).await;
+        let began = Instant::now();
+        client.maintenance.move_leader(moved).await.expect("it leads");
+        let left = ttl().await;
+        assert!(left >= 999 - began.elapsed().as_secs() as i64, "the TTL is not reset: {left}");
         // Q75: only the leader can transfer leadership.
         let refused = client.maintenance.move_leader(moved).await;
         assert_eq!(describe(refused), (Code::FailedPrecondition, "etcdserver: not leader".to_owned()));

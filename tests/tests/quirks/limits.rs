@@ -2,10 +2,10 @@
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::until;
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::{Program, Server};
 use holdfast_tests::transcript::{Transcript, compact, compare, compare_key, delete, get, put, txn};
+use holdfast_tests::wait::until;
 use pb::alarm_request::AlarmAction;
 use pb::compare::CompareResult::Equal;
 use pb::compare::TargetUnion;

@@ -3,6 +3,7 @@
 use std::io::BufWriter;
 
 use holdfast_net::bolt::Writer;
+use holdfast_report::or_skip;
 use holdfast_tests::foreign::{self, WITHIN, build_go};
 
 use super::*;
@@ -39,9 +40,10 @@ fn write(path: &Path, (count, key_bytes, value_bytes): (u64, usize, usize)) -> s
 #[test]
 fn bbolt_checks_deletes_and_compacts_files_of_all_shapes() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let programs = match build_go(&Path::new(env!("CARGO_MANIFEST_DIR")).join("bbolt"), scratch.path()) {
-        Ok(programs) => programs,
-        Err(why) => return eprintln!("SKIPPED: the checks of bbolt: {why}"),
+    let Some(programs) =
+        or_skip(build_go(&Path::new(env!("CARGO_MANIFEST_DIR")).join("bbolt"), scratch.path()))
+    else {
+        return;
     };
     let mut command = Command::new(programs.join("bbolt"));
     let mut expected = String::new();

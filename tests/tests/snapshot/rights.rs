@@ -12,6 +12,7 @@ use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::wal::{Entry, EntryKind};
 use holdfast_net::bolt::Writer;
 use holdfast_net::proto::authpb;
+use holdfast_report::skip;
 use holdfast_tests::etcd::{VERSION, release};
 use prost::Message;
 
@@ -129,7 +130,7 @@ async fn stored_users_and_permissions_allow_what_they_allow_in_etcd() {
     let mut restores = vec![((Program::holdfast(), bench.utl.clone()), "old.db")];
     match release(VERSION) {
         Ok(etcd) => restores.extend([(etcd.clone(), "old.db"), (etcd, "holdfast.db")]),
-        Err(why) => eprintln!("SKIPPED: no comparison with a real etcd: {why}"),
+        Err(why) => skip(why),
     }
     for ((program, tool), file) in restores {
         let name = program.name();

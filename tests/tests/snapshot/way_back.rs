@@ -1,5 +1,6 @@
 //! etcd continues from the backups of Holdfast, and a raised revision survives the way in both directions.
 
+use holdfast_report::or_skip;
 use holdfast_tests::etcd::{EARLIER_VERSIONS, VERSION, release};
 
 use super::*;
@@ -56,25 +57,19 @@ fn each_release_of_etcd_continues_from_a_backup() {
     let expected = bench.run_as_root(&server, &reads);
     assert!(bench.run_as_root(&server, &["snapshot save 3.7.db"]).ends_with("Server version 3.7.0\n"));
     bench.run_as_root(&server, &["downgrade enable 3.6"]);
-    wait_until("the cluster has version 3.6", || {
+    block_until("the cluster has version 3.6", || {
         http_get(server.client_port, "/version").is_some_and(|body| body.contains(r#"cluster":"3.6.0""#))
     });
     assert!(bench.run_as_root(&server, &["snapshot save 3.6.db"]).ends_with("Server version 3.6.0\n"));
     assert!(bench.utl("snapshot status 3.6.db").out.ends_with(", 3.6.0\n"));
     let earlier = EARLIER_VERSIONS.map(|version| (version, "3.6.db"));
     for (version, file) in earlier.into_iter().chain([(VERSION, "3.7.db")]) {
-        let (etcd, etcdutl) = match release(version) {
-            Ok(programs) => programs,
-            Err(why) => {
-                eprintln!("SKIPPED: a restore by etcd {version}: {why}");
-                continue;
-            }
-        };
+        let Some((etcd, etcdutl)) = or_skip(release(version)) else { continue };
         let mut restored = bench.restore(&etcdutl, file, etcd, &[]);
         restored.spawn();
         // A member with an alarm is not healthy.
         let is_serving = || http_get(restored.client_port, "/health?exclude=NOSPACE").is_some();
-        wait_until(&format!("etcd {version} serves"), is_serving);
+        block_until(&format!("etcd {version} serves"), is_serving);
         assert_eq!(bench.run_as_root(&restored, &reads), expected, "{version}");
         bench.run_as_root(
             &restored,
@@ -101,10 +96,7 @@ fn raised_revision_survives_backups_and_restores_by_both_programs() {
     }
     assert!(bench.utl("snapshot status s.db").out.contains(", 4, 1, "));
     let ours = (Program::holdfast(), bench.utl.clone());
-    let theirs = release(VERSION).unwrap_or_else(|why| {
-        eprintln!("SKIPPED: Holdfast takes the place of etcd: {why}");
-        ours.clone()
-    });
+    let Some(theirs) = or_skip(release(VERSION)) else { return };
     let mut revision = 4;
     for ((program, tool), flags) in
         [(&ours, &BUMP[..]), (&theirs, &BUMP), (&ours, &[]), (&theirs, &BUMP), (&ours, &BUMP), (&theirs, &[])]

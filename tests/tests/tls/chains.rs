@@ -13,12 +13,12 @@ use holdfast_net::tls::rustls::{
     ClientConfig, ClientConnection, NamedGroup, StreamOwned, SupportedProtocolVersion,
 };
 use holdfast_net::tls::verify::Unchecked;
-use holdfast_tests::cluster::until;
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::pki::draft::{Draft, chain};
 use holdfast_tests::pki::key::Key;
 use holdfast_tests::pki::pem;
 use holdfast_tests::process::{Program, Server};
+use holdfast_tests::wait::until;
 
 use super::{CLIENTS, HERE, Pki, text};
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_report::or_skip;
 use holdfast_tests::etcd::{all_programs, etcdctl, real_etcd};
 use holdfast_tests::pki::draft::{Draft, chain, sequence};
 use holdfast_tests::pki::key::Key;
@@ -14,7 +15,7 @@ use holdfast_tests::process::{Program, Schemes, Server, built};
 use super::{CLIENTS, HERE, Pki, ctl, is_ok, text};
 
 fn all_clients() -> Vec<PathBuf> {
-    let real = etcdctl().inspect_err(|why| eprintln!("SKIPPED: etcdctl over TLS ({why})"));
+    let real = or_skip(etcdctl());
     std::iter::once(built("holdfastctl")).chain(real).collect()
 }
 
@@ -57,10 +58,7 @@ fn servers_and_clients_sign_handshakes_with_each_kind_of_key() {
 
 #[test]
 fn certificates_of_etcds_auto_tls_are_verified_and_served() {
-    let etcd = match real_etcd() {
-        Ok(etcd) => etcd,
-        Err(why) => return eprintln!("SKIPPED: certificates that etcd creates ({why})"),
-    };
+    let Some(etcd) = or_skip(real_etcd()) else { return };
     let flags = ["--auto-tls", "--peer-auto-tls"];
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut server = Server::start_as(etcd, Schemes::SECURE, scratch.path(), &flags);

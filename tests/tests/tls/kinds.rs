@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use holdfast_report::or_skip;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::pki::{Authority, Pair};
 use holdfast_tests::process::{Program, Server};
@@ -230,10 +231,7 @@ async fn accepted_and_refused_certificates_match_etcd() {
         }
     }
     assert_eq!(unexplained, none);
-    let etcd = match real_etcd() {
-        Ok(etcd) => etcd,
-        Err(why) => return eprintln!("SKIPPED: kinds of certificates on a real etcd ({why})"),
-    };
+    let Some(etcd) = or_skip(real_etcd()) else { return };
     let scratch = tempfile::tempdir().expect("a scratch directory");
     assert_eq!(show_all(&start(etcd, scratch.path()), &pki, &kinds.all).await, none);
 }
