@@ -1,9 +1,9 @@
 //! Checks for CI and for developers.
 //!
 //! `cargo tidy` checks what the compiler and clippy do not: dependencies between packages, files that are not compiled,
-//! words that are banned in the core, sizes of files and functions, and versions of dependencies. Each check receives the
-//! repository as texts in memory and returns findings, so that its tests can use a repository of three lines with an
-//! error.
+//! words that are banned in the core, sizes of files, functions and lines, and versions of dependencies. Each check
+//! receives the repository as texts in memory and returns findings, so that its tests can use a repository of three
+//! lines with an error.
 //! This package has no dependencies, so that it builds in a second and never causes a version conflict.
 
 pub mod bans;
@@ -15,6 +15,7 @@ pub mod modules;
 pub mod sizes;
 pub mod source;
 pub mod tree;
+pub mod widths;
 
 use tree::{Finding, Tree};
 
@@ -25,6 +26,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings.extend(modules::check(tree));
     findings.extend(bans::check(tree));
     findings.extend(sizes::check(tree));
+    findings.extend(widths::check(tree));
     findings.extend(dependencies::check(tree));
     let mut findings = exceptions::settle(tree, findings);
     findings.sort();

@@ -12,7 +12,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Reads Rust sources, manifests, the lock file, cargo's settings and the lists in `ci/`.
+    /// Reads Rust sources, pages, manifests, the lock file, cargo's settings and the lists in `ci/`.
     pub fn read(root: &Path) -> io::Result<Tree> {
         let mut tree = Tree::default();
         let mut folders = vec![String::new()];
@@ -22,7 +22,10 @@ impl Tree {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 let path = if folder.is_empty() { name.clone() } else { format!("{folder}/{name}") };
                 let kind = entry.file_type()?;
-                if kind.is_dir() && (name == ".cargo" || !(name == "target" || name.starts_with('.'))) {
+                if kind.is_dir()
+                    && (name == ".cargo"
+                        || !(name == "target" || name == "node_modules" || name.starts_with('.')))
+                {
                     folders.push(path);
                 } else if kind.is_file() && is_read(&path) {
                     tree.files.insert(path, fs::read_to_string(entry.path())?);
@@ -53,6 +56,7 @@ impl Tree {
 fn is_read(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     name.ends_with(".rs")
+        || name.ends_with(".md")
         || matches!(name, "Cargo.toml" | "Cargo.lock")
         || path.starts_with(".cargo/")
         || (path.starts_with("ci/") && name.ends_with(".txt"))
