@@ -131,13 +131,17 @@ impl Group {
 pub type Running<'a> = Pin<Box<dyn Future<Output = CommandResult> + 'a>>;
 pub type Run = for<'a> fn(&'a ParsedArgs) -> Running<'a>;
 
+/// Stands for the name of the program in help texts.
+const PROGRAM: &str = "{program}";
+
 /// A command with its help texts.
 #[derive(Debug)]
 pub struct Spec {
     /// The name, followed by the names of the arguments.
     pub usage: &'static str,
     pub about: &'static str,
-    /// The full help text; empty if `about` is sufficient.
+    /// The full help text; empty if `about` is sufficient. Here and in `example`, `{program}` stands for the name by
+    /// which the program was called.
     pub long: &'static str,
     pub example: &'static str,
     pub group: Option<Group>,
@@ -214,5 +218,23 @@ impl Spec {
 
     pub fn name(&self) -> &'static str {
         self.usage.split(' ').next().expect("a split has a first part")
+    }
+
+    /// How the command is called. `words`: the program and the commands up to this one.
+    pub fn synopsis(&self, words: &str) -> String {
+        let arguments = &self.usage[self.name().len()..];
+        let flags = if arguments.contains("[flags]") { "" } else { " [flags]" };
+        format!("{words}{flags}{arguments}")
+    }
+
+    /// The text with which the help and the manual page begin.
+    pub fn description(&self, program: &str) -> String {
+        let text = if self.long.is_empty() { self.about } else { self.long };
+        text.replace(PROGRAM, program)
+    }
+
+    /// The examples, with the name of the program.
+    pub fn examples(&self, program: &str) -> String {
+        self.example.replace(PROGRAM, program)
     }
 }

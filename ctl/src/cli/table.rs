@@ -10,7 +10,7 @@ use crate::command::{
 
 pub static ROOT: Spec = Spec {
     usage: "etcdctl",
-    about: "A command line client of an etcd v3 cluster.",
+    about: "A command-line client for Holdfast and etcd v3 clusters.",
     flags: globals::FLAGS,
     flags_persist: true,
     commands: COMMANDS,
@@ -52,13 +52,13 @@ const COMMANDS: &[&Spec] = &[
 ];
 
 /// The command `options`, which every program has.
-pub static OPTIONS: Spec = Spec::leaf("options", "Shows the flags that all commands have", |parsed| {
+pub static OPTIONS: Spec = Spec::leaf("options", "Lists the global flags", |parsed| {
     Box::pin(async { crate::output::print(super::usage::options(parsed.path.root()).as_bytes()) })
 })
 .group(Group::Utility);
 
 /// The command `help`, which every program has.
-pub static HELP: Spec = Spec::leaf("help [command]", "Shows help about any command", |parsed| {
+pub static HELP: Spec = Spec::leaf("help [command]", "Shows the help of a command", |parsed| {
     Box::pin(async move { help(parsed) })
 })
 .group(Group::Utility);

@@ -5,16 +5,11 @@
 use super::find::Path;
 use super::spec::{Flag, Group, Kind, Spec};
 
-/// Refers to the list of global flags.
-const OPTIONS_HINT: &str = "for a list of global command-line options (applies to all commands).";
-
 /// The output of `--help`.
 pub fn help(program: &str, path: &Path) -> String {
-    let spec = path.spec();
-    let about = if spec.long.is_empty() { spec.about } else { spec.long };
-    let help = format!("{}\n\n{}", about.trim_end(), usage(program, path));
+    let help = format!("{}\n\n{}", path.spec().description(program), usage(program, path));
     match path.root().commands.iter().any(|command| command.name() == "options") {
-        true => format!("{help}Use \"{program} options\" {OPTIONS_HINT}\n"),
+        true => format!("{help}\nRun \"{program} options\" to list the global flags.\n"),
         false => help,
     }
 }
@@ -24,23 +19,21 @@ pub fn usage(program: &str, path: &Path) -> String {
     let (spec, words) = (path.spec(), path.words(program));
     let mut out = String::from("Usage:\n");
     if spec.run.is_some() {
-        let above = &words[..words.len() - spec.name().len()];
-        let flags = if spec.usage.starts_with("completion ") { "" } else { " [flags]" };
-        out.push_str(&format!("  {above}{}{flags}\n", spec.usage));
+        out.push_str(&format!("  {}\n", spec.synopsis(&words)));
     }
     if !spec.commands.is_empty() {
         out.push_str(&format!("  {words} [command]\n"));
     }
     if !spec.example.is_empty() {
-        out.push_str(&format!("\nExamples:\n{}\n", spec.example));
+        out.push_str(&format!("\nExamples:\n{}\n", spec.examples(program)));
     }
     push_commands(&mut out, spec);
     // The global flags are listed by `options`.
     if path.specs.len() > 1 {
-        out.push_str(&format!("\nFlags:\n{}", flag_lines(spec.name(), &visible_flags(path))));
+        out.push_str(&format!("\nFlags:\n{}", flag_lines(&visible_flags(path))));
     }
     if !spec.commands.is_empty() {
-        out.push_str(&format!("\nUse \"{words} [command] --help\" for more information about a command.\n"));
+        out.push_str(&format!("\nRun \"{words} [command] --help\" to see the help of a command.\n"));
     }
     out
 }
@@ -48,7 +41,8 @@ pub fn usage(program: &str, path: &Path) -> String {
 fn push_commands(out: &mut String, spec: &Spec) {
     let mut commands = spec.commands.to_vec();
     commands.sort_by_key(|command| command.name());
-    let line = |command: &&Spec| format!("  {:11} {}\n", command.name(), command.about);
+    let width = commands.iter().map(|command| command.name().len()).max().unwrap_or(0);
+    let line = |command: &&Spec| format!("  {:width$}   {}\n", command.name(), command.about);
     for group in std::iter::once(None).chain(Group::ALL.map(Some)) {
         let of_group = commands.iter().copied().filter(|command| command.group == group);
         let lines: String = of_group.map(|command| line(&command)).collect();
@@ -70,12 +64,17 @@ fn visible_flags(path: &Path) -> Vec<&'static Flag> {
 pub fn options(root: &Spec) -> String {
     let flags: Vec<&Flag> = root.flags.iter().collect();
     let lines = lines_of(flags.iter().map(|flag| (head(flag), flag.name, tail(flag))).collect());
-    format!("The following options can be passed to any command:\n\n{lines}")
+    let variables = root.variables.map_or(String::new(), |prefix| {
+        format!(
+            "\nAn environment variable can replace each flag: {prefix}WRITE_OUT for --write-out, and so on.\n"
+        )
+    });
+    format!("Global flags, which every command accepts:\n\n{lines}{variables}")
 }
 
-fn flag_lines(command: &str, flags: &[&Flag]) -> String {
+fn flag_lines(flags: &[&Flag]) -> String {
     let mut rows: Vec<_> = flags.iter().map(|flag| (head(flag), flag.name, tail(flag))).collect();
-    rows.push(("  -h, --help".to_owned(), "help", format!("help for {command}")));
+    rows.push(("  -h, --help".to_owned(), "help", "show this help".to_owned()));
     lines_of(rows)
 }
 
@@ -116,31 +115,50 @@ mod tests {
     }
 
     #[test]
-    fn help_is_laid_out_as_by_cobra() {
-        assert_eq!(
-            help_of("lease keep-alive"),
-            "Keeps a lease alive\n\nUsage:\n  etcdctl lease keep-alive [options] <leaseID> [flags]\n\nFlags:\n  \
-             -h, --help   help for keep-alive\n      --once   renew once and exit\nUse \"etcdctl options\" for a \
-             list of global command-line options (applies to all commands).\n"
-        );
-        assert_eq!(
-            help_of("endpoint"),
-            "Questions put to each endpoint by itself\n\nUsage:\n  etcdctl endpoint [command]\n\nAvailable \
-             Commands:\n  hashkv      Hash of each endpoint's history of keys\n  health      Whether each endpoint \
-             can commit a proposal\n  status      How each endpoint stands\n\nFlags:\n      --cluster   all \
-             endpoints that the cluster's members tell of\n  -h, --help      help for endpoint\n\nUse \"etcdctl \
-             endpoint [command] --help\" for more information about a command.\nUse \"etcdctl options\" for a list \
-             of global command-line options (applies to all commands).\n"
-        );
+    fn help_lists_arguments_subcommands_and_flags() {
+        let keep_alive = "Renews a lease until interrupted
+
+Usage:
+  etcdctl lease keep-alive [flags] <lease-id>
+
+Flags:
+  -h, --help   show this help
+      --once   renew the lease once and exit
+
+Run \"etcdctl options\" to list the global flags.
+";
+        assert_eq!(help_of("lease keep-alive"), keep_alive);
+        let endpoint = "Queries the health, status or hash of each endpoint
+
+Usage:
+  etcdctl endpoint [command]
+
+Available Commands:
+  hashkv   Shows a hash of each endpoint's key-value history
+  health   Checks the health of each endpoint
+  status   Shows the status of each endpoint
+
+Flags:
+      --cluster   use the client URLs of all members in the member list
+  -h, --help      show this help
+
+Run \"etcdctl endpoint [command] --help\" to see the help of a command.
+
+Run \"etcdctl options\" to list the global flags.
+";
+        assert_eq!(help_of("endpoint"), endpoint);
+    }
+
+    #[test]
+    fn examples_use_the_name_by_which_the_program_was_called() {
+        assert!(help_of("completion").contains("source <(etcdctl completion bash)"));
+        assert!(help_of("snapshot save").contains("\n  etcdctl snapshot save - | gzip"));
     }
 
     #[test]
     fn help_shows_defaults_that_are_not_empty() {
-        let put = help_of("put");
-        assert!(put.contains(
-            "      --lease string   lease (in hexadecimal) that the key is to live with (default \"0\")\n"
-        ));
-        assert!(help_of("get").contains("      --limit int            most results (0: all)\n"));
+        assert!(help_of("put").contains("0 means none (default \"0\")\n"));
+        assert!(help_of("get").contains("maximum number of keys to return (0: no limit)\n"));
         let options = options(&ROOT);
         assert!(options.contains("  -w, --write-out string             output format"));
         assert!(options.contains("(default [127.0.0.1:2379])\n"));

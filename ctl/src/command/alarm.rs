@@ -8,12 +8,20 @@ use crate::cli::spec::{Group, Spec};
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 
-pub static SPEC: Spec =
-    Spec::holder("alarm <subcommand>", "Alarms that members have raised", &[&DISARM, &LIST])
-        .group(Group::ClusterMaintenance);
+pub static SPEC: Spec = Spec::holder("alarm <subcommand>", "Lists and clears alarms", &[&DISARM, &LIST])
+    .group(Group::ClusterMaintenance);
 
-static DISARM: Spec = Spec::leaf("disarm", "Disarms all alarms", |parsed| Box::pin(disarm(parsed)));
-static LIST: Spec = Spec::leaf("list", "Lists all alarms", |parsed| Box::pin(list(parsed)));
+static DISARM: Spec = Spec::leaf("disarm", "Clears all active alarms", |parsed| Box::pin(disarm(parsed)))
+    .long(
+        "Clears all active alarms.
+
+Remove the cause first: a member whose data still exceeds its quota raises NOSPACE again.",
+    );
+static LIST: Spec = Spec::leaf("list", "Lists the active alarms", |parsed| Box::pin(list(parsed))).long(
+    "Lists the active alarms.
+
+NOSPACE means that a member has run out of space, and CORRUPT that its data differs from the others'.",
+);
 
 async fn send(
     client: &Client,

@@ -9,17 +9,23 @@ use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 
-pub static SPEC: Spec = Spec::holder(
-    "auth <enable or disable>",
-    "Switches authentication on or off",
-    &[&ENABLE, &DISABLE, &STATUS],
-)
-.group(Group::Authentication);
+pub static SPEC: Spec =
+    Spec::holder("auth <subcommand>", "Enables or disables authentication", &[&ENABLE, &DISABLE, &STATUS])
+        .group(Group::Authentication);
 
-static ENABLE: Spec = Spec::leaf("enable", "Switches authentication on", |parsed| Box::pin(enable(parsed)));
-static DISABLE: Spec =
-    Spec::leaf("disable", "Switches authentication off", |parsed| Box::pin(disable(parsed)));
-static STATUS: Spec = Spec::leaf("status", "Whether authentication is on", |parsed| Box::pin(status(parsed)));
+static ENABLE: Spec = Spec::leaf("enable", "Enables authentication", |parsed| Box::pin(enable(parsed))).long(
+    "Enables authentication.
+
+The user root must exist. If it lacks the role root, the command creates that role and grants it.",
+);
+static DISABLE: Spec = Spec::leaf("disable", "Disables authentication", |parsed| Box::pin(disable(parsed)))
+    .long(
+        "Disables authentication.
+
+Users and roles are kept, but every client has full access.",
+    );
+static STATUS: Spec =
+    Spec::leaf("status", "Shows whether authentication is enabled", |parsed| Box::pin(status(parsed)));
 
 fn check_no_arguments(parsed: &ParsedArgs, name: &str) -> CommandResult {
     if parsed.os_arguments().is_empty() {

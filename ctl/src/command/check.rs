@@ -20,15 +20,18 @@ use crate::output::print_line;
 /// Timeout of each request that cleans up.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub static SPEC: Spec =
-    Spec::holder("check <subcommand>", "What the cluster can bear", &[&perf::SPEC, &datascale::SPEC])
-        .group(Group::Utility);
+pub static SPEC: Spec = Spec::holder(
+    "check <subcommand>",
+    "Runs load tests against the cluster",
+    &[&perf::SPEC, &datascale::SPEC],
+)
+.group(Group::Utility);
 
 const LOADS: &[&str] = &["s", "m", "l", "xl"];
-const LOAD: Flag =
-    Flag::text("load", "s", "the load: s(small), m(medium), l(large) or xl(xLarge)").values(LOADS);
-const AUTO_COMPACT: Flag = Flag::bool("auto-compact", "compact the history afterwards");
-const AUTO_DEFRAG: Flag = Flag::bool("auto-defrag", "defragment the endpoints afterwards");
+const LOAD: Flag = Flag::text("load", "s", "size of the workload: s, m, l or xl").values(LOADS);
+const AUTO_COMPACT: Flag =
+    Flag::bool("auto-compact", "after the test, compact the history of all keys, not only of the test keys");
+const AUTO_DEFRAG: Flag = Flag::bool("auto-defrag", "after the test, defragment each endpoint");
 
 /// The index of the chosen load in the tables of loads.
 fn load(parsed: &ParsedArgs) -> Result<usize, Exit> {

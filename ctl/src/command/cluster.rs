@@ -24,19 +24,19 @@ use crate::output::{Format, Printer, print, print_error_line};
 use crate::probe::{Probe, probe};
 
 pub static SPEC: Spec =
-    Spec::leaf("cluster [options]", "Shows all members and what needs attention", |parsed| {
+    Spec::leaf("cluster", "Shows the status of all members, and any problems", |parsed| {
         Box::pin(cluster(parsed))
     })
     .extension()
     .long(
-        "Shows all members and what needs attention.
+        "Shows the status of all members, and any problems.
 
-The members are found through the endpoints. The exit code is 0 if nothing needs attention, and 1 otherwise.
-A member that does not respond within --dial-timeout counts as silent.",
+The command reads the member list from the endpoints, and queries each member. A member that does not
+respond within --dial-timeout is reported as a problem. The exit code is 1 if there is a problem.",
     )
     .group(Group::ClusterMaintenance)
     .flags(&[
-        Flag::uint("watch", "0", "show it again after so many seconds, until it is stopped").if_bare("2")
+        Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2")
     ]);
 
 /// Moves the cursor of a terminal to the first line, and clears the screen.

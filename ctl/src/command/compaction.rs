@@ -9,11 +9,16 @@ use crate::go::number::parse_int;
 use crate::output::print_line;
 
 pub static SPEC: Spec =
-    Spec::leaf("compaction [options] <revision>", "Forgets history up to a revision", |parsed| {
+    Spec::leaf("compaction <revision>", "Discards the history of keys before a revision", |parsed| {
         Box::pin(compaction(parsed))
     })
+    .long(
+        "Discards the history of keys before a revision.
+
+Earlier revisions can no longer be read or watched. The given revision and all later ones remain.",
+    )
     .group(Group::KeyValue)
-    .flags(&[Flag::bool("physical", "wait until the old revisions are gone from the disk")]);
+    .flags(&[Flag::bool("physical", "wait until the member has finished removing the old revisions")]);
 
 async fn compaction(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();

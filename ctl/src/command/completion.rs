@@ -17,23 +17,26 @@ const SHELLS: &[&str] = &["bash", "zsh", "fish", "powershell"];
 /// Stands in the place of a shell, before a directory for the manual pages.
 const MANUAL: &str = "man";
 
-pub static SPEC: Spec =
-    Spec::leaf("completion [bash|zsh|fish|powershell]", "Prints a completion script", |parsed| {
-        Box::pin(async { completion(parsed) })
-    })
-    .long(
-        "Prints a completion script.
+pub static SPEC: Spec = Spec::leaf(
+    "completion <bash|zsh|fish|powershell>",
+    "Generates a shell completion script or manual pages",
+    |parsed| Box::pin(async { completion(parsed) }),
+)
+.long(
+    "Generates a shell completion script or manual pages.
 
-bash:        source <(etcdctl completion bash)
-zsh:         etcdctl completion zsh > \"${fpath[1]}/_etcdctl\"
-fish:        etcdctl completion fish | source
-powershell:  etcdctl completion powershell | Out-String | Invoke-Expression
+To load the completions:
 
-Manual pages, one for each command, are written into a directory:
+  bash:        source <({program} completion bash)
+  zsh:         {program} completion zsh > \"${fpath[1]}/_{program}\"
+  fish:        {program} completion fish | source
+  powershell:  {program} completion powershell | Out-String | Invoke-Expression
 
-             etcdctl completion man /usr/local/share/man/man1",
-    )
-    .group(Group::Utility);
+To write a manual page for each command into an existing directory:
+
+  {program} completion man /usr/local/share/man/man1",
+)
+.group(Group::Utility);
 
 /// Where manual pages list the flags that a command has in common with others.
 const COMMON: &str = "Common options";
@@ -86,10 +89,11 @@ fn tree(spec: &'static Spec, words: &str) -> Command {
         };
         if ["", "0", "false"].contains(&flag.default) { arg } else { arg.default_value(flag.default) }
     };
-    let arguments = spec.usage.strip_prefix(spec.name()).unwrap_or_default();
+    let program = words.split(' ').next().expect("a split has a first part");
     let command = Command::new(spec.name())
         .about(spec.about)
-        .override_usage(format!("{words}{arguments}"))
+        .long_about(spec.description(program))
+        .override_usage(spec.synopsis(words))
         .disable_help_subcommand(true)
         .disable_version_flag(true)
         .args(spec.flags.iter().map(flag))

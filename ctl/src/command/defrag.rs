@@ -1,4 +1,4 @@
-//! `defrag`: returns unused disk space of members to the system.
+//! `defrag`: defragments the database of each endpoint.
 
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::Instant;
@@ -12,13 +12,19 @@ use crate::exit::{CommandResult, Exit};
 use crate::go::duration;
 use crate::output::{print_error_line, print_line};
 
-pub static SPEC: Spec = Spec::leaf("defrag", "Gives unused space of the endpoints' storage back", |parsed| {
-    Box::pin(defrag(parsed))
-})
-.group(Group::ClusterMaintenance)
-.persistent_flags(&[CLUSTER]);
+pub static SPEC: Spec =
+    Spec::leaf("defrag", "Defragments the database of each endpoint", |parsed| Box::pin(defrag(parsed)))
+        .long(
+            "Defragments the database of each endpoint.
 
-/// Defragments one member after the other, since a member does not serve requests meanwhile.
+The endpoints are defragmented one after the other. An etcd member rewrites its database file, and
+blocks requests meanwhile. Holdfast needs no defragmentation: a member only finishes a running
+compaction, and resets its reported database size to the size in use.",
+        )
+        .group(Group::ClusterMaintenance)
+        .persistent_flags(&[CLUSTER]);
+
+/// Defragments one member after the other, since a member of etcd does not serve requests meanwhile.
 async fn defrag(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     parsed.printer()?;

@@ -13,18 +13,21 @@ use crate::go::quote::quoted;
 /// Time to cancel the deletion of a range, which the user may have meant as two keys.
 const SECOND_THOUGHT: Duration = Duration::from_secs(2);
 
-pub static SPEC: Spec = Spec::leaf(
-    "del [options] <key> [range_end]",
-    "Deletes a key or the keys from one up to, not including, another",
-    |parsed| Box::pin(del(parsed)),
-)
-.group(Group::KeyValue)
-.flags(&[
-    Flag::bool("prefix", "all keys that begin with the key"),
-    Flag::bool("prev-kv", "print what was there before"),
-    Flag::bool("from-key", "all keys from the key on"),
-    Flag::bool("range", "delete a range without waiting two seconds first"),
-]);
+pub static SPEC: Spec =
+    Spec::leaf("del <key> [range_end]", "Deletes a key or a range of keys", |parsed| Box::pin(del(parsed)))
+        .long(
+            "Deletes a key or a range of keys.
+
+With range_end, the range is from key up to, but not including, range_end.
+The output is the number of deleted keys.",
+        )
+        .group(Group::KeyValue)
+        .flags(&[
+            Flag::bool("prefix", "delete all keys that start with <key>"),
+            Flag::bool("prev-kv", "also print the deleted keys and their values"),
+            Flag::bool("from-key", "delete <key> and all keys that sort after it"),
+            Flag::bool("range", "with range_end, skip the warning and the delay of two seconds"),
+        ]);
 
 async fn del(parsed: &ParsedArgs) -> CommandResult {
     let request = request(parsed).await?;

@@ -21,13 +21,19 @@ use crate::output::{Changed, Difference};
 const PAGE_KEYS: i64 = 1000;
 
 pub static SPEC: Spec = Spec::leaf(
-    "diff [options] <revision> <revision> [key] [range_end]",
-    "Shows which keys differ between two revisions",
+    "diff <from-revision> <to-revision> [key] [range_end]",
+    "Shows the keys that changed between two revisions",
     |parsed| Box::pin(diff(parsed)),
 )
 .extension()
+.long(
+    "Shows the keys that changed between two revisions.
+
+Without a key, all keys are compared. Neither revision may be compacted.
+With range_end, the range is from key up to, but not including, range_end.",
+)
 .group(Group::KeyValue)
-.flags(&[Flag::bool("prefix", "only keys that begin with the key")]);
+.flags(&[Flag::bool("prefix", "compare all keys that start with <key>")]);
 
 async fn diff(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();

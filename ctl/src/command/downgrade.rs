@@ -9,20 +9,27 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::Downgraded;
 
 pub static SPEC: Spec = Spec::holder(
-    "downgrade <TARGET_VERSION>",
-    "Takes the cluster to the minor version before this one",
+    "downgrade <subcommand>",
+    "Manages a downgrade of the cluster to the previous minor version",
     &[&VALIDATE, &ENABLE, &CANCEL],
 )
 .group(Group::ClusterMaintenance);
 
-static VALIDATE: Spec =
-    Spec::leaf("validate <TARGET_VERSION>", "Whether the cluster could be downgraded", |parsed| {
-        Box::pin(begin(parsed, DowngradeAction::Validate, "validate"))
-    });
-static ENABLE: Spec = Spec::leaf("enable <TARGET_VERSION>", "Begins a downgrade", |parsed| {
-    Box::pin(begin(parsed, DowngradeAction::Enable, "enable"))
-});
-static CANCEL: Spec = Spec::leaf("cancel", "Ends a downgrade that is under way", |parsed| {
+static VALIDATE: Spec = Spec::leaf(
+    "validate <target-version>",
+    "Checks whether the cluster can be downgraded to a version, such as 3.6",
+    |parsed| Box::pin(begin(parsed, DowngradeAction::Validate, "validate")),
+);
+static ENABLE: Spec =
+    Spec::leaf("enable <target-version>", "Starts a downgrade to a version, such as 3.6", |parsed| {
+        Box::pin(begin(parsed, DowngradeAction::Enable, "enable"))
+    })
+    .long(
+        "Starts a downgrade to a version, such as 3.6.
+
+The command lowers the cluster version. Afterwards, restart each member with the older release.",
+    );
+static CANCEL: Spec = Spec::leaf("cancel", "Cancels the downgrade in progress", |parsed| {
     Box::pin(downgrade(parsed, DowngradeAction::Cancel, "cancel", String::new()))
 });
 

@@ -20,12 +20,19 @@ use crate::signals::Signals;
 /// How long the candidate's key exists after the program was killed.
 const TTL_S: i64 = 60;
 
-pub static SPEC: Spec =
-    Spec::leaf("elect <election-name> [proposal]", "Runs for leadership, or watches who leads", |parsed| {
-        Box::pin(elect(parsed))
-    })
-    .group(Group::Concurrency)
-    .flags(&[Flag::bool("listen", "only watch").short('l')]);
+pub static SPEC: Spec = Spec::leaf(
+    "elect <election-name> [proposal]",
+    "Campaigns in a leader election, or observes one",
+    |parsed| Box::pin(elect(parsed)),
+)
+.long(
+    "Campaigns in a leader election, or observes one.
+
+With a proposal, the command waits until it is elected, prints its key and the proposal, and remains the
+leader until it is interrupted. If it is killed, its leadership ends within about 60 seconds.",
+)
+.group(Group::Concurrency)
+.flags(&[Flag::bool("listen", "print each leader and its proposal instead of campaigning").short('l')]);
 
 async fn elect(parsed: &ParsedArgs) -> CommandResult {
     let (words, listen) = (parsed.words(), parsed.bool("listen"));

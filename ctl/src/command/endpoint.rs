@@ -16,26 +16,39 @@ use crate::output::{Health, Located, print_error_line};
 
 pub static SPEC: Spec = Spec::holder(
     "endpoint <subcommand>",
-    "Questions put to each endpoint by itself",
+    "Queries the health, status or hash of each endpoint",
     &[&HEALTH, &STATUS, &HASH_KV],
 )
 .group(Group::ClusterMaintenance)
 .persistent_flags(&[CLUSTER]);
 
 /// Used by `defrag` as well.
-pub const CLUSTER: Flag = Flag::bool("cluster", "all endpoints that the cluster's members tell of");
+pub const CLUSTER: Flag = Flag::bool("cluster", "use the client URLs of all members in the member list");
 
 static HEALTH: Spec =
-    Spec::leaf("health", "Whether each endpoint can commit a proposal", |parsed| Box::pin(health(parsed)));
-static STATUS: Spec = Spec::leaf("status", "How each endpoint stands", |parsed| Box::pin(status(parsed)))
-    .long(
-    "How each endpoint stands. With --write-out=simple, a line each: endpoint, ID, version, storage version,
-db size, in use, percentage not in use, quota, is leader, is learner, raft term, raft index,
-raft applied index, errors, downgrade target version, downgrade enabled.",
-);
-static HASH_KV: Spec =
-    Spec::leaf("hashkv", "Hash of each endpoint's history of keys", |parsed| Box::pin(hash_kv(parsed)))
-        .flags(&[Flag::int("rev", "0", "last revision that counts (0: the current one)")]);
+    Spec::leaf("health", "Checks the health of each endpoint", |parsed| Box::pin(health(parsed))).long(
+        "Checks the health of each endpoint.
+
+An endpoint is healthy if it serves a linearizable read, which needs a quorum, and no alarm is active.
+The exit code is 1 if any endpoint is unhealthy.",
+    );
+static STATUS: Spec =
+    Spec::leaf("status", "Shows the status of each endpoint", |parsed| Box::pin(status(parsed))).long(
+        "Shows the status of each endpoint.
+
+The simple format has one line per endpoint, with these fields: endpoint, member ID, version, storage
+version, database size, size in use, percentage not in use, quota, is leader, is learner, Raft term,
+Raft index, applied index, errors, downgrade target version, downgrade enabled.",
+    );
+static HASH_KV: Spec = Spec::leaf("hashkv", "Shows a hash of each endpoint's key-value history", |parsed| {
+    Box::pin(hash_kv(parsed))
+})
+.long(
+    "Shows a hash of each endpoint's key-value history.
+
+Members with the same data have the same hash at the same revision and compact revision.",
+)
+.flags(&[Flag::int("rev", "0", "hash the history up to this revision (0: the latest)")]);
 
 /// The endpoints from the flags, or with `--cluster` those of all members.
 pub async fn endpoints(parsed: &ParsedArgs, config: &Config) -> Result<Vec<String>, Exit> {

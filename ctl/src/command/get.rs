@@ -17,29 +17,48 @@ const ORDERS: &[&str] = &["ASCEND", "DESCEND"];
 const TARGETS: &[&str] = &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"];
 
 pub static SPEC: Spec =
-    Spec::leaf("get [options] <key> [range_end]", "Reads a key or a range of keys", |parsed| {
-        Box::pin(get(parsed))
-    })
-    .group(Group::KeyValue)
-    .flags(&[
-        Flag::text("consistency", "l", "linearizable (l), or what one member knows: serializable (s)")
+    Spec::leaf("get <key> [range_end]", "Reads a key or a range of keys", |parsed| Box::pin(get(parsed)))
+        .long(
+            "Reads a key or a range of keys.
+
+With range_end, the range is from key up to, but not including, range_end.",
+        )
+        .group(Group::KeyValue)
+        .flags(&[
+            Flag::text(
+                "consistency",
+                "l",
+                "read consistency: l (linearizable), or s (serializable, may be stale)",
+            )
             .values(&["l", "s"]),
-        Flag::text("order", "", "order of the results; ASCEND or DESCEND (ASCEND by default)").values(ORDERS),
-        Flag::text("sort-by", "", "what to sort by; CREATE, KEY, MODIFY, VALUE or VERSION").values(TARGETS),
-        Flag::int("limit", "0", "most results (0: all)"),
-        Flag::bool("prefix", "all keys that begin with the key"),
-        Flag::bool("from-key", "all keys from the key on"),
-        Flag::int("rev", "0", "revision to read at (0: the current one)"),
-        Flag::text("at", "", "read as it was at a time (RFC 3339), or so long ago (-10m); of holdfast alone"),
-        Flag::bool("keys-only", "keys without their values"),
-        Flag::bool("count-only", "only how many there are (with --write-out=fields)"),
-        Flag::bool("print-value-only", "values without their keys (with --write-out=simple)"),
-        Flag::int("min-create-rev", "0", "only keys created at this revision or later"),
-        Flag::int("max-create-rev", "0", "only keys created at this revision or earlier"),
-        Flag::int("min-mod-rev", "0", "only keys changed at this revision or later"),
-        Flag::int("max-mod-rev", "0", "only keys changed at this revision or earlier"),
-        Flag::bool("stream", "have the answer sent in parts"),
-    ]);
+            Flag::text("order", "", "sort order: ASCEND (the default) or DESCEND").values(ORDERS),
+            Flag::text(
+                "sort-by",
+                "",
+                "field to sort by: KEY (the default), CREATE, MODIFY, VALUE or VERSION",
+            )
+            .values(TARGETS),
+            Flag::int("limit", "0", "maximum number of keys to return (0: no limit)"),
+            Flag::bool("prefix", "read all keys that start with <key>"),
+            Flag::bool("from-key", "read <key> and all keys that sort after it"),
+            Flag::int("rev", "0", "read at this revision (0: the latest)"),
+            Flag::text(
+                "at",
+                "",
+                "read at a past time, in RFC 3339 or relative as in -10m (Holdfast servers only)",
+            ),
+            Flag::bool("keys-only", "print keys without their values"),
+            Flag::bool("count-only", "print only the number of keys (requires --write-out=fields)"),
+            Flag::bool("print-value-only", "print values without their keys (requires --write-out=simple)"),
+            Flag::int("min-create-rev", "0", "return only keys created at or after this revision"),
+            Flag::int("max-create-rev", "0", "return only keys created at or before this revision"),
+            Flag::int("min-mod-rev", "0", "return only keys last modified at or after this revision"),
+            Flag::int("max-mod-rev", "0", "return only keys last modified at or before this revision"),
+            Flag::bool(
+                "stream",
+                "receive the result in chunks (RangeStream); not with sorting or revision filters",
+            ),
+        ]);
 
 async fn get(parsed: &ParsedArgs) -> CommandResult {
     let mut request = request(parsed)?;

@@ -21,15 +21,21 @@ use crate::output::{History, print_error_line};
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 
 pub static SPEC: Spec = Spec::leaf(
-    "history [options] <key> [range_end]",
-    "Shows all that became of keys since the last compaction",
+    "history <key> [range_end]",
+    "Lists the changes to a key or a range since the last compaction",
     |parsed| Box::pin(history(parsed)),
 )
 .extension()
+.long(
+    "Lists the changes to a key or a range since the last compaction.
+
+Each put and delete is printed with its revision, oldest first.
+With range_end, the range is from key up to, but not including, range_end.",
+)
 .group(Group::KeyValue)
 .flags(&[
-    Flag::bool("prefix", "all keys that begin with the key"),
-    Flag::int("limit", "0", "only so many changes, the newest (0: all)"),
+    Flag::bool("prefix", "list the changes to all keys that start with <key>"),
+    Flag::int("limit", "0", "print only this many of the latest changes (0: no limit)"),
 ]);
 
 async fn history(parsed: &ParsedArgs) -> CommandResult {

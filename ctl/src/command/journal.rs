@@ -11,14 +11,19 @@ use crate::exit::{CommandResult, Exit};
 use crate::go::duration;
 use crate::output::{MemberJournal, print_error_line};
 
-pub static SPEC: Spec = Spec::leaf(
-    "journal [options]",
-    "Shows slow requests and what operators did, by whom and from where, as one member recorded them",
-    |parsed| Box::pin(journal(parsed)),
-)
-.extension()
-.group(Group::ClusterMaintenance)
-.flags(&[Flag::text("since", "-24h", "from when on: a time (RFC 3339), or how long ago (-10m)")]);
+pub static SPEC: Spec =
+    Spec::leaf("journal", "Shows a member's record of administrative and slow requests", |parsed| {
+        Box::pin(journal(parsed))
+    })
+    .extension()
+    .long(
+        "Shows a member's record of administrative and slow requests.
+
+Each entry has the time, method, duration, result, user and client address. A member records only the
+requests that it received, so query each member separately. Only Holdfast servers have a journal.",
+    )
+    .group(Group::ClusterMaintenance)
+    .flags(&[Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m")]);
 
 async fn journal(parsed: &ParsedArgs) -> CommandResult {
     let since_unix_ms = parse_time(&parsed.text("since"), Utc::now()).map_err(Exit::arguments)?;

@@ -10,24 +10,33 @@ use crate::output::{Format, Renewed, Revoked, hex16, print_line};
 
 pub static SPEC: Spec = Spec::holder(
     "lease <subcommand>",
-    "Leases: keys that live as long as their owner does",
+    "Manages leases, which delete their keys when they expire",
     &[&GRANT, &REVOKE, &TIME_TO_LIVE, &LIST, &KEEP_ALIVE],
 )
 .group(Group::KeyValue);
 
-static GRANT: Spec = Spec::leaf("grant <ttl>", "Creates a lease", |parsed| Box::pin(grant(parsed)));
+static GRANT: Spec = Spec::leaf("grant <ttl>", "Creates a lease with a time to live in seconds", |parsed| {
+    Box::pin(grant(parsed))
+})
+.long(
+    "Creates a lease with a time to live in seconds.
+
+The output contains the lease ID in hexadecimal, which put --lease and the other lease commands accept.",
+);
 static REVOKE: Spec =
-    Spec::leaf("revoke <leaseID>", "Ends a lease and deletes its keys", |parsed| Box::pin(revoke(parsed)));
+    Spec::leaf("revoke <lease-id>", "Revokes a lease and deletes the keys attached to it", |parsed| {
+        Box::pin(revoke(parsed))
+    });
 static TIME_TO_LIVE: Spec =
-    Spec::leaf("timetolive <leaseID> [options]", "Shows how long a lease has left", |parsed| {
+    Spec::leaf("timetolive <lease-id>", "Shows the remaining time to live of a lease", |parsed| {
         Box::pin(time_to_live(parsed))
     })
-    .flags(&[Flag::bool("keys", "also the keys on it")]);
-static LIST: Spec = Spec::leaf("list", "Lists all leases", |parsed| Box::pin(list(parsed)));
-static KEEP_ALIVE: Spec = Spec::leaf("keep-alive [options] <leaseID>", "Keeps a lease alive", |parsed| {
+    .flags(&[Flag::bool("keys", "also list the keys attached to the lease")]);
+static LIST: Spec = Spec::leaf("list", "Lists the IDs of all leases", |parsed| Box::pin(list(parsed)));
+static KEEP_ALIVE: Spec = Spec::leaf("keep-alive <lease-id>", "Renews a lease until interrupted", |parsed| {
     Box::pin(keep_alive(parsed))
 })
-.flags(&[Flag::bool("once", "renew once and exit")]);
+.flags(&[Flag::bool("once", "renew the lease once and exit")]);
 
 async fn grant(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();

@@ -12,11 +12,20 @@ use crate::go::system::{signal_text, start_error};
 use crate::signals::Signals;
 
 pub static SPEC: Spec =
-    Spec::leaf("lock <lockname> [exec-command arg1 arg2 ...]", "Holds a named lock", |parsed| {
+    Spec::leaf("lock <lock-name> [-- command [argument...]]", "Acquires a distributed lock", |parsed| {
         Box::pin(lock(parsed))
     })
+    .long(
+        "Acquires a distributed lock.
+
+Without a command, the lock's key is printed, and the lock is held until the program is interrupted.
+
+With a command, the lock is held until the command exits, and its exit code is returned. The command
+receives the lock's key in ETCD_LOCK_KEY, and in ETCD_LOCK_REV a revision for use as a fencing token.
+It is not stopped if the lock's lease expires.",
+    )
     .group(Group::Concurrency)
-    .flags(&[Flag::int("ttl", "10", "seconds that the lock outlives this program, if it dies")]);
+    .flags(&[Flag::int("ttl", "10", "time to live of the lock's lease in seconds")]);
 
 async fn lock(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();

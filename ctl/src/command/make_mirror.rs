@@ -27,25 +27,36 @@ const BATCH: i64 = 1000;
 const PRINT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub static SPEC: Spec = Spec::leaf(
-    "make-mirror [options] <destination>",
-    "Copies keys to another cluster, and goes on",
+    "make-mirror <destination-endpoint>",
+    "Mirrors keys to another cluster continuously",
     |parsed| Box::pin(make_mirror(parsed)),
+)
+.long(
+    "Mirrors keys to another cluster continuously.
+
+The command copies the existing keys from --endpoints, and then each change until it is interrupted.
+Revisions, leases, users and roles are not copied. Every 30 seconds, it prints the number of puts and
+deletes that it has copied.",
 )
 .group(Group::Utility)
 .flags(&[
-    Flag::text("prefix", "", "only keys that begin with this"),
-    Flag::int("rev", "0", "only changes from this revision on (0: all that is there, then changes)"),
-    Flag::uint("max-txn-ops", "128", "most requests in one transaction"),
-    Flag::text("dest-prefix", "", "what the prefix becomes there"),
-    Flag::bool("no-dest-prefix", "the prefix goes away there"),
-    Flag::text("dest-cert", "", "file of the certificate that is shown there"),
-    Flag::text("dest-key", "", "file of the key to that certificate"),
-    Flag::text("dest-cacert", "", "file of the authorities that certificates there are checked against"),
+    Flag::text("prefix", "", "mirror only keys with this prefix"),
+    Flag::int(
+        "rev",
+        "0",
+        "copy only the changes from this revision on (0 or 1: copy the existing keys first)",
+    ),
+    Flag::uint("max-txn-ops", "128", "maximum number of operations in a transaction on the destination"),
+    Flag::text("dest-prefix", "", "prefix that replaces --prefix on the destination"),
+    Flag::bool("no-dest-prefix", "remove --prefix from the keys on the destination"),
+    Flag::text("dest-cert", "", "TLS client certificate file for the destination"),
+    Flag::text("dest-key", "", "private key file of --dest-cert"),
+    Flag::text("dest-cacert", "", "CA file for verifying the destination's certificate"),
     Flag::bool_on(
         "dest-insecure-transport",
-        "no TLS where neither the destination nor a certificate asks for it",
+        "connect without TLS unless the destination or a TLS flag requires it",
     ),
-    Flag::text("dest-user", "", "name[:password] to authenticate with there"),
+    Flag::text("dest-user", "", "user on the destination, name[:password]; prompts for a missing password"),
     Flag::text("dest-password", "", "password of --dest-user"),
 ]);
 

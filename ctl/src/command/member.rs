@@ -11,32 +11,53 @@ use crate::exit::{CommandResult, Exit};
 use crate::go::quote::quoted;
 use crate::output::{Format, MemberChange, MemberChanged, print};
 
-pub static SPEC: Spec =
-    Spec::holder("member <subcommand>", "Members of the cluster", &[&ADD, &REMOVE, &UPDATE, &LIST, &PROMOTE])
-        .group(Group::ClusterMaintenance);
+pub static SPEC: Spec = Spec::holder(
+    "member <subcommand>",
+    "Manages the members of the cluster",
+    &[&ADD, &REMOVE, &UPDATE, &LIST, &PROMOTE],
+)
+.group(Group::ClusterMaintenance);
 
-const PEER_URLS: Flag = Flag::text("peer-urls", "", "where the other members reach it, separated by commas");
+const PEER_URLS: Flag =
+    Flag::text("peer-urls", "", "peer URLs of the member, separated by commas (required)");
 
-static ADD: Spec = Spec::leaf("add <memberName> [options]", "Adds a member", |parsed| Box::pin(add(parsed)))
-    .flags(&[PEER_URLS, Flag::bool("learner", "the member follows without a vote")]);
-static REMOVE: Spec = Spec::leaf("remove <memberID|memberName>", "Removes a member", |parsed| {
+static ADD: Spec = Spec::leaf("add <name>", "Adds a member to the cluster", |parsed| Box::pin(add(parsed)))
+    .long(
+        "Adds a member to the cluster.
+
+Start the new member with the printed settings and an empty data directory. A voting member counts
+toward the quorum at once, even before it starts, so it is safer to add a learner and promote it.",
+    )
+    .flags(&[PEER_URLS, Flag::bool("learner", "add the member as a learner, which does not vote")]);
+static REMOVE: Spec = Spec::leaf("remove <member-id|name>", "Removes a member from the cluster", |parsed| {
     Box::pin(change(parsed, MemberChange::Removed))
 });
-static UPDATE: Spec =
-    Spec::leaf("update <memberID|memberName> [options]", "Changes where a member is reached", |parsed| {
-        Box::pin(change(parsed, MemberChange::Updated))
+static UPDATE: Spec = Spec::leaf("update <member-id|name>", "Changes the peer URLs of a member", |parsed| {
+    Box::pin(change(parsed, MemberChange::Updated))
+})
+.flags(&[PEER_URLS]);
+static PROMOTE: Spec =
+    Spec::leaf("promote <member-id|name>", "Promotes a learner to a voting member", |parsed| {
+        Box::pin(change(parsed, MemberChange::Promoted))
     })
-    .flags(&[PEER_URLS]);
-static PROMOTE: Spec = Spec::leaf("promote <memberID|memberName>", "Gives a learner its vote", |parsed| {
-    Box::pin(change(parsed, MemberChange::Promoted))
-});
-static LIST: Spec = Spec::leaf("list", "Lists all members", |parsed| Box::pin(list(parsed)))
     .long(
-        "Lists all members. With --write-out=simple, a line each:
-ID, status, name, peer addresses, client addresses, whether it is a learner.",
+        "Promotes a learner to a voting member.
+
+The learner must have caught up with the leader.",
+    );
+static LIST: Spec = Spec::leaf("list", "Lists the members of the cluster", |parsed| Box::pin(list(parsed)))
+    .long(
+        "Lists the members of the cluster.
+
+The simple format has one line per member, with these fields: ID, status, name, peer URLs, client URLs,
+is learner.",
     )
-    .flags(&[Flag::text("consistency", "l", "linearizable (l), or what one member knows: serializable (s)")
-        .values(&["l", "s"])]);
+    .flags(&[Flag::text(
+        "consistency",
+        "l",
+        "read consistency: l (linearizable), or s (serializable, may be stale)",
+    )
+    .values(&["l", "s"])]);
 
 async fn add(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();

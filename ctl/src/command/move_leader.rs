@@ -11,9 +11,14 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::LeaderMoved;
 
 pub static SPEC: Spec =
-    Spec::leaf("move-leader <transferee-member-id|name>", "Hands leadership to another member", |parsed| {
+    Spec::leaf("move-leader <member-id|name>", "Transfers leadership to another voting member", |parsed| {
         Box::pin(move_leader(parsed))
     })
+    .long(
+        "Transfers leadership to another voting member.
+
+The current leader must be one of the --endpoints.",
+    )
     .group(Group::ClusterMaintenance);
 
 /// Finds the leader among the endpoints, since only the leader accepts the request.

@@ -9,30 +9,26 @@ use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::go::number::parse_int;
 
-pub static SPEC: Spec = Spec::leaf(
-    "put [options] <key> <value> (<value> can also be given from stdin)",
-    "Writes a value under a key",
-    |parsed| Box::pin(put(parsed)),
-)
-.long(
-    "Writes a value under a key.
+pub static SPEC: Spec =
+    Spec::leaf("put <key> [value]", "Sets the value of a key", |parsed| Box::pin(put(parsed)))
+        .long(
+            "Sets the value of a key.
 
-A value that begins with '-' would be read as a flag; '--' before it ends the flags:
+If the value is omitted and --ignore-value is not set, the value is read from standard input:
 
-$ put <key> -- <value>
-$ put -- <key> <value>
+  {program} put config < config.json
 
-Without a value, and without --ignore-value, the value is read from standard input:
+Write -- before a key or value that starts with a hyphen:
 
-$ cat file | put <key>",
-)
-.group(Group::KeyValue)
-.flags(&[
-    Flag::text("lease", "0", "lease (in hexadecimal) that the key is to live with"),
-    Flag::bool("prev-kv", "print what was there before"),
-    Flag::bool("ignore-value", "keep the value that is there"),
-    Flag::bool("ignore-lease", "keep the lease that is there"),
-]);
+  {program} put -- offset -5",
+        )
+        .group(Group::KeyValue)
+        .flags(&[
+            Flag::text("lease", "0", "ID of the lease to attach the key to, in hexadecimal; 0 means none"),
+            Flag::bool("prev-kv", "also print the key and its previous value"),
+            Flag::bool("ignore-value", "keep the current value; the key must exist"),
+            Flag::bool("ignore-lease", "keep the current lease; the key must exist"),
+        ]);
 
 pub const NEEDS: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 

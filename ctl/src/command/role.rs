@@ -10,30 +10,42 @@ use crate::output::{HeaderOnly, PermissionRevoked, RoleGot};
 
 pub static SPEC: Spec = Spec::holder(
     "role <subcommand>",
-    "Roles: what users may do",
+    "Manages roles and their permissions",
     &[&ADD, &DELETE, &GET, &LIST, &GRANT, &REVOKE],
 )
 .group(Group::Authentication);
 
 const RANGE: &[Flag] = &[
-    Flag::bool("prefix", "all keys that begin with the key"),
-    Flag::bool("from-key", "all keys from the key on"),
+    Flag::bool("prefix", "select all keys that start with <key>"),
+    Flag::bool("from-key", "select <key> and all keys that sort after it"),
 ];
 
-static ADD: Spec = Spec::leaf("add <role name>", "Adds a role", |parsed| Box::pin(add(parsed)));
-static DELETE: Spec = Spec::leaf("delete <role name>", "Deletes a role", |parsed| Box::pin(delete(parsed)));
-static GET: Spec = Spec::leaf("get <role name>", "Shows what a role may do", |parsed| Box::pin(get(parsed)));
+static ADD: Spec =
+    Spec::leaf("add <role>", "Creates a role without permissions", |parsed| Box::pin(add(parsed)));
+static DELETE: Spec = Spec::leaf("delete <role>", "Deletes a role", |parsed| Box::pin(delete(parsed)));
+static GET: Spec =
+    Spec::leaf("get <role>", "Shows the permissions of a role", |parsed| Box::pin(get(parsed)));
 static LIST: Spec = Spec::leaf("list", "Lists all roles", |parsed| Box::pin(list(parsed)));
 static GRANT: Spec = Spec::leaf(
-    "grant-permission [options] <role name> <permission type> <key> [endkey]",
-    "Lets a role read or write keys",
+    "grant-permission <role> <read|write|readwrite> <key> [range_end]",
+    "Grants a role access to a key or a range of keys",
     |parsed| Box::pin(grant(parsed)),
+)
+.long(
+    "Grants a role access to a key or a range of keys.
+
+With range_end, the range is from key up to, but not including, range_end.",
 )
 .flags(RANGE);
 static REVOKE: Spec = Spec::leaf(
-    "revoke-permission <role name> <key> [endkey]",
-    "No longer lets a role read or write keys",
+    "revoke-permission <role> <key> [range_end]",
+    "Revokes a role's access to a key or a range of keys",
     |parsed| Box::pin(revoke(parsed)),
+)
+.long(
+    "Revokes a role's access to a key or a range of keys.
+
+The key or range must be exactly the one that was granted.",
 )
 .flags(RANGE);
 

@@ -32,43 +32,49 @@ const STDOUT: &str = "-";
 const EVERY_MIN: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "  # Save a snapshot to a file
-  etcdctl snapshot save /backup/etcd-snapshot.db
+  {program} snapshot save /backup/etcd-snapshot.db
 
-  # Of another endpoint, with a certificate
-  etcdctl --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --cert=client.crt --key=client.key \\
+  # Save a snapshot of a remote member over TLS
+  {program} --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --cert=client.crt --key=client.key \\
     snapshot save /backup/etcd-snapshot.db
 
-  # Compress it on the way
-  etcdctl snapshot save - | gzip > etcd-snapshot.db.gz
+  # Compress the snapshot
+  {program} snapshot save - | gzip > etcd-snapshot.db.gz
 
-  # Every hour, and keep those of two days
-  etcdctl snapshot save --every 1h --keep 48 /backup";
+  # Save a snapshot every hour, and keep the latest 48
+  {program} snapshot save --every 1h --keep 48 /backup";
 
-pub static SPEC: Spec = Spec::holder("snapshot <subcommand>", "A member's storage as a file", &[&SAVE])
-    .example(EXAMPLES)
-    .group(Group::ClusterMaintenance);
-
-static SAVE: Spec =
-    Spec::leaf("save <filename>", "Saves a member's storage to a file", |parsed| Box::pin(save(parsed)))
+pub static SPEC: Spec =
+    Spec::holder("snapshot <subcommand>", "Saves snapshots of the database as backups", &[&SAVE])
         .long(
-            "Saves a member's storage to a file, or to standard output if the filename is -.
+            "Saves snapshots of the database as backups.
 
-With --every, the filename is that of a directory. Until it is stopped, the command saves a backup there in each
-interval, as snapshot-TIME-REVISION.db with the time in UTC. A backup gets this name when it has been flushed to the
-disk and read again with the checks of a restore. If one fails, the next attempt follows after a minute, and after
-twice the last pause if that fails too, but never later than after the interval. Of several --endpoints, the first one
-that responds is used.",
+To inspect or restore a snapshot, use holdfastutl.",
         )
         .example(EXAMPLES)
-        .flags(&[
-            Flag::duration("every", "0", "save backups into the directory <filename> in this interval"),
-            Flag::uint("keep", "0", "with --every: number of backups to keep (0: all)"),
-            Flag::text(
-                "metrics-file",
-                "",
-                "with --every: file for metrics (*.prom), for the textfile collector of node_exporter",
-            ),
-        ]);
+        .group(Group::ClusterMaintenance);
+
+static SAVE: Spec =
+    Spec::leaf("save <filename>", "Saves a snapshot of a member's database to a file", |parsed| {
+        Box::pin(save(parsed))
+    })
+    .long(
+        "Saves a snapshot of a member's database to a file.
+
+Name exactly one endpoint. The filename - means standard output. The download has no timeout unless
+--command-timeout is set.
+
+With --every, <filename> is an existing directory. Until it is interrupted, the command saves a snapshot
+there at each interval, from the first of the --endpoints that responds and has a quorum. The file gets
+the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to disk and verified.
+A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.",
+    )
+    .example(EXAMPLES)
+    .flags(&[
+        Flag::duration("every", "0", "save a snapshot into the directory <filename> at this interval"),
+        Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)"),
+        Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter"),
+    ]);
 
 async fn save(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();

@@ -23,18 +23,19 @@ use crate::client::keys::prefix_range;
 use crate::exit::{CommandResult, Exit};
 
 pub static SPEC: Spec =
-    Spec::leaf("top [options] [prefix]", "Names the prefixes and clients that take most", |parsed| {
+    Spec::leaf("top [prefix]", "Shows the key prefixes and clients that use the most resources", |parsed| {
         Box::pin(top(parsed))
     })
     .extension()
     .long(
-        "Names the prefixes and clients that take most space, writes, leases and watches.
+        "Shows the key prefixes and clients that use the most resources.
 
-It lists all keys, or those that begin with the prefix, and reads a sample of their values and the latest
-changes. The last lines state what was read. Only holdfast reports clients and what they watch.",
+The command reports space, writes, leases and watches. It lists all keys, or those with the prefix, and
+samples their values and the latest changes. The last lines of the output state how much was read.
+Only Holdfast servers report clients and their watches.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[Flag::uint("limit", "10", "most prefixes, and most clients, that are named")]);
+    .flags(&[Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show")]);
 
 /// What takes most in a cluster.
 #[derive(Debug)]

@@ -18,25 +18,27 @@ use crate::go::quote::{quoted, unquote_prefix};
 use crate::output::print_line;
 
 pub static SPEC: Spec =
-    Spec::leaf("txn [options]", "Carries out several requests as one", |parsed| Box::pin(txn(parsed)))
+    Spec::leaf("txn", "Runs an atomic transaction read from standard input", |parsed| Box::pin(txn(parsed)))
         .long(
-            "Reads compares and requests from standard input and carries them out as one transaction.
+            "Runs an atomic transaction read from standard input.
 
-Three parts, each ended by an empty line: what must hold; what is done if all of it holds; what is done
-otherwise. For example:
+The input has three sections, each ended by an empty line: the comparisons, the requests to run if all
+comparisons are true, and the requests to run otherwise. This input takes a job if it has no owner,
+and otherwise reads the owner:
 
-mod(\"key1\") > \"0\"
+  create(\"owner\") = \"0\"
 
-put key1 \"overwritten\"
+  put owner \"worker 1\"
+  put state running
 
-put key1 \"created\"
-put key2 \"some extra key\"
+  get owner
 
-Compares are of ver[sion], c[reate], m[od], val[ue] or lease with =, !=, < or >; requests are get, put and
-del with their flags. Lines that begin with # are comments. A file may end after its last request.",
+A comparison tests version (ver), create (c), mod (m), value (val) or lease with =, !=, < or >.
+A request is a get, put or del with its flags. Lines that start with # are comments. A file may end
+after its last request.",
         )
         .group(Group::KeyValue)
-        .flags(&[Flag::bool("interactive", "ask for each part").short('i')]);
+        .flags(&[Flag::bool("interactive", "prompt for each section").short('i')]);
 
 async fn txn(parsed: &ParsedArgs) -> CommandResult {
     if !parsed.os_arguments().is_empty() {

@@ -12,37 +12,40 @@ use crate::terminal;
 
 pub static SPEC: Spec = Spec::holder(
     "user <subcommand>",
-    "Users",
+    "Manages users and their roles",
     &[&ADD, &DELETE, &GET, &LIST, &PASSWD, &GRANT_ROLE, &REVOKE_ROLE],
 )
 .group(Group::Authentication);
 
 const INTERACTIVE: Flag =
-    Flag::bool_on("interactive", "ask for the password; else it is a line of standard input");
+    Flag::bool_on("interactive", "prompt for the password; if false, read one word from standard input");
 
-static ADD: Spec =
-    Spec::leaf("add <user name or user:password> [options]", "Adds a user", |parsed| Box::pin(add(parsed)))
-        .flags(&[
-            INTERACTIVE,
-            Flag::text("new-user-password", "", "the user's password"),
-            Flag::bool("no-password", "the user has none and shows a certificate instead"),
-        ]);
-static DELETE: Spec = Spec::leaf("delete <user name>", "Deletes a user", |parsed| Box::pin(delete(parsed)));
-static GET: Spec =
-    Spec::leaf("get <user name> [options]", "Shows a user's roles", |parsed| Box::pin(get(parsed)))
-        .flags(&[Flag::bool("detail", "also what the roles may do")]);
+static ADD: Spec = Spec::leaf("add <user>[:password]", "Creates a user", |parsed| Box::pin(add(parsed)))
+    .long(
+        "Creates a user.
+
+The command prompts for a password unless the argument or a flag provides one, or --no-password is set.",
+    )
+    .flags(&[
+        INTERACTIVE,
+        Flag::text("new-user-password", "", "password of the new user"),
+        Flag::bool(
+            "no-password",
+            "create a user that cannot log in with a password, for use with a client certificate",
+        ),
+    ]);
+static DELETE: Spec = Spec::leaf("delete <user>", "Deletes a user", |parsed| Box::pin(delete(parsed)));
+static GET: Spec = Spec::leaf("get <user>", "Shows the roles of a user", |parsed| Box::pin(get(parsed)))
+    .flags(&[Flag::bool("detail", "also show the permissions of each role")]);
 static LIST: Spec = Spec::leaf("list", "Lists all users", |parsed| Box::pin(list(parsed)));
-static PASSWD: Spec = Spec::leaf("passwd <user name> [options]", "Changes a user's password", |parsed| {
-    Box::pin(passwd(parsed))
-})
-.flags(&[INTERACTIVE]);
-static GRANT_ROLE: Spec = Spec::leaf("grant-role <user name> <role name>", "Gives a user a role", |parsed| {
-    Box::pin(grant_role(parsed))
+static PASSWD: Spec =
+    Spec::leaf("passwd <user>", "Changes the password of a user", |parsed| Box::pin(passwd(parsed)))
+        .flags(&[INTERACTIVE]);
+static GRANT_ROLE: Spec =
+    Spec::leaf("grant-role <user> <role>", "Grants a role to a user", |parsed| Box::pin(grant_role(parsed)));
+static REVOKE_ROLE: Spec = Spec::leaf("revoke-role <user> <role>", "Revokes a role from a user", |parsed| {
+    Box::pin(revoke_role(parsed))
 });
-static REVOKE_ROLE: Spec =
-    Spec::leaf("revoke-role <user name> <role name>", "Takes a role from a user", |parsed| {
-        Box::pin(revoke_role(parsed))
-    });
 
 fn one_argument(parsed: &ParsedArgs, command: &str) -> Result<String, Exit> {
     match parsed.texts().as_slice() {

@@ -7,4 +7,7 @@ use crate::output::print;
 const LINES: &[u8] = b"etcdctl version: 3.7.4\nAPI version: 3.7\n";
 
 pub static SPEC: Spec =
-    Spec::leaf("version", "Shows the version", |_| Box::pin(async { print(LINES) })).group(Group::Utility);
+    Spec::leaf("version", "Shows the etcdctl and API versions that this client is compatible with", |_| {
+        Box::pin(async { print(LINES) })
+    })
+    .group(Group::Utility);

@@ -21,17 +21,30 @@ use crate::go::quote::quoted;
 use crate::output::{Printer, event_kind, print_error_line, print_line};
 
 pub static SPEC: Spec = Spec::leaf(
-    "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-    "Shows changes of keys as they happen",
+    "watch [key] [range_end] [-- command [argument...]]",
+    "Prints the changes to a key or a range as they happen",
     |parsed| Box::pin(watch(parsed)),
+)
+.long(
+    "Prints the changes to a key or a range as they happen.
+
+With range_end, the range is from key up to, but not including, range_end.
+The variables ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can replace these two arguments.
+
+A command after -- runs once for each event, with the variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY,
+ETCD_WATCH_VALUE and ETCD_WATCH_REVISION. If the command fails, the watch ends.",
 )
 .group(Group::KeyValue)
 .flags(&[
-    Flag::bool("interactive", "read what to watch from standard input, a line each").short('i'),
-    Flag::bool("prefix", "all keys that begin with the key"),
-    Flag::int("rev", "0", "revision to begin with (0: what comes next)"),
-    Flag::bool("prev-kv", "also what was there before each event"),
-    Flag::bool("progress-notify", "have the server tell how far it is, now and then"),
+    Flag::bool(
+        "interactive",
+        "read the commands \"watch [flags] <key> [range_end]\" and \"progress\" from standard input",
+    )
+    .short('i'),
+    Flag::bool("prefix", "watch all keys that start with <key>"),
+    Flag::int("rev", "0", "start at this revision (0: only future changes)"),
+    Flag::bool("prev-kv", "also print the previous value with each event"),
+    Flag::bool("progress-notify", "print the current revision periodically while there are no events"),
 ]);
 
 const BAD_NUMBER: &str = "bad number of arguments";

@@ -12,13 +12,22 @@ use crate::output::print_line;
 use crate::terminal;
 
 pub static SPEC: Spec =
-    Spec::leaf("datascale [options]", "What a load of keys costs a server in memory", |parsed| {
+    Spec::leaf("datascale", "Measures how much memory a member needs for a number of keys", |parsed| {
         Box::pin(datascale(parsed))
     })
-    .long("What a load of keys costs a server in memory. Of several endpoints the first is asked.")
+    .long(
+        "Measures how much memory a member needs for a number of keys.
+
+The test writes 10,000 (s), 100,000 (m), 1,000,000 (l) or 3,000,000 (xl) keys of 1 KiB each, including
+the value. It prints the growth of the first endpoint's resident memory, and deletes the keys.",
+    )
     .flags(&[
         LOAD,
-        Flag::text("prefix", "/etcdctl-check-datascale/", "what the check's keys begin with"),
+        Flag::text(
+            "prefix",
+            "/etcdctl-check-datascale/",
+            "prefix of the test keys; no existing key may have it",
+        ),
         AUTO_COMPACT,
         AUTO_DEFRAG,
     ]);

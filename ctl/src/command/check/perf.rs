@@ -16,16 +16,22 @@ use crate::output::print_line;
 use crate::signals::Signals;
 use crate::terminal;
 
-pub static SPEC: Spec =
-    Spec::leaf("perf [options]", "Whether the cluster keeps up with a load of writes", |parsed| {
-        Box::pin(perf(parsed))
-    })
-    .flags(&[
-        LOAD,
-        Flag::text("prefix", "/etcdctl-check-perf/", "what the check's keys begin with"),
-        AUTO_COMPACT,
-        AUTO_DEFRAG,
-    ]);
+pub static SPEC: Spec = Spec::leaf("perf", "Tests whether the cluster sustains a rate of writes", |parsed| {
+    Box::pin(perf(parsed))
+})
+.long(
+    "Tests whether the cluster sustains a rate of writes.
+
+For 60 seconds, the test sends 150 (s), 1,000 (m), 8,000 (l) or 15,000 (xl) puts per second, and then
+deletes its keys. It passes if no put fails, the throughput exceeds 90% of that rate, no put takes more
+than 500 ms, and the standard deviation of the latency is at most 100 ms. Otherwise the exit code is 1.",
+)
+.flags(&[
+    LOAD,
+    Flag::text("prefix", "/etcdctl-check-perf/", "prefix of the test keys; no existing key may have it"),
+    AUTO_COMPACT,
+    AUTO_DEFRAG,
+]);
 
 const DURATION_S: u64 = 60;
 const KEY_BYTES: usize = 256;

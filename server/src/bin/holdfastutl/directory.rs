@@ -19,25 +19,35 @@ const STORAGE_VERSION: (u32, u32) = (3, 7);
 /// Oldest version to which etcdutl migrates.
 const OLDEST_VERSION: (u32, u32) = (3, 5);
 
-const DATA_DIR: Flag =
-    Flag::text("data-dir", "", "data directory of a member that is not running (required)");
+const DATA_DIR: Flag = Flag::text("data-dir", "", "data directory of a stopped member (required)");
 
 pub static DEFRAG: Spec =
-    Spec::leaf("defrag", "Defragments a member's files (not needed for holdfast)", |parsed| {
+    Spec::leaf("defrag", "Has no effect, because Holdfast needs no defragmentation", |parsed| {
         Box::pin(async { defrag(parsed) })
     })
+    .long(
+        "Has no effect, because Holdfast needs no defragmentation.
+
+The command exists for scripts written for etcd. It only checks that the directory belongs to a stopped
+Holdfast member.",
+    )
     .flags(&[DATA_DIR]);
 
-pub static MIGRATE: Spec = Spec::leaf(
-    "migrate",
-    "Changes the storage version of a member's files (holdfast has only one)",
-    |parsed| Box::pin(async { migrate(parsed) }),
-)
-.flags(&[
-    DATA_DIR,
-    Flag::bool("force", "no effect, because there is only one version"),
-    Flag::text("target-version", "", "target storage version, as X.Y (required)"),
-]);
+pub static MIGRATE: Spec =
+    Spec::leaf("migrate", "Has no effect, because Holdfast has only one storage version", |parsed| {
+        Box::pin(async { migrate(parsed) })
+    })
+    .long(
+        "Has no effect, because Holdfast has only one storage version.
+
+The command exists for scripts written for etcd. It succeeds if the directory belongs to a stopped
+Holdfast member and the target version is 3.7.",
+    )
+    .flags(&[
+        DATA_DIR,
+        Flag::bool("force", "no effect"),
+        Flag::text("target-version", "", "storage version, as X.Y (required)"),
+    ]);
 
 fn defrag(parsed: &ParsedArgs) -> CommandResult {
     let path = required(parsed, &["data-dir"])?;

@@ -14,17 +14,23 @@ use holdfast_net::bolt::Source;
 
 use crate::{rescue, snapshot_file};
 
-pub static SPEC: Spec = Spec::leaf("hashkv <filename>", "Shows the hash of a file's history", |parsed| {
-    Box::pin(async { hashkv(parsed) })
-})
-.long(
-    "Shows the hash of a file's history, as etcd's members compute it (members of holdfast compute another one).
+pub static SPEC: Spec =
+    Spec::leaf("hashkv <filename>", "Shows a hash of the key-value history in a snapshot", |parsed| {
+        Box::pin(async { hashkv(parsed) })
+    })
+    .long(
+        "Shows a hash of the key-value history in a snapshot.
 
-The data directory of a stopped member is accepted in place of the file.
+The argument may also be the data directory of a stopped member. The hash is the one that etcd computes,
+so it differs from the hash that a running Holdfast member reports.
 
-The simple format contains, separated by commas: hash, last revision in it, compacted revision.",
-)
-.flags(&[Flag::int("rev", "0", "last revision to hash (0: the latest)"), Flag::bool("skip-hash-check", "accept what is whole of a damaged data directory"), rescue::SOURCE_WAL_DIR]);
+The simple format has these fields: hash, hash revision, compact revision.",
+    )
+    .flags(&[
+        Flag::int("rev", "0", "hash the history up to this revision (0: the latest)"),
+        Flag::bool("skip-hash-check", "use the intact part of a damaged data directory"),
+        rescue::SOURCE_WAL_DIR,
+    ]);
 
 fn hashkv(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();

@@ -10,11 +10,8 @@ use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
 use holdfast_server::disk::rescue::StoppedMember;
 
-pub const SOURCE_WAL_DIR: Flag = Flag::text(
-    "source-wal-dir",
-    "",
-    "directory of the stopped member's log, if its data directory does not lead there",
-);
+pub const SOURCE_WAL_DIR: Flag =
+    Flag::text("source-wal-dir", "", "WAL directory of the stopped member, if it was moved");
 
 /// Returns the data as a snapshot in memory, if `path` names the directory of a member. Prints what is damaged, lost or
 /// uncertain.

@@ -16,21 +16,35 @@ use serde_json::json;
 
 use crate::{rescue, snapshot_file, snapshot_restore};
 
-pub static SPEC: Spec =
-    Spec::holder("snapshot <subcommand>", "Snapshots of members", &[&snapshot_restore::SPEC, &STATUS]);
-
-static STATUS: Spec = Spec::leaf("status <filename>", "Shows the contents of a snapshot", |parsed| {
-    Box::pin(async { status(parsed) })
-})
+pub static SPEC: Spec = Spec::holder(
+    "snapshot <subcommand>",
+    "Inspects and restores snapshots",
+    &[&snapshot_restore::SPEC, &STATUS],
+)
 .long(
-    "Shows the contents of a snapshot, or of the data directory of a stopped member.
+    "Inspects and restores snapshots.
 
-The simple format contains, separated by commas: hash, revision, number of keys, size, storage version.
+To save a snapshot, use holdfastctl.",
+);
 
-A snapshot whose SHA-256 is wrong is refused, as by `snapshot restore`.",
+static STATUS: Spec = Spec::leaf(
+    "status <filename>",
+    "Shows the hash, revision, number of keys and size of a snapshot",
+    |parsed| Box::pin(async { status(parsed) }),
+)
+.long(
+    "Shows the hash, revision, number of keys and size of a snapshot.
+
+The argument may also be the data directory of a stopped member. A snapshot with a wrong SHA-256
+checksum is refused.
+
+The simple format has these fields: hash, revision, total keys, total size, storage version.",
 )
 .flags(&[
-    Flag::bool("skip-hash-check", "accept a wrong hash, or what is whole of a damaged data directory"),
+    Flag::bool(
+        "skip-hash-check",
+        "do not verify a snapshot's checksum; use the intact part of a damaged data directory",
+    ),
     rescue::SOURCE_WAL_DIR,
 ]);
 

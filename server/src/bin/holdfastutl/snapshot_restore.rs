@@ -16,29 +16,34 @@ use serde_json::{Value, json};
 use crate::{rescue, snapshot_file};
 
 pub static SPEC: Spec = Spec::leaf(
-    "restore <filename> --data-dir {output dir} [options]",
-    "Creates a data directory from a snapshot, or from the data directory of a stopped member",
+    "restore <filename>",
+    "Creates the data directory of a new member from a snapshot",
     |parsed| Box::pin(restore(parsed)),
 )
+.long(
+    "Creates the data directory of a new member from a snapshot.
+
+The argument may also be the data directory of a stopped member, which is only read.
+
+A restore creates a new cluster. Restore the same snapshot once for each member, with the same
+--initial-cluster and --initial-cluster-token. If clients keep revisions, as watchers and Kubernetes
+controllers do, set --bump-revision and --mark-compacted so that the revision does not go back.",
+)
 .flags(&[
-    Flag::uint("bump-revision", "0", "number to add to the revision"),
-    Flag::text("data-dir", "", "directory to create (default: NAME.etcd)"),
-    Flag::text(
-        "initial-advertise-peer-urls",
-        "http://localhost:2380",
-        "this member's peer URLs, at which the other members of the new cluster can connect",
-    ),
-    Flag::text("initial-cluster", "default=http://localhost:2380", "members of the new cluster"),
-    Flag::text("initial-cluster-token", "etcd-cluster", "token that distinguishes the new cluster from others"),
-    Flag::uint("initial-memory-map-size", "10737418240", "ignored"),
-    Flag::bool(
-        "mark-compacted",
-        "treat all revisions up to the new one as compacted (required with --bump-revision, and only valid with it)",
-    ),
+    Flag::uint("bump-revision", "0", "amount to add to the snapshot's revision (requires --mark-compacted)"),
+    Flag::text("data-dir", "", "data directory to create (default: <name>.etcd)"),
+    Flag::text("initial-advertise-peer-urls", "http://localhost:2380", "peer URLs of this member"),
+    Flag::text("initial-cluster", "default=http://localhost:2380", "all members, as name=peer-URL,..."),
+    Flag::text("initial-cluster-token", "etcd-cluster", "unique token of the new cluster"),
+    Flag::uint("initial-memory-map-size", "10737418240", "no effect"),
+    Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)"),
     Flag::text("name", "default", "name of this member"),
-    Flag::bool("skip-hash-check", "accept a file without a hash, or what is whole of a damaged data directory"),
+    Flag::bool(
+        "skip-hash-check",
+        "do not verify a snapshot's checksum; use the intact part of a damaged data directory",
+    ),
     rescue::SOURCE_WAL_DIR,
-    Flag::text("wal-dir", "", "directory of the new log, if it is outside of the new data directory"),
+    Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)"),
 ]);
 
 async fn restore(parsed: &ParsedArgs) -> CommandResult {

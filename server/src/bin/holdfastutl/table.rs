@@ -10,13 +10,17 @@ use crate::{directory, hashkv, snapshot};
 /// The output of `version`, which is that of etcdutl, because scripts read it.
 const VERSION_LINES: &[u8] = b"etcdutl version: 3.7.4\nAPI version: 3.7\n";
 
-pub static ROOT: Spec = Spec::holder("etcdutl", "A tool for the files of etcd members.", COMMANDS)
-    .persistent_flags(&[
-        Flag::duration("timeout", "10s", "how long to wait for the lock on a member's files (0: no limit)"),
-        Flag::text("write-out", "simple", "output format (fields, json, protobuf, simple, table)")
-            .short('w')
-            .values(&["fields", "json", "protobuf", "simple", "table"]),
-    ]);
+pub static ROOT: Spec = Spec::holder(
+    "etcdutl",
+    "An offline tool for snapshots and for the data directories of stopped members.",
+    COMMANDS,
+)
+.persistent_flags(&[
+    Flag::duration("timeout", "10s", "no effect; a data directory that is in use is refused at once"),
+    Flag::text("write-out", "simple", "output format: fields, json, protobuf, simple or table")
+        .short('w')
+        .values(&["fields", "json", "protobuf", "simple", "table"]),
+]);
 
 const COMMANDS: &[&Spec] = &[
     &directory::DEFRAG,
@@ -30,4 +34,6 @@ const COMMANDS: &[&Spec] = &[
 ];
 
 static VERSION: Spec =
-    Spec::leaf("version", "Shows the version", |_| Box::pin(async { print(VERSION_LINES) }));
+    Spec::leaf("version", "Shows the etcdutl and API versions that this tool is compatible with", |_| {
+        Box::pin(async { print(VERSION_LINES) })
+    });
