@@ -21,9 +21,9 @@ const WITHIN: Duration = Duration::from_secs(300);
 async fn caught_up(joining: &Server, endpoint: &str) {
     let started = Instant::now();
     loop {
-        let goal = status(endpoint).await.map_or(u64::MAX, |status| status.raft_applied_index);
+        let target = status(endpoint).await.map_or(u64::MAX, |status| status.raft_applied_index);
         tokio::time::sleep(POLL_INTERVAL).await;
-        if status(&joining.endpoint()).await.is_ok_and(|status| status.raft_applied_index >= goal) {
+        if status(&joining.endpoint()).await.is_ok_and(|status| status.raft_applied_index >= target) {
             return;
         }
         assert!(started.elapsed() < WITHIN, "the new member does not catch up:\n{}", joining.log_tail());

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::path::PathBuf;
 
+mod page;
 mod plot;
 mod rows;
 #[cfg(test)]
 mod tests;
 
-use rows::{Goal, INTRODUCTION, Row, SECTIONS, Section};
-
 pub const OURS: &str = "holdfast";
 pub const ETCD: &str = "etcd";
 /// What the machine could do at best, measured with a server that does nothing else.
 pub const LIMIT: &str = "limit";
+
+/// Stands in the place of a figure, in the line that has the commit of a benchmark.
+const COMMIT: &str = "commit";
 
 /// A figure of a benchmark, for one program.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,9 +27,13 @@ struct Key {
 
 /// The values of all runs.
 #[derive(Debug, Default)]
-pub struct Results(BTreeMap<Key, Vec<f64>>);
+pub struct Results {
+    values: BTreeMap<Key, Vec<f64>>,
+    /// The commit at which each benchmark was recorded, if it is known.
+    commits: BTreeMap<String, String>,
+}
 
-/// Our figure divided by that of etcd.
+/// The figure of one server divided by that of the other.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Ratio {
     /// Of the medians.
@@ -42,13 +47,16 @@ impl Results {
     pub const FILE: &str = "figures.tsv";
 
     /// Shape: a line for each figure and program, with the values of all runs: `bench figure program value value...`,
-    /// separated by tabs.
+    /// separated by tabs. Then a line `bench commit hash` for each benchmark whose commit is known.
     pub fn parse(text: &str) -> Result<Results, String> {
         let mut results = Results::default();
         for line in text.lines() {
             let mut fields = line.split('\t');
             let mut next = || fields.next().ok_or(format!("a field is missing: {line}"));
             let (bench, figure, program) = (next()?, next()?, next()?);
+            if figure == COMMIT {
+                results.commits.insert(bench.to_owned(), program.to_owned());
+            }
             for value in fields {
                 let value = value.parse().map_err(|_| format!("{value} is not a number: {line}"))?;
                 results.add(bench, figure, program, value);
@@ -59,10 +67,13 @@ impl Results {
 
     pub fn to_text(&self) -> String {
         let mut text = String::new();
-        for (Key { bench, figure, program }, values) in &self.0 {
+        for (Key { bench, figure, program }, values) in &self.values {
             write!(text, "{bench}\t{figure}\t{program}").expect("a string");
             values.iter().for_each(|value| write!(text, "\t{value}").expect("a string"));
             text.push('\n');
+        }
+        for (bench, commit) in &self.commits {
+            writeln!(text, "{bench}\t{COMMIT}\t{commit}").expect("a string");
         }
         text
     }
@@ -70,18 +81,24 @@ impl Results {
     /// Adds the value of a run as the file stores it, so that the page is the same after the file was read again.
     pub fn add(&mut self, bench: &str, figure: &str, program: &str, value: f64) {
         let [bench, figure, program] = [bench, figure, program].map(str::to_owned);
-        self.0.entry(Key { bench, figure, program }).or_default().push(rounded(value));
+        self.values.entry(Key { bench, figure, program }).or_default().push(rounded(value));
     }
 
-    /// Replaces the results of all benchmarks that `newer` contains.
-    pub fn update(&mut self, newer: Results) {
-        self.0.retain(|old, _| !newer.0.keys().any(|new| new.bench == old.bench));
-        self.0.extend(newer.0);
+    /// Replaces the results of all benchmarks that `newer` contains, which were measured at `commit`.
+    pub fn update(&mut self, newer: Results, commit: Option<&str>) {
+        for Key { bench, .. } in newer.values.keys() {
+            self.values.retain(|old, _| old.bench != *bench);
+            match commit {
+                Some(commit) => self.commits.insert(bench.clone(), commit.to_owned()),
+                None => self.commits.remove(bench),
+            };
+        }
+        self.values.extend(newer.values);
     }
 
     fn values(&self, bench: &str, figure: &str, program: &str) -> &[f64] {
         let [bench, figure, program] = [bench, figure, program].map(str::to_owned);
-        self.0.get(&Key { bench, figure, program }).map_or(&[], Vec::as_slice)
+        self.values.get(&Key { bench, figure, program }).map_or(&[], Vec::as_slice)
     }
 
     fn median(&self, bench: &str, figure: &str, program: &str) -> Option<f64> {
@@ -91,10 +108,11 @@ impl Results {
         Some(middle.into_iter().map(|at| values[at]).sum::<f64>() / 2.0)
     }
 
+    /// Our figure divided by that of etcd.
     fn ratio(&self, bench: &str, figure: &str) -> Option<Ratio> {
         let median = self.median(bench, figure, OURS)? / self.median(bench, figure, ETCD)?;
         let (ours, theirs) = (self.values(bench, figure, OURS), self.values(bench, figure, ETCD));
-        // Differences can be negative, and have no meaningful ratio.
+        // A count, such as that of elections, can be zero.
         if ours.iter().chain(theirs).any(|value| *value <= 0.0) {
             return None;
         }
@@ -123,57 +141,12 @@ impl Results {
         }
         line
     }
-
-    /// All files of the report with their paths, relative to `docs`.
-    pub fn files(&self) -> Vec<(PathBuf, String)> {
-        let mut page = INTRODUCTION.to_owned();
-        let mut files = vec![(PathBuf::from(Results::FILE), self.to_text())];
-        for section in SECTIONS {
-            let plot = format!("img/figures-{}.svg", section.name);
-            write!(page, "\n## {}\n\n![Ratios to etcd]({plot})\n\n", section.title).expect("a string");
-            self.table(section, &mut page);
-            files.push((plot.into(), plot::plot(self, section)));
-        }
-        files.push(("figures.md".into(), page));
-        files
-    }
-
-    fn table(&self, section: &Section, page: &mut String) {
-        page.push_str(
-            "| | Holdfast | etcd | ratio | goal | limit |\n| --- | --- | --- | --- | --- | --- |\n",
-        );
-        for row in section.rows {
-            let cell = |program| self.median(row.bench, row.figure, program).map_or(String::new(), number);
-            let ratio = self.ratio(row.bench, row.figure).map_or(String::new(), |ratio| ratio.to_text());
-            let goal = match self.is_missed(row) {
-                true => format!("**{}**", row.goal),
-                false => row.goal.to_string(),
-            };
-            let (label, ours, etcd, limit) = (row.label, cell(OURS), cell(ETCD), cell(LIMIT));
-            writeln!(page, "| {label} | {ours} | {etcd} | {ratio} | {goal} | {limit} |").expect("a string");
-        }
-    }
-
-    fn is_missed(&self, row: &Row) -> bool {
-        let ours = self.median(row.bench, row.figure, OURS);
-        let ratio = self.ratio(row.bench, row.figure).map(|ratio| ratio.median);
-        match row.goal {
-            Goal::None => false,
-            Goal::AtMost(value) => ours.is_some_and(|ours| ours > value),
-            Goal::AtLeast(value) => ours.is_some_and(|ours| ours < value),
-            Goal::ShareAtMost(share) => ratio.is_some_and(|ratio| ratio > share),
-            Goal::TimesAtLeast(times) => ratio.is_some_and(|ratio| ratio < times),
-        }
-    }
 }
 
 impl Ratio {
-    fn to_text(self) -> String {
-        let Ratio { median, span: (low, high) } = self;
-        match low == high {
-            true => format!("{median:.2}x"),
-            false => format!("{median:.2}x ({low:.2}–{high:.2})"),
-        }
+    fn inverse(self) -> Ratio {
+        let (low, high) = self.span;
+        Ratio { median: 1.0 / self.median, span: (1.0 / high, 1.0 / low) }
     }
 }
 
@@ -184,12 +157,13 @@ fn number(value: f64) -> String {
         size if size >= 10.0 => 1,
         _ => 2,
     };
-    let text = format!("{value:.decimals$}");
-    let (whole, rest) = text.split_at(text.find('.').unwrap_or(text.len()));
-    match whole.len() {
-        4.. => format!("{},{}{rest}", &whole[..whole.len() - 3], &whole[whole.len() - 3..]),
-        _ => text,
+    let mut text = format!("{value:.decimals$}");
+    let mut at = text.find('.').unwrap_or(text.len());
+    while at > 3 {
+        at -= 3;
+        text.insert(at, ',');
     }
+    text
 }
 
 /// The value with five digits, which is more than any measurement can repeat.

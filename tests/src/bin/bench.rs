@@ -113,7 +113,7 @@ enum Bench {
     Watchers,
     /// A RangeStream of all keys, and the server's memory meanwhile.
     Stream,
-    /// Gets of a user with 1,000 roles of ten ranges each, and of one with a single range.
+    /// Gets of a user with 1,000 roles of ten ranges each, and of root.
     Rights,
     /// Puts alone, and while 1,000 clients log in.
     Logins,
@@ -252,11 +252,7 @@ async fn watchers(server: &Server, cli: &Cli) -> Figures {
     let watchers = Watchers::start(&server.endpoint(), cli.watchers).await;
     let watched = us_a_call(puts(server, cli).await);
     drop(watchers);
-    vec![
-        ("CPU us/put, alone", alone),
-        ("CPU us/put, watched", watched),
-        ("CPU raised by %", 100.0 * (watched / alone - 1.0)),
-    ]
+    vec![("CPU us/put, alone", alone), ("CPU us/put, watched", watched)]
 }
 
 async fn three(program: &Program, cli: &Cli, parent: &Path) -> Figures {
@@ -453,11 +449,7 @@ async fn rights(server: &Server, cli: &Cli) -> Figures {
     let [root, user] = with_users(&mut Client::new(&server.endpoint()), "ann", RANGES).await;
     let as_root = get_as(server, cli, root, RANGES).await;
     let as_user = get_as(server, cli, user, RANGES).await;
-    vec![
-        ("CPU us/get, root", as_root),
-        ("CPU us/get, 10,000 ranges", as_user),
-        ("raised by us", as_user - as_root),
-    ]
+    vec![("CPU us/get, root", as_root), ("CPU us/get, 10,000 ranges", as_user)]
 }
 
 /// A real etcd times out under some loads. The latency counts, and the load continues.
@@ -533,12 +525,20 @@ async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut 
     }
 }
 
+/// The commit of the workspace, if git reports it.
+fn current_commit() -> Option<String> {
+    let mut git = std::process::Command::new("git");
+    git.args(["rev-parse", "--short=8", "HEAD"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    let output = git.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
 /// Replaces the results of the same benchmarks in `docs`, and writes the page and its plots.
-fn write_report(newer: Results) {
+fn write_report(newer: Results, commit: Option<&str>) {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let stored = std::fs::read_to_string(docs.join(Results::FILE)).unwrap_or_default();
     let mut results = Results::parse(&stored).unwrap_or_else(|error| panic!("{}: {error}", Results::FILE));
-    results.update(newer);
+    results.update(newer, commit);
     for (path, text) in results.files() {
         let path = docs.join(path);
         std::fs::write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -564,11 +564,13 @@ async fn main() {
         eprintln!("this build is not optimised, so its figures are meaningless");
     }
     println!("medians of {} runs, {} keys, {} s loops", cli.runs, cli.keys, cli.seconds);
+    // A build that `--server` names may be of any commit.
+    let commit = current_commit().filter(|_| cli.server.is_none());
     for &bench in &cli.benches {
         let mut results = Results::default();
         run_bench(bench, &programs, &cli, &mut results).await;
         if cli.write {
-            write_report(results);
+            write_report(results, commit.as_deref());
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::fmt::Write;
 
-use super::rows::{Goal, Row, Section};
+use super::rows::{Row, Section};
 use super::{Ratio, Results};
 
 const WIDTH: f64 = 900.0;
-const LEFT: f64 = 430.0;
+const LEFT: f64 = 330.0;
 const RIGHT: f64 = 60.0;
 const TOP: f64 = 40.0;
 const ROW_HEIGHT: f64 = 22.0;
@@ -26,14 +26,8 @@ fn x(cost: f64) -> f64 {
     LEFT + (share + 1.0) / 2.0 * (WIDTH - LEFT - RIGHT)
 }
 
-/// A ratio as a cost, of which less is better.
-fn cost(row: &Row, ratio: f64) -> f64 {
-    if row.is_higher_better() { 1.0 / ratio } else { ratio }
-}
-
 pub fn plot(results: &Results, section: &Section) -> String {
-    let rows: Vec<(&Row, Ratio)> =
-        section.rows.iter().filter_map(|row| Some((row, results.ratio(row.bench, row.figure)?))).collect();
+    let rows: Vec<(Row, Ratio)> = section.rows().filter_map(|row| Some((row, results.cost(row)?))).collect();
     let bottom = TOP + ROW_HEIGHT * rows.len() as f64;
     let mut svg = String::new();
     let mut put = |element: std::fmt::Arguments<'_>| writeln!(svg, "{element}").expect("a string");
@@ -50,20 +44,14 @@ pub fn plot(results: &Results, section: &Section) -> String {
         put(format_args!(r#"<path d="M{x:.1} {TOP}V{bottom}" stroke="{colour}"/>"#));
         put(format_args!(r#"<text x="{x:.1}" y="32" fill="{AXIS}" text-anchor="middle">{name}</text>"#));
     }
-    for (at, (row, ratio)) in rows.iter().enumerate() {
+    for (at, &(row, Ratio { median, span: (low, high) })) in rows.iter().enumerate() {
         let y = TOP + ROW_HEIGHT * (at as f64 + 0.5);
-        let (median, span) =
-            (cost(row, ratio.median), [ratio.span.0, ratio.span.1].map(|end| cost(row, end)));
         let colour = if median <= 1.0 { BETTER } else { WORSE };
         let (label, text_y) = (row.label.replace('&', "&amp;").replace('<', "&lt;"), y + 4.0);
         put(format_args!(r#"<text x="{}" y="{text_y}" text-anchor="end">{label}</text>"#, LEFT - 10.0));
-        let [from, to] = span.map(x);
+        let [from, to] = [low, high].map(x);
         put(format_args!(r#"<path d="M{from:.1} {y}H{to:.1}" stroke="{colour}" stroke-width="3"/>"#));
         put(format_args!(r#"<circle cx="{:.1}" cy="{y}" r="4.5" fill="{colour}"/>"#, x(median)));
-        if let Goal::ShareAtMost(goal) | Goal::TimesAtLeast(goal) = row.goal {
-            let (goal, top) = (x(cost(row, goal)), y - 7.0);
-            put(format_args!(r#"<path d="M{goal:.1} {top}v14" stroke="black" stroke-dasharray="2"/>"#));
-        }
     }
     svg.push_str("</svg>\n");
     svg

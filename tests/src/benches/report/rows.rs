@@ -1,258 +1,336 @@
-//! What the page of figures shows, and the goals.
-
-use std::fmt;
+//! What the page of figures shows: the benchmarks, their methods, and the labels of their figures.
 
 /// A part of the page.
 pub struct Section {
     /// Part of the name of its plot.
     pub name: &'static str,
     pub title: &'static str,
-    pub rows: &'static [Row],
+    pub benchmarks: &'static [Benchmark],
+}
+
+/// A benchmark of `cargo bench-all`.
+pub struct Benchmark {
+    pub name: &'static str,
+    /// What it does with the default flags.
+    pub method: &'static str,
+    /// The name of each figure in the stored results, and its label on the page. No label occurs twice.
+    pub figures: &'static [(&'static str, &'static str)],
 }
 
 /// A line of a table.
+#[derive(Clone, Copy)]
 pub struct Row {
     pub bench: &'static str,
     pub figure: &'static str,
     pub label: &'static str,
-    pub goal: Goal,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Goal {
-    None,
-    /// At most this value, in the unit of the figure.
-    AtMost(f64),
-    /// At least this value.
-    AtLeast(f64),
-    /// At most this share of etcd's figure.
-    ShareAtMost(f64),
-    /// At least this many times etcd's figure.
-    TimesAtLeast(f64),
+impl Section {
+    pub fn rows(&self) -> impl Iterator<Item = Row> {
+        self.benchmarks.iter().flat_map(Benchmark::rows)
+    }
 }
 
-impl fmt::Display for Goal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Goal::None => Ok(()),
-            Goal::AtMost(value) | Goal::AtLeast(value) => write!(f, "{value}"),
-            Goal::ShareAtMost(ratio) | Goal::TimesAtLeast(ratio) => write!(f, "{ratio}x"),
-        }
+impl Benchmark {
+    pub fn rows(&self) -> impl Iterator<Item = Row> {
+        self.figures.iter().map(|&(figure, label)| Row { bench: self.name, figure, label })
     }
 }
 
 impl Row {
     /// Whether a higher figure is better: a number of calls per second or for each flush, or a remaining rate.
-    pub fn is_higher_better(&self) -> bool {
+    pub fn is_higher_better(self) -> bool {
         self.figure.contains("/s")
             || ["puts a durable write", "share of the rate alone"].contains(&self.figure)
     }
 }
 
-const fn row(bench: &'static str, figure: &'static str, label: &'static str, goal: Goal) -> Row {
-    Row { bench, figure, label, goal }
-}
-
 /// Describes the machine on which the stored results were measured: change it with them.
 pub const INTRODUCTION: &str = "# Figures
 
-`cargo bench-all --write` measures Holdfast and etcd 3.7.4 alternately, and writes this page; `cargo bench-all --write put get` renews two of the
-benchmarks. [Where the time goes](costs.md) explains the main ones.
+This page compares Holdfast with etcd 3.7.4. `cargo bench-all --write` runs all benchmarks and writes the page, and
+`cargo bench-all --write put get` renews two of them. [Where the time goes](costs.md) explains the main results.
 
-The machine is a VM with 2 cores, 24 GiB and ext4, and the clients use the same cores. Milliseconds depend on the disk and on other load, so compare
-ratios and CPU time. The figures are medians of all runs, whose values are in [figures.tsv](figures.tsv). In brackets are the lowest and the highest
-ratio of two runs that followed each other; without brackets, there was a single run.
+## Method
 
-**Bold** goals are missed. A limit is the figure of a server that only returns constant responses and, for a write, flushes a block. In the plots, a bar
-is the span of the ratios, and a dashed line the goal.
+- The machine is a Linux VM with 2 cores, 24 GiB of memory and ext4. All members and clients share these cores.
+  Latencies depend on the disk and on other load, so ratios and CPU time carry over best to other machines.
+- The servers take turns, each with an empty data directory and a quota that no benchmark reaches. A figure is the
+  median of all runs, whose values are in [figures.tsv](figures.tsv). A single run shows only large differences.
+- Unless stated otherwise, there is one member, and 64 clients on 10 connections send requests for 5 seconds. Each
+  client waits for a response before its next request. Keys have 36 bytes, values 256, and gets are linearizable.
+- *CPU* is the user and system time of the server. *Memory* is its resident set. For etcd, that includes the pages of
+  its mapped database file, which the kernel can evict.
+- *Better* names the server with the better median, and the factor. In brackets are the lowest and the highest factor
+  of two consecutive runs; under 1, the other server won that pair. The bars in the plots show the same span.
+- *No-op* is a server that returns constant responses and, for writes, flushes one block. It shows how much of a figure
+  is due to the machine, the clients and gRPC.
+- The list after each table has the workloads, and the commit at which each result was recorded.
 ";
 
 pub const SECTIONS: &[Section] = &[
-    Section {
-        name: "requests",
-        title: "Requests",
-        rows: &[
-            row("clients", "1 client: p50 ms", "write, 1 client: median, ms", Goal::ShareAtMost(0.7)),
-            row("put", "calls/s", "writes a second, 64 clients", Goal::TimesAtLeast(3.0)),
-            row("put", "server CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.24)),
-            row("put", "puts a durable write", "– writes in one flush", Goal::None),
-            row(
-                "clients",
-                "1,000 clients: puts/s",
-                "writes a second, 1,000 clients",
-                Goal::TimesAtLeast(3.0),
-            ),
-            row("clients", "1,000 clients: CPU us/put", "– CPU for each, µs", Goal::ShareAtMost(0.24)),
-            row(
-                "core",
-                "puts/s",
-                "writes a second of the core alone, without network and disk",
-                Goal::AtLeast(500_000.0),
-            ),
-            row("get", "calls/s", "reads a second, 64 clients, 10 connections", Goal::TimesAtLeast(3.0)),
-            row("get", "server CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.27)),
-            row("connection", "gets/s", "reads a second, 64 clients, 1 connection", Goal::TimesAtLeast(2.0)),
-            row("connection", "CPU us/get", "– CPU for each, µs", Goal::ShareAtMost(0.27)),
-            row("range", "1,000 keys: calls/s", "reads of 1,000 keys a second", Goal::TimesAtLeast(3.0)),
-            row("range", "1,000 keys: CPU us/call", "– CPU for each, µs", Goal::ShareAtMost(0.12)),
-            row("range", "page of all: calls/s", "– as a page of 1M keys, with their count", Goal::None),
-            row("large", "server CPU ms/read", "CPU for a read of 5 MB, ms", Goal::None),
-            row(
-                "large",
-                "put to event p99 ms",
-                "– write to event on that connection, p99, ms",
-                Goal::AtMost(150.0),
-            ),
-            row("others", "CPU us/txn", "CPU for a transaction, µs", Goal::ShareAtMost(0.22)),
-            row("others", "CPU us/lease grant", "CPU for a new lease, µs", Goal::ShareAtMost(0.22)),
-            row("others", "CPU us/keep-alive", "CPU for the renewal of a lease, µs", Goal::ShareAtMost(0.3)),
-            row(
-                "events",
-                "CPU us/event, one key",
-                "CPU for an event, 1,000 watchers of one key, µs",
-                Goal::ShareAtMost(0.12),
-            ),
-            row(
-                "events",
-                "CPU us/event, 1,000 prefixes",
-                "CPU for an event, 1,000 watched prefixes, µs",
-                Goal::ShareAtMost(0.2),
-            ),
-            row(
-                "watchers",
-                "CPU raised by %",
-                "CPU that 10,000 watchers of other keys add to a write, %",
-                Goal::AtMost(10.0),
-            ),
-            row(
-                "rights",
-                "raised by us",
-                "CPU that a user with 1,000 roles adds to a read by root, µs",
-                Goal::AtMost(5.0),
-            ),
-        ],
-    },
-    Section {
-        name: "clusters",
-        title: "Clusters",
-        rows: &[
-            row("three", "puts/s", "writes a second, three members, 64 clients", Goal::None),
-            row("three", "put p50 ms", "– median, ms", Goal::None),
-            row(
-                "three",
-                "CPU us/put, 3 servers",
-                "– CPU of all members for each, µs",
-                Goal::ShareAtMost(0.45),
-            ),
-            row("three", "CPU us/get, 3 servers", "CPU for a linearizable read, µs", Goal::ShareAtMost(0.65)),
-            row("kubernetes", "p50 ms", "writes of 500 Kubernetes nodes: median, ms", Goal::None),
-            row("kubernetes", "p99 ms", "– p99, ms", Goal::None),
-            row("kubernetes", "p99.9 ms", "– p99.9, ms", Goal::ShareAtMost(0.5)),
-            row(
-                "kubernetes",
-                "look-up p99 ms",
-                "– reads of the revision meanwhile: p99, ms",
-                Goal::ShareAtMost(0.5),
-            ),
-            row("kubernetes", "server CPU s", "– CPU in a minute, s", Goal::None),
-            row("kubernetes", "MB written", "– written in a minute, MB", Goal::ShareAtMost(0.6)),
-            row("tls", "CPU us/put", "CPU for a write with TLS, µs", Goal::None),
-            row("tls", "CPU us/get", "– for a linearizable read, µs", Goal::None),
-            row("tls", "CPU us/connection", "– for a new connection, µs", Goal::None),
-            row(
-                "far",
-                "20 ms: put p50 less 40 ms",
-                "write, members 20 ms apart: median minus a round trip, ms",
-                Goal::None,
-            ),
-            row("far", "20 ms: same, 64 clients", "– with 64 clients, ms", Goal::None),
-            row(
-                "far",
-                "80 ms: put p50 less 160 ms",
-                "write, members 80 ms apart: median minus a round trip, ms",
-                Goal::None,
-            ),
-            row("far", "80 ms: same, 64 clients", "– with 64 clients, ms", Goal::None),
-            row(
-                "killed",
-                "ms to a put, median of 20",
-                "leader killed: median time without writes, ms",
-                Goal::None,
-            ),
-            row("killed", "ms to a put, worst of 20", "– worst of 20, ms", Goal::AtMost(2000.0)),
-            row(
-                "stopped",
-                "ms without puts, median",
-                "leader stopped (SIGTERM): median time without writes, ms",
-                Goal::None,
-            ),
-            row("stopped", "ms without puts, worst", "– worst of 20, ms", Goal::AtMost(500.0)),
-            row("joined", "s to catch up", "a fourth member joins three with 1M keys, s", Goal::AtMost(15.0)),
-            row("joined", "puts/s, meanwhile", "– writes a second meanwhile", Goal::None),
-            row("joined", "share of the rate alone", "– as a share of those before", Goal::AtLeast(0.5)),
-        ],
-    },
+    Section { name: "requests", title: "Requests", benchmarks: REQUESTS },
+    Section { name: "clusters", title: "Clusters", benchmarks: CLUSTERS },
     Section {
         name: "large-operations",
         title: "Large operations, and requests meanwhile",
-        rows: &[
-            row("compact", "wall ms", "compaction of 1M old revisions, ms", Goal::AtMost(3000.0)),
-            row("compact", "worst get ms meanwhile", "– worst read meanwhile, ms", Goal::AtMost(50.0)),
-            row("compact", "worst put ms meanwhile", "– worst write meanwhile, ms", Goal::AtMost(50.0)),
-            row(
-                "revoke",
-                "worst get ms meanwhile",
-                "end of a lease with 100,000 keys: worst read, ms",
-                Goal::AtMost(50.0),
-            ),
-            row("revoke", "worst put ms meanwhile", "– worst write, ms", Goal::AtMost(50.0)),
-            row(
-                "delete",
-                "worst get ms meanwhile",
-                "deletion of 1M keys in one request: worst read, ms",
-                Goal::AtMost(50.0),
-            ),
-            row("delete", "worst put ms meanwhile", "– worst write of another key, ms", Goal::AtMost(50.0)),
-            row("stream", "wall ms", "RangeStream of 1M keys, ms", Goal::None),
-            row("stream", "RSS MB grown by", "– added memory, MB", Goal::AtMost(64.0)),
-            row(
-                "snapshot",
-                "put p99 ms, meanwhile",
-                "p99 of a write during snapshots of 1M keys, ms",
-                Goal::None,
-            ),
-            row("snapshot", "ratio", "– divided by that without snapshots", Goal::AtMost(2.0)),
-            row(
-                "logins",
-                "put p99 ms, meanwhile",
-                "p99 of a write while 1,000 clients log in, ms",
-                Goal::None,
-            ),
+        benchmarks: LARGE_OPERATIONS,
+    },
+    Section { name: "memory", title: "Memory and restarts", benchmarks: MEMORY },
+];
+
+const REQUESTS: &[Benchmark] = &[
+    Benchmark {
+        name: "put",
+        method: "Clients put new keys.",
+        figures: &[
+            ("calls/s", "puts per second"),
+            ("server CPU us/call", "CPU per put, µs"),
+            ("puts a durable write", "puts per flush"),
         ],
     },
-    Section {
-        name: "memory",
-        title: "Memory and restarts",
-        rows: &[
-            row("idle", "RSS MB", "memory of an idle member, MB", Goal::AtMost(20.0)),
-            row("memory", "RSS MB full", "– with 1M keys of 256 bytes, MB", Goal::ShareAtMost(0.4)),
-            row("memory", "RSS MB overwritten", "– after three overwrites, MB", Goal::ShareAtMost(1.0)),
-            row("memory", "RSS MB compacted", "– after a compaction, MB", Goal::ShareAtMost(0.4)),
-            row(
-                "restart",
-                "ms to first read, after",
-                "kill -9 to the first read: right after a checkpoint, ms",
-                Goal::AtMost(500.0),
-            ),
-            row(
-                "restart",
-                "ms to first read, before",
-                "– just before the next one, the worst moment, ms",
-                Goal::AtMost(500.0),
-            ),
-            row("restart", "peak RSS MB, before", "– most memory during that start, MB", Goal::None),
-            row("tenfold", "RSS MB", "memory with 10M keys, MB", Goal::ShareAtMost(0.4)),
-            row("tenfold", "ms to first read", "– kill -9 to the first read, ms", Goal::AtMost(1000.0)),
+    Benchmark {
+        name: "clients",
+        method: "One client puts keys, and then 1,000 clients on 100 connections do.",
+        figures: &[
+            ("1 client: p50 ms", "put latency, 1 client, median, ms"),
+            ("1,000 clients: puts/s", "puts per second, 1,000 clients"),
+            ("1,000 clients: CPU us/put", "CPU per put, 1,000 clients, µs"),
         ],
+    },
+    Benchmark {
+        name: "core",
+        method: "The core applies 1M puts in batches of 64, without network and disk.",
+        figures: &[("puts/s", "puts per second, core alone")],
+    },
+    Benchmark {
+        name: "get",
+        method: "Clients read single keys out of 10,000.",
+        figures: &[("calls/s", "gets per second"), ("server CPU us/call", "CPU per get, µs")],
+    },
+    Benchmark {
+        name: "connection",
+        method: "Clients read single keys over one shared connection.",
+        figures: &[
+            ("gets/s", "gets per second, 1 connection"),
+            ("CPU us/get", "CPU per get, 1 connection, µs"),
+        ],
+    },
+    Benchmark {
+        name: "range",
+        method: "Ten clients read 1,000 of 1M keys. A page is a range to the last key with a limit of \
+                 1,000, for which the server also counts all remaining keys.",
+        figures: &[
+            ("1,000 keys: calls/s", "ranges of 1,000 keys per second"),
+            ("1,000 keys: CPU us/call", "CPU per range of 1,000 keys, µs"),
+            ("page of all: calls/s", "pages of 1,000 keys per second"),
+        ],
+    },
+    Benchmark {
+        name: "large",
+        method: "Ten clients read 5 MB ranges over a connection that also carries a watch. The delay is the \
+                 time from a put to its event on that watch.",
+        figures: &[
+            ("server CPU ms/read", "CPU per range of 5 MB, ms"),
+            ("put to event p50 ms", "watch delay during 5 MB reads, median, ms"),
+            ("put to event p99 ms", "watch delay during 5 MB reads, p99, ms"),
+        ],
+    },
+    Benchmark {
+        name: "others",
+        method: "Clients create keys with transactions, then grant leases, and then renew one lease each.",
+        figures: &[
+            ("CPU us/txn", "CPU per transaction, µs"),
+            ("CPU us/lease grant", "CPU per lease grant, µs"),
+            ("CPU us/keep-alive", "CPU per lease renewal, µs"),
+        ],
+    },
+    Benchmark {
+        name: "events",
+        method: "One client writes a key that has 1,000 watchers. Then 64 clients write under 1,000 \
+                 prefixes with one watcher each. The CPU time includes the puts.",
+        figures: &[
+            ("CPU us/event, one key", "CPU per event, 1,000 watchers of a key, µs"),
+            ("CPU us/event, 1,000 prefixes", "CPU per event, 1,000 watched prefixes, µs"),
+        ],
+    },
+    Benchmark {
+        name: "watchers",
+        method: "Clients put keys, first without watchers and then with 10,000 watchers of other keys.",
+        figures: &[
+            ("CPU us/put, alone", "CPU per put, no watchers, µs"),
+            ("CPU us/put, watched", "CPU per put, 10,000 idle watchers, µs"),
+        ],
+    },
+    Benchmark {
+        name: "rights",
+        method: "With authentication, clients read a missing key as root, and then as a user with 1,000 \
+                 roles of ten ranges each.",
+        figures: &[
+            ("CPU us/get, root", "CPU per get as root, µs"),
+            ("CPU us/get, 10,000 ranges", "CPU per get with 1,000 roles, µs"),
+        ],
+    },
+    Benchmark {
+        name: "tls",
+        method: "Clients with certificates put and get keys over TLS. Then 500 connections are opened for \
+                 one get each.",
+        figures: &[
+            ("CPU us/put", "CPU per put with TLS, µs"),
+            ("CPU us/get", "CPU per get with TLS, µs"),
+            ("CPU us/connection", "CPU per new TLS connection, µs"),
+        ],
+    },
+    Benchmark {
+        name: "kubernetes",
+        method: "For a minute, clients imitate an API server: 500 nodes renew their lease objects every 10 \
+                 seconds, ten new pods per second are written four times each, and the revision is read \
+                 every 20 ms.",
+        figures: &[
+            ("p50 ms", "Kubernetes writes, median, ms"),
+            ("p99 ms", "Kubernetes writes, p99, ms"),
+            ("p99.9 ms", "Kubernetes writes, p99.9, ms"),
+            ("look-up p99 ms", "Kubernetes reads, p99, ms"),
+            ("server CPU s", "Kubernetes, CPU per minute, s"),
+            ("MB written", "Kubernetes, disk writes per minute, MB"),
+        ],
+    },
+];
+
+const CLUSTERS: &[Benchmark] = &[
+    Benchmark {
+        name: "three",
+        method: "Clients send puts and then gets to the leader of three members. The CPU time is the sum of \
+                 all members.",
+        figures: &[
+            ("puts/s", "puts per second, 3 members"),
+            ("put p50 ms", "put latency, 3 members, median, ms"),
+            ("CPU us/put, 3 servers", "CPU per put, 3 members, µs"),
+            ("CPU us/get, 3 servers", "CPU per get, 3 members, µs"),
+        ],
+    },
+    Benchmark {
+        name: "far",
+        method: "A proxy delays the messages between three members by 20 or 80 ms in each direction. The \
+                 overhead is the median latency of a put minus one round trip.",
+        figures: &[
+            ("20 ms: put p50 less 40 ms", "put overhead, 20 ms apart, 1 client, ms"),
+            ("20 ms: same, 64 clients", "put overhead, 20 ms apart, 64 clients, ms"),
+            ("80 ms: put p50 less 160 ms", "put overhead, 80 ms apart, 1 client, ms"),
+            ("80 ms: same, 64 clients", "put overhead, 80 ms apart, 64 clients, ms"),
+        ],
+    },
+    Benchmark {
+        name: "killed",
+        method: "The leader of three members receives SIGKILL, 20 times in a run. The outage lasts until a \
+                 put is acknowledged.",
+        figures: &[
+            ("ms to a put, median of 20", "outage after SIGKILL of the leader, median, ms"),
+            ("ms to a put, worst of 20", "outage after SIGKILL of the leader, worst, ms"),
+        ],
+    },
+    Benchmark {
+        name: "stopped",
+        method: "The leader of three members receives SIGTERM, 20 times in a run. The outage is the longest \
+                 time between two acknowledged puts of one client.",
+        figures: &[
+            ("ms without puts, median", "outage after SIGTERM of the leader, median, ms"),
+            ("ms without puts, worst", "outage after SIGTERM of the leader, worst, ms"),
+        ],
+    },
+    Benchmark {
+        name: "joined",
+        method: "A fourth member joins a cluster with 1M keys while clients overwrite them.",
+        figures: &[
+            ("s to catch up", "time for a new member to catch up, s"),
+            ("puts/s, meanwhile", "puts per second while a member joins"),
+            ("share of the rate alone", "share of throughput kept while a member joins"),
+        ],
+    },
+];
+
+const LARGE_OPERATIONS: &[Benchmark] = &[
+    Benchmark {
+        name: "compact",
+        method: "A physical compaction removes 1M old revisions. Gets and puts of another key are timed \
+                 until 3 seconds after its end.",
+        figures: &[
+            ("wall ms", "compaction of 1M revisions, ms"),
+            ("worst get ms meanwhile", "slowest get during the compaction, ms"),
+            ("worst put ms meanwhile", "slowest put during the compaction, ms"),
+        ],
+    },
+    Benchmark {
+        name: "revoke",
+        method: "A lease with 100,000 keys is revoked. Other requests are timed as in `compact`.",
+        figures: &[
+            ("worst get ms meanwhile", "slowest get during a large revocation, ms"),
+            ("worst put ms meanwhile", "slowest put during a large revocation, ms"),
+        ],
+    },
+    Benchmark {
+        name: "delete",
+        method: "One request deletes 1M keys. Other requests are timed as in `compact`.",
+        figures: &[
+            ("worst get ms meanwhile", "slowest get while 1M keys are deleted, ms"),
+            ("worst put ms meanwhile", "slowest put while 1M keys are deleted, ms"),
+        ],
+    },
+    Benchmark {
+        name: "stream",
+        method: "One client reads 1M keys with RangeStream.",
+        figures: &[
+            ("wall ms", "RangeStream of 1M keys, ms"),
+            ("RSS MB grown by", "extra memory for that stream, MB"),
+        ],
+    },
+    Benchmark {
+        name: "snapshot",
+        method: "Eight clients put keys, first alone and then while another client downloads snapshots of \
+                 1M keys.",
+        figures: &[
+            ("put p99 ms, alone", "put latency without snapshots, p99, ms"),
+            ("put p99 ms, meanwhile", "put latency during snapshots, p99, ms"),
+        ],
+    },
+    Benchmark {
+        name: "logins",
+        method: "Eight clients put keys while 1,000 clients log in with a password again and again.",
+        figures: &[("put p99 ms, meanwhile", "put latency during 1,000 logins, p99, ms")],
+    },
+];
+
+const MEMORY: &[Benchmark] = &[
+    Benchmark {
+        name: "idle",
+        method: "A new member runs for 5 seconds without clients.",
+        figures: &[("RSS MB", "memory of an idle member, MB")],
+    },
+    Benchmark {
+        name: "memory",
+        method: "Clients write 1M keys, overwrite each three times in random order, and then compact the \
+                 history.",
+        figures: &[
+            ("RSS MB full", "memory with 1M keys, MB"),
+            ("RSS MB overwritten", "memory with 1M keys of 4 revisions each, MB"),
+            ("RSS MB compacted", "memory after their compaction, MB"),
+        ],
+    },
+    Benchmark {
+        name: "restart",
+        method: "A member with 1M keys is killed and restarted, and the time until it serves a get is \
+                 measured. Holdfast is killed right after a checkpoint (best case) and just before the next \
+                 (worst case). etcd has no such cases: each time, its keys are overwritten once and \
+                 compacted.",
+        figures: &[
+            ("ms to first read, after", "restart with 1M keys, best case, ms"),
+            ("ms to first read, before", "restart with 1M keys, worst case, ms"),
+            ("peak RSS MB, before", "peak memory of that restart, MB"),
+        ],
+    },
+    Benchmark {
+        name: "tenfold",
+        method: "Clients write 10M keys. Then the member is killed and restarted.",
+        figures: &[("RSS MB", "memory with 10M keys, MB"), ("ms to first read", "restart with 10M keys, ms")],
     },
 ];

@@ -1,5 +1,7 @@
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::page::verdict;
+use super::rows::{Row, SECTIONS, Section};
 use super::*;
 
 fn results(values: &[(&str, f64)]) -> Results {
@@ -13,9 +15,17 @@ fn ratio_is_that_of_the_medians_and_has_the_span_of_the_pairs() {
     let values = [(OURS, 1.0), (ETCD, 4.0), (OURS, 2.0), (ETCD, 2.0), (OURS, 3.0), (ETCD, 10.0)];
     let ratio = results(&values).ratio("put", "p50 ms").expect("both were measured");
     assert_eq!(ratio, Ratio { median: 0.5, span: (0.25, 1.0) });
-    assert_eq!(ratio.to_text(), "0.50x (0.25–1.00)");
     assert_eq!(results(&values[..4]).median("put", "p50 ms", ETCD), Some(3.0));
     assert_eq!(results(&values[..1]).ratio("put", "p50 ms"), None);
+}
+
+#[test]
+fn verdict_names_the_better_server_with_its_factor() {
+    let of = |median, span| verdict(Ratio { median, span });
+    assert_eq!(of(0.5, (0.25, 1.25)), "Holdfast, 2.00x (0.80–4.00)");
+    assert_eq!(of(0.002, (0.002, 0.002)), "Holdfast, 500x");
+    assert_eq!(of(1.25, (1.2, 1.5)), "etcd, 1.25x (1.20–1.50)");
+    assert_eq!(of(1.001, (1.001, 1.001)), "neither");
 }
 
 #[test]
@@ -23,30 +33,65 @@ fn results_can_be_stored_and_replaced() {
     let mut stored = Results::parse(&results(&[(OURS, 1.234567), (ETCD, 2e9)]).to_text()).expect("valid");
     assert_eq!(stored.median("put", "p50 ms", OURS), Some(1.2346));
     stored.add("get", "p50 ms", OURS, 7.0);
-    stored.update(results(&[(OURS, 5.0)]));
-    assert_eq!(stored.to_text(), "get\tp50 ms\tholdfast\t7\nput\tp50 ms\tholdfast\t5\n");
+    stored.update(results(&[(OURS, 5.0)]), Some("c0ffee"));
+    let text = "get\tp50 ms\tholdfast\t7\nput\tp50 ms\tholdfast\t5\nput\tcommit\tc0ffee\n";
+    assert_eq!(stored.to_text(), text);
+    assert_eq!(Results::parse(text).expect("valid").to_text(), text);
+    stored.update(results(&[(OURS, 6.0)]), None);
+    assert!(stored.commits.is_empty(), "a commit does not outlast its results");
     assert!(Results::parse("put\tp50 ms\n").is_err() && Results::parse("put\ta\tetcd\tx\n").is_err());
 }
 
 #[test]
 fn numbers_have_three_digits() {
-    let numbers = [0.0, 0.456, 12.34, 123.4, 1234.5, 123_456.0].map(number);
-    assert_eq!(numbers, ["0.00", "0.46", "12.3", "123", "1,234", "123,456"]);
+    let numbers = [0.0, 0.456, 12.34, 123.4, 1234.5, 1_234_567.0].map(number);
+    assert_eq!(numbers, ["0.00", "0.46", "12.3", "123", "1,234", "1,234,567"]);
+}
+
+fn in_docs(path: impl AsRef<Path>) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(path)
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(in_docs(path)).expect("a file of the repository")
+}
+
+fn stored_results() -> Results {
+    Results::parse(&read(Results::FILE)).expect("valid results")
+}
+
+fn all_rows() -> impl Iterator<Item = Row> {
+    SECTIONS.iter().flat_map(Section::rows)
 }
 
 #[test]
 fn page_and_plots_show_the_stored_results() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let read = |path: &Path| std::fs::read_to_string(docs.join(path)).expect("a file of the report");
-    let results = Results::parse(&read(Path::new(Results::FILE))).expect("valid results");
-    for row in SECTIONS.iter().flat_map(|section| section.rows) {
+    let results = stored_results();
+    for row in all_rows() {
         assert!(results.median(row.bench, row.figure, OURS).is_some(), "{} was not measured", row.label);
     }
     for (path, expected) in results.files() {
         if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(docs.join(&path), expected).expect("docs/ is writable");
+            std::fs::write(in_docs(&path), expected).expect("docs/ is writable");
         } else {
             assert!(read(&path) == expected, "{} is not up to date: run with UPDATE=1", path.display());
         }
+    }
+}
+
+/// A table quotes a figure by its label, followed by the values of Holdfast and etcd.
+#[test]
+fn quoted_figures_are_current_and_the_comparison_has_all_in_which_etcd_is_better() {
+    let results = stored_results();
+    let comparison = read("comparison.md");
+    let readme = read("../README.md");
+    for row in all_rows() {
+        let start = format!("| {} |", row.label);
+        let expected = format!("{start} {} | {} |", results.cell(row, OURS), results.cell(row, ETCD));
+        for line in comparison.lines().chain(readme.lines()).filter(|line| line.starts_with(&start)) {
+            assert!(line.starts_with(&expected), "{line} should be {expected}");
+        }
+        let is_etcd_better = results.cost(row).is_some_and(|cost| verdict(cost).starts_with(ETCD));
+        assert!(!is_etcd_better || comparison.contains(&expected), "comparison.md lacks {expected}");
     }
 }
