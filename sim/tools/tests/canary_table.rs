@@ -144,11 +144,11 @@ fn every_check_has_a_canary() {
     }
 }
 
-/// Lines of docs/guarantees.md name checks as `file::function`.
+/// Items of docs/checks.md name checks as `file::function`.
 #[test]
-fn every_guarantee_names_existing_checks_or_a_reason() {
-    let folders = ["sim/src", "sim/tools/src"].map(|folder| workspace().join(folder));
-    let table = include_str!("../../../docs/guarantees.md");
+fn every_guarantee_names_existing_checks() {
+    let folders = [workspace().join("sim/src"), workspace()];
+    let table = include_str!("../../../docs/checks.md").replace("\n  ", " ");
     for number in 1..=61 {
         let start = format!("- G{number}: ");
         let rows: Vec<&str> = table.lines().filter(|line| line.starts_with(&start)).collect();
@@ -163,7 +163,7 @@ fn every_guarantee_names_existing_checks_or_a_reason() {
             assert!(exists, "{file} has no function {function}: {row}");
             checks += 1;
         }
-        assert!(checks > 0 || row.contains("Not yet:") || row.contains("Not here:"), "{row}");
+        assert!(checks > 0, "{row}");
     }
 }
 
