@@ -25,13 +25,13 @@ fn check_test(name: &str) {
 }
 
 #[test]
-fn every_row_of_the_checklist_names_tests_that_exist() {
+fn every_feature_of_the_checklist_names_tests_that_exist() {
     let text = text_of("../tests/checklist.md");
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")?.split_once(" | "));
-    let rows: Vec<_> = rows.filter(|(feature, _)| !["feature", "---"].contains(feature)).collect();
-    assert!(!rows.is_empty(), "the page has tables");
-    for (feature, tests) in rows {
-        let tests: Vec<&str> = tests.split('`').skip(1).step_by(2).collect();
+    let features: Vec<&str> = text.split("\n- ").skip(1).collect();
+    assert!(!features.is_empty(), "the page has a list");
+    for feature in features {
+        let tests = feature.lines().filter_map(|line| line.strip_prefix("  - "));
+        let tests: Vec<&str> = tests.map(|test| test.trim_matches('`')).collect();
         assert!(!tests.is_empty(), "no test shows: {feature}");
         tests.into_iter().for_each(check_test);
     }
