@@ -66,7 +66,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The disk of {{ $labels.instance }} of {{ $labels.job }} does not return a write. It is full, broken, or hangs.'
-          runbook: docs/troubleshooting.md#slow-requests
+          runbook: docs/troubleshooting.md#no-space
 
       - alert: HoldfastCheckpointDamaged
         expr: holdfast_disk_damaged_checkpoints_total > 0

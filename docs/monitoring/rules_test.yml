@@ -128,7 +128,7 @@ tests:
           - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'The disk of a:2379 of etcd does not return a write. It is full, broken, or hangs.'
-              runbook: docs/troubleshooting.md#slow-requests
+              runbook: docs/troubleshooting.md#no-space
       - alertname: HoldfastCheckpointDamaged
         eval_time: 1m
         exp_alerts:
