@@ -57,15 +57,15 @@ fn value(text: &str, name: &str) -> f64 {
     line.map_or(0.0, |value| value.parse().expect("a number"))
 }
 
-/// Names in the table of `docs/metrics.md` under this heading.
+/// Names in the list of `docs/metrics.md` under this heading.
 fn listed(heading: &str) -> Vec<String> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
     let text = std::fs::read_to_string(path).expect("the docs are in the repository");
     let (_, section) = text.split_once(heading).expect("the page has this heading");
     let section = section.split("\n## ").next().unwrap_or_default();
-    let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
-    // Names are in backticks, so they are every second part of the cell.
-    let names = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2));
+    let items = section.split("\n- ").skip(1).filter_map(|item| item.split_once(':'));
+    // Names are in backticks, so they are every second part of the text before the colon.
+    let names = items.flat_map(|(names, _)| names.split('`').skip(1).step_by(2));
     names.map(str::to_owned).collect()
 }
 
