@@ -6,6 +6,7 @@
 //! messages until the member notices, and a fault in both directions stops them. Which member opened a connection is
 //! found by its end of the connection among the open files of the members' processes.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -23,6 +24,9 @@ use crate::process::{Server, free_port};
 const CHUNK_BYTES: usize = 16 << 10;
 /// Limit for the number of chunks in flight. Above it, the sender has to wait.
 const CHUNKS_MAX: usize = 256;
+
+/// The state of an open connection in `/proc/net/tcp`.
+const ESTABLISHED: &str = "01";
 
 /// The state of the connections that one member has opened to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,26 +61,23 @@ pub struct Links {
 impl Links {
     /// Places proxies in front of members that have not been started. The proxies end with the runtime.
     pub async fn between(members: &mut [Server]) -> Links {
-        let pids: Arc<Vec<_>> = Arc::new(members.iter().map(Server::shared_pid).collect());
+        let pids = members.iter().map(Server::shared_pid).collect();
         let row = || members.iter().map(|_| watch::Sender::new(LinkState::Open)).collect();
         let states: Arc<Vec<Vec<_>>> = Arc::new(members.iter().map(|_| row()).collect());
+        let (sender, accepted) = mpsc::unbounded_channel();
         for (to, member) in members.iter_mut().enumerate() {
             let port = free_port();
             let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port was free");
             member.set_proxy_port(port);
-            let (pids, states, real_port) = (Arc::clone(&pids), Arc::clone(&states), member.peer_port);
+            let (sender, peer_port) = (sender.clone(), member.peer_port);
             tokio::spawn(async move {
-                while let Ok((dialed, address)) = listener.accept().await {
-                    // Connections that do not come from a member are closed.
-                    let Some(from) = dialer(&pids, address.port(), port) else { continue };
-                    let state = states[from][to].subscribe();
-                    tokio::spawn(async move {
-                        // Members handle broken connections themselves.
-                        forward(dialed, real_port, state).await.ok();
-                    });
+                while let Ok((stream, address)) = listener.accept().await {
+                    // This fails only when the runtime ends.
+                    sender.send(Accepted { stream, ports: (address.port(), port), to, peer_port }).ok();
                 }
             });
         }
+        tokio::spawn(assign(accepted, pids, Arc::clone(&states)));
         Links { states }
     }
 
@@ -97,6 +98,36 @@ impl Links {
         self.states.iter().flatten().for_each(|link| {
             link.send_replace(state);
         });
+    }
+}
+
+/// A connection to a proxy.
+struct Accepted {
+    stream: TcpStream,
+    /// The ports of the dialer and of the proxy.
+    ports: (u16, u16),
+    /// The index of the member behind the proxy, and its real port.
+    to: usize,
+    peer_port: u16,
+}
+
+/// Assigns connections to their links. The table of all sockets takes long to read, so one reading serves all waiting
+/// connections. Otherwise, on a busy machine, members would time out and dial again faster than they are served.
+async fn assign(
+    mut accepted: mpsc::UnboundedReceiver<Accepted>,
+    pids: Vec<Arc<AtomicU32>>,
+    states: Arc<Vec<Vec<watch::Sender<LinkState>>>>,
+) {
+    let mut batch = Vec::new();
+    while accepted.recv_many(&mut batch, usize::MAX).await > 0 {
+        let pids: Vec<u32> = pids.iter().map(|pid| pid.load(Ordering::Relaxed)).collect();
+        let Ok(dialers) = tokio::task::spawn_blocking(move || dialers(&pids)).await else { return };
+        for Accepted { stream, ports, to, peer_port } in batch.drain(..) {
+            // Connections that do not come from a member are closed. Members handle broken connections themselves.
+            if let Some(from) = dialers.get(&ports) {
+                tokio::spawn(forward(stream, peer_port, states[*from][to].subscribe()));
+            }
+        }
     }
 }
 
@@ -150,21 +181,24 @@ async fn pass(
     tokio::try_join!(receive, send).map(|_| ())
 }
 
-/// The index of the member whose process has opened the connection from `port` to `to`.
-fn dialer(pids: &[Arc<AtomicU32>], port: u16, to: u16) -> Option<usize> {
-    let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-    let (local, remote) = (format!(":{port:04X}"), format!(":{to:04X}"));
-    let inode = table.lines().find_map(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let is_this_connection = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
-        is_this_connection.then(|| fields.get(9).map(|inode| (*inode).to_owned())).flatten()
-    })?;
-    let socket = format!("socket:[{inode}]");
-    let has_socket = |pid: &Arc<AtomicU32>| {
-        let files = std::fs::read_dir(format!("/proc/{}/fd", pid.load(Ordering::Relaxed)));
-        let mut files = files.into_iter().flatten().flatten();
-        files
-            .any(|file| std::fs::read_link(file.path()).is_ok_and(|path| path.as_os_str() == socket.as_str()))
+/// The index of the member that owns each connection, by its local and its remote port.
+fn dialers(pids: &[u32]) -> BTreeMap<(u16, u16), usize> {
+    let mut owners = BTreeMap::new();
+    for (member, pid) in pids.iter().enumerate() {
+        for file in std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
+            let target = std::fs::read_link(file.path()).unwrap_or_default();
+            let inode = target.to_str().and_then(|target| target.strip_prefix("socket:[")?.strip_suffix(']'));
+            owners.extend(inode.map(|inode| (inode.to_owned(), member)));
+        }
+    }
+    let connection = |line: &str| {
+        let port = |address: &str| u16::from_str_radix(address.split_once(':')?.1, 16).ok();
+        let mut fields = line.split_ascii_whitespace().skip(1);
+        let (local, remote) = (fields.next()?, fields.next()?);
+        // Most lines are those of closed connections, and the rest of them is not worth parsing.
+        fields.next().filter(|state| *state == ESTABLISHED)?;
+        Some(((port(local)?, port(remote)?), *owners.get(fields.nth(5)?)?))
     };
-    pids.iter().position(has_socket)
+    let table = std::fs::read_to_string("/proc/net/tcp").expect("this is Linux");
+    table.lines().filter_map(connection).collect()
 }

@@ -18,16 +18,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{ProcessCluster, status};
+use crate::cluster::{ProcessCluster, STEADY, status};
 use crate::links::{LinkState, Links};
 use crate::process::{Program, Schemes};
 use crate::wait::until;
 
 /// Short election timeouts, which make runs fast. The clients of a run expect elections at any time.
 const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
-
-/// Smallest TTL of a lease with the flags in `QUICK`: one and a half elections, in whole seconds.
-const LEASE_S_MIN: i64 = 1;
 
 /// Members that do not report their status within this time are ignored.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
@@ -40,6 +37,8 @@ pub struct Plan {
     pub schemes: Schemes,
     pub flags: Vec<String>,
     pub value_bytes_max: u64,
+    /// The smallest TTL of a lease: one and a half election timeouts, in whole seconds.
+    pub lease_s_min: i64,
 }
 
 impl Plan {
@@ -53,7 +52,14 @@ impl Plan {
             schemes: Schemes::PLAIN,
             flags,
             value_bytes_max: 300,
+            lease_s_min: 1,
         }
+    }
+
+    /// A run for a test whose own requests must not meet an election.
+    pub fn steady(seed: u64, members: usize) -> Plan {
+        let flags = STEADY.iter().map(|flag| (*flag).to_owned()).collect();
+        Plan { flags, lease_s_min: 5, ..Plan::new(seed, members) }
     }
 }
 
@@ -101,7 +107,7 @@ impl Run {
         cluster.start_all();
         let served = cluster.members.iter().map(|member| Served { url: member.endpoint(), run: next_run() });
         let mut history = History::default();
-        history.bounds.ttl_min_s = LEASE_S_MIN;
+        history.bounds.ttl_min_s = plan.lease_s_min;
         let mut run = Run {
             served: served.collect(),
             cluster,

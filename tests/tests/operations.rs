@@ -9,7 +9,7 @@ use std::process::Command;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_report::{is_installed, is_linux, skip};
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{STEADY, status};
+use holdfast_tests::cluster::status;
 use holdfast_tests::links::LinkState;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Schemes, Server};
@@ -77,9 +77,7 @@ async fn a_member_that_lost_its_disk_is_replaced() {
     if !is_linux() {
         return;
     }
-    let mut plan = Plan::new(14, 3);
-    plan.flags.extend(STEADY.iter().map(|flag| (*flag).to_owned()));
-    let mut run = Run::start(plan).await;
+    let mut run = Run::start(Plan::steady(14, 3)).await;
     run.await_writes(WRITES).await;
     let lost = run.cluster.leader().await;
     let status = status(&run.cluster.members[lost].endpoint()).await.expect("it leads");
