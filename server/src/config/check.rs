@@ -172,7 +172,7 @@ fn check_status(settings: &Settings, report: &mut Report) {
                 report.warnings.push(format!("--{} has no effect: {reason}", flag.name));
             }
             Status::Deprecated(text) => report.warnings.push(text.to_owned()),
-            Status::Supported | Status::Unsupported | Status::NoEffect(_) => {}
+            Status::Supported | Status::OnlyDefault | Status::Unsupported | Status::NoEffect(_) => {}
         }
     }
 }
@@ -433,7 +433,7 @@ pub(super) fn duration(settings: &Settings, name: &str) -> Result<Duration, Stri
     }
 }
 
-/// A time that concerns pings. A negative one switches them off like 0, as in etcd.
+/// A time that concerns pings. A negative one has the same meaning as 0, as in etcd.
 fn keepalive(settings: &Settings, name: &str) -> Duration {
     duration(settings, name).unwrap_or(Duration::ZERO)
 }

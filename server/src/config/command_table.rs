@@ -11,7 +11,7 @@ use crate::{lab, proxy};
 
 static CHECK_CONFIG: Spec = Spec::holder(
     "check-config [--show-settings] [flags]",
-    "Checks the settings without starting, and reports all problems",
+    "Validates the configuration and reports all problems, without starting a server",
     &[],
 );
 
@@ -20,7 +20,11 @@ pub fn root() -> &'static Spec {
     let flags: Vec<Flag> = FLAGS.iter().map(flag).collect();
     let others = proxy::ROOT.commands.iter().chain(lab::ROOT.commands).copied();
     let commands: Vec<&'static Spec> = [&CHECK_CONFIG, &completion::SPEC].into_iter().chain(others).collect();
-    let root = Spec::holder("holdfast [flags]", "A server of the etcd v3 API", commands.leak());
+    let root = Spec::holder(
+        "holdfast [flags]",
+        "A distributed key-value store that serves the etcd v3 API",
+        commands.leak(),
+    );
     Box::leak(Box::new(root.flags(flags.leak())))
 }
 

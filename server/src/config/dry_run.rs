@@ -37,9 +37,9 @@ const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(5);
 pub const USAGE: &str = "Usage:
 
   holdfast check-config [--show-settings] [flags]
-    Check flags, ETCD_ variables or --config-file as a start would read them, and report all problems.
-    Starts nothing and changes nothing. Exits with code 0 if there are no problems, otherwise with code 1.
-    --show-settings also prints the settings that differ from their defaults, and where each was set.
+    Validate the flags, ETCD_ variables or --config-file of a server, and report all problems.
+    No server is started and no file is changed. The exit code is 0 if there are no problems, and 1 otherwise.
+    --show-settings also prints each setting that differs from its default, and where it was set.
 ";
 
 /// The result of a check.

@@ -1,12 +1,12 @@
 //! The table of all flags of etcd 3.7.4.
 //! Shape of a row: name, kind, default, status, then the key in the config file if it differs from the name (`at ""`:
-//! the file has no such key), then one line of help.
+//! the file has no such key), then the help text.
 
 use super::table::Kind::{
     Bool, Bytes, Duration, Gates, Int, List, OneOf, Origins, Set, SomeOf, Text, Uint, Uint32, UnsignedBytes,
     Urls,
 };
-use super::table::Status::{Deprecated, NoEffect, Supported, Unsupported};
+use super::table::Status::{Deprecated, NoEffect, OnlyDefault, Supported, Unsupported};
 use super::table::{Flag, Group};
 
 macro_rules! file_key {
@@ -35,6 +35,9 @@ macro_rules! flags {
 const CHECKPOINTS_BY_BYTES: &str = "the length of the log in bytes determines when a checkpoint is written";
 const NO_BBOLT: &str = "this server does not use bbolt";
 const NO_TRACING: &str = "distributed tracing is off";
+const FULL_FIRST_TIMEOUT: &str =
+    "a member always waits for a full election timeout, unless it is the only voter";
+const GATEWAY_IN_PROCESS: &str = "the JSON gateway calls the gRPC services directly, without a connection";
 const COMPACTION_STEPS: &str = "compaction runs in short steps between requests";
 
 /// Settings that exist only in the config file. The rows have the same shape as those of `FLAGS`. No flag has one of
@@ -42,268 +45,303 @@ const COMPACTION_STEPS: &str = "compaction runs in short steps between requests"
 pub const FILE_ONLY: &[Flag] = flags! {
     Security: {
         "client-cert-allowed-cn" List, "", Supported, at "client-transport-security/allowed-cn";
-            "Allowed common names: a client certificate must have one of them."
+            "Common names (CN) that are allowed in client certificates. Empty allows all."
         "client-skip-client-san-verification" Bool, "false", Supported, at "client-transport-security/skip-client-san-verification";
-            "Skip the check that a client certificate contains the client's address, on metrics ports."
+            "On metrics ports, accept a client certificate that does not contain the client's address."
     }
     Clustering: {
         "discovery-max-request-bytes" Bytes, "0", Supported, at "discovery-config/client/max-request-bytes";
-            "Maximum size of a request to the discovery service in bytes; 0 means 2 MiB."
+            "Maximum size of a request to the discovery service, in bytes. 0 means 2 MiB."
         "discovery-max-recv-bytes" Bytes, "0", Supported, at "discovery-config/client/max-recv-bytes";
-            "Maximum size of a response of the discovery service in bytes; 0 means no limit."
+            "Maximum size of a response from the discovery service, in bytes. 0 means no limit."
         "discovery-server-name" Text, "", Supported, at "discovery-config/client/secure/server-name";
-            "Host name that the certificate of the discovery service must contain."
+            "Host name to verify in the certificate of the discovery service, instead of the endpoint's host."
         "discovery-auth-token" Text, "", Supported, at "discovery-config/client/auth/token";
-            "Token for the discovery service, instead of user and password."
+            "Authentication token for the discovery service, used instead of a user name and password."
     }
 };
 
 pub const FLAGS: &[Flag] = flags! {
     Member: {
         "name" Text, "default", Supported;
-            "Name of this member. --initial-cluster refers to it."
+            "Name of this member, as it appears in --initial-cluster and in the member list."
         "data-dir" Text, "", Supported;
-            "Directory for the data of this member; empty means ${name}.etcd."
+            "Directory in which this member stores its data."
         "wal-dir" Text, "", Supported;
-            "Directory for the write-ahead log, if it is not in the data directory."
+            "Separate directory for the write-ahead log. If empty, the log is in the data directory."
         "snapshot-count" Uint, "10000", NoEffect(CHECKPOINTS_BY_BYTES);
-            "Number of applied entries after which etcd writes a raft snapshot."
+            "Number of applied entries between two Raft snapshots of etcd."
         "snapshot-catchup-entries" Uint, "5000", NoEffect("the log for slow followers has a limit in bytes");
-            "Number of entries that etcd keeps in memory for slow followers."
+            "Number of entries that etcd keeps after a snapshot for followers that lag."
         "heartbeat-interval" Uint, "100", Supported;
-            "Interval between heartbeats of the leader in milliseconds."
+            "Time between two heartbeats of the leader, in milliseconds."
         "election-timeout" Uint, "1000", Supported;
-            "Time without a leader before an election in milliseconds; at least 5 heartbeats, at most 50000."
-        "initial-election-tick-advance" Bool, "true", Supported;
-            "Skip most of the first election timeout after a start."
+            "Minimum time that a follower waits for a heartbeat before it starts an election, in milliseconds. It \
+             must be at least 5 heartbeat intervals, and at most 50000."
+        "initial-election-tick-advance" Bool, "true", NoEffect(FULL_FIRST_TIMEOUT);
+            "Shorten the first election timeout after a start."
         "listen-peer-urls" Urls, "http://localhost:2380", Supported;
-            "URLs to listen on for other members."
+            "URLs on which to accept connections from other members, separated by commas."
         "listen-client-urls" Urls, "http://localhost:2379", Supported;
-            "URLs to listen on for clients: gRPC, and also HTTP unless --listen-client-http-urls is set."
+            "URLs on which to accept connections from clients, separated by commas. They serve gRPC and, unless \
+             --listen-client-http-urls is set, HTTP."
         "listen-client-http-urls" Urls, "", Supported;
-            "URLs to listen on for HTTP clients. If this is set, --listen-client-urls serves only gRPC."
+            "URLs on which to serve HTTP requests of clients (JSON API, health, metrics). If set, \
+             --listen-client-urls serves only gRPC."
         "max-snapshots" Uint, "5", Deprecated("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.");
             "Number of snapshot files that etcd keeps."
         "max-wals" Uint, "5", NoEffect("log segments are reused after a verified checkpoint");
-            "Number of log files that etcd keeps."
+            "Number of write-ahead log files that etcd keeps."
         "memory-mlock" Bool, "false", Supported;
-            "Lock the memory of the server, so that it is not swapped out."
+            "Lock the server's memory into RAM, so that it is never swapped out. The start fails if the system does \
+             not allow this."
         "quota-backend-bytes" Bytes, "0", Supported;
-            "Size of the data at which the NOSPACE alarm is raised and writes are refused, such as 8GiB; 0 means 2 GiB, negative: no quota."
+            "Storage quota in bytes, or with a unit such as 8GiB. When the database exceeds it, the member raises \
+             the NOSPACE alarm and the cluster refuses puts. 0 means 2 GiB, and a negative value means no quota."
         "backend-bbolt-freelist-type" Text, "map", NoEffect(NO_BBOLT);
-            "Free list of etcd's bbolt file: map or array."
+            "Type of the freelist in etcd's bbolt database: map or array."
         "backend-batch-interval" Duration, "0s", NoEffect(NO_BBOLT);
-            "Maximum time before etcd commits a batch to its bbolt file."
+            "Maximum time between two commits of etcd's bbolt database."
         "backend-batch-limit" Int, "0", NoEffect(NO_BBOLT);
-            "Maximum number of operations that etcd commits to its bbolt file in a batch."
+            "Maximum number of operations in one commit of etcd's bbolt database."
         "max-txn-ops" Uint, "128", Supported;
-            "Maximum number of operations in a transaction."
+            "Maximum number of comparisons in a transaction, and of operations in each of its branches."
         "max-request-bytes" UnsignedBytes, "1572864", Supported;
-            "Maximum size of a client request in bytes."
+            "Maximum size of a write request in bytes, or with a unit such as 10MiB."
         "max-concurrent-streams" Uint32, "4294967295", Supported;
-            "Maximum number of open streams of a client connection."
-        "grpc-keepalive-min-time" Duration, "5s", Supported;
-            "Minimum interval between pings of a client. The server closes connections with more frequent pings."
+            "Maximum number of concurrent gRPC calls and streams on one client connection. 0 means no limit."
+        "grpc-keepalive-min-time" Duration, "5s", NoEffect("clients may ping as often as they want");
+            "Minimum time that etcd allows between two keepalive pings of a client."
         "grpc-keepalive-interval" Duration, "2h", Supported;
-            "Interval between pings of the server to a client; 0 disables them."
+            "Time without data from a client after which the server sends a keepalive ping. If this flag or \
+             --grpc-keepalive-timeout is 0, both use their defaults."
         "grpc-keepalive-timeout" Duration, "20s", Supported;
-            "Time without a response to a ping after which the connection is closed; 0 disables pings."
+            "Time to wait for the response to a keepalive ping before the client's connection is closed."
         "socket-reuse-port" Bool, "false", Supported, at "socket-options/reuse-port";
-            "Set the option SO_REUSEPORT on listening sockets."
+            "Set SO_REUSEPORT on listening sockets, so that several processes can listen on the same port."
         "socket-reuse-address" Bool, "false", NoEffect("listeners always set SO_REUSEADDR"), at "socket-options/reuse-address";
-            "Set the option SO_REUSEADDR on listening sockets."
+            "Set SO_REUSEADDR on listening sockets."
         "enable-grpc-gateway" Bool, "true", Supported;
-            "Enable the JSON gateway."
+            "Serve the v3 API as JSON over HTTP, under /v3/."
         "raft-read-timeout" Duration, "5s", Supported, at "";
-            "Read timeout of connections between members."
+            "Time without data from another member after which the connection to it is closed. Values under 5s are \
+             raised to 5s."
         "raft-write-timeout" Duration, "5s", Supported, at "";
-            "Write timeout of connections between members."
+            "Time that a write to another member may be blocked before the connection is closed. Values under 5s are \
+             raised to 5s."
         "feature-gates" Gates, "", Supported;
-            "Experimental features, as Name=true|false, separated by commas."
+            "Feature gates to turn on or off, as Name=true or Name=false, separated by commas."
     }
     Clustering: {
         "initial-advertise-peer-urls" Urls, "http://localhost:2380", Supported;
-            "Peer URLs at which other members connect to this one."
+            "URLs at which other members reach this one. After the first start, change them with `holdfastctl member \
+             update`."
         "initial-cluster" Text, "default=http://localhost:2380", Supported;
-            "Members of a new cluster, as name=url, separated by commas."
+            "All members of the cluster, as name=peer-url, separated by commas. Used only at the first start."
         "initial-cluster-state" OneOf(&["new", "existing"]), "new", Supported;
-            "Create a new cluster, or join an existing one. Ignored after the first start."
+            "Whether this member bootstraps a cluster (new) or joins one after `holdfastctl member add` (existing). \
+             Used only at the first start."
         "initial-cluster-token" Text, "etcd-cluster", Supported;
-            "Text from which the cluster ID is derived, so that clusters with the same URLs have different IDs."
+            "Token from which the IDs of a new cluster and its members are derived. Give each cluster its own, so \
+             that clusters with the same URLs cannot be mixed up."
         "advertise-client-urls" Urls, "http://localhost:2379", Supported;
-            "Client URLs at which clients connect to this member; required with --listen-client-urls."
+            "URLs at which clients reach this member, as published in the member list. Required if \
+             --listen-client-urls is set."
         "discovery-endpoints" Set, "", Supported, at "discovery-config/client/endpoints";
-            "gRPC endpoints of a discovery service."
+            "Endpoints of the discovery service, an etcd v3 cluster through which the members of a new cluster find \
+             each other. Requires --discovery-token."
         "discovery-token" Text, "", Supported, at "discovery-config/token";
-            "Token of this cluster at the discovery service."
+            "Token under which the members of the new cluster register with the discovery service."
         "discovery-dial-timeout" Duration, "2s", Supported, at "discovery-config/client/dial-timeout";
-            "Timeout for connecting to the discovery service."
+            "Timeout for the first connection to the discovery service, including the login."
         "discovery-request-timeout" Duration, "5s", Supported, at "discovery-config/client/request-timeout";
-            "Timeout for a request to the discovery service."
+            "Timeout for each request to the discovery service. A request that times out is retried."
         "discovery-keepalive-time" Duration, "2s", Supported, at "discovery-config/client/keepalive-time";
-            "Interval between pings to the discovery service."
+            "Time without data from the discovery service after which a keepalive ping is sent. Values under 10s are \
+             raised to 10s, and 0 disables pings."
         "discovery-keepalive-timeout" Duration, "6s", Supported, at "discovery-config/client/keepalive-timeout";
-            "Timeout for the response to a ping to the discovery service."
+            "Time to wait for the response to a keepalive ping before the connection to the discovery service is \
+             closed."
         "discovery-insecure-transport" Bool, "true", Supported, at "discovery-config/client/secure/insecure-transport";
-            "Connect to the discovery service without TLS."
+            "Connect to the discovery service without TLS, unless its endpoint or another discovery flag requires \
+             TLS."
         "discovery-insecure-skip-tls-verify" Bool, "false", Supported, at "discovery-config/client/secure/insecure-skip-tls-verify";
-            "Skip the verification of the discovery service's certificate; only for tests."
+            "Accept any certificate from the discovery service. This is insecure, and meant for tests."
         "discovery-cert" Text, "", Supported, at "discovery-config/client/secure/cert";
-            "Client certificate for the discovery service."
+            "TLS client certificate to present to the discovery service."
         "discovery-key" Text, "", Supported, at "discovery-config/client/secure/key";
-            "Key of --discovery-cert."
+            "Private key of --discovery-cert."
         "discovery-cacert" Text, "", Supported, at "discovery-config/client/secure/cacert";
-            "Trusted CA certificates for the discovery service."
+            "CA certificates with which to verify the discovery service."
         "discovery-user" Text, "", Supported, at "discovery-config/client/auth/username";
             "User name for the discovery service, or name:password."
         "discovery-password" Text, "", Supported, at "discovery-config/client/auth/password";
-            "Password for the discovery service."
-        "discovery-fallback" OneOf(&["exit", "proxy"]), "exit", Supported, at "";
-            "Action if discovery fails; only exit is supported."
+            "Password of --discovery-user."
+        "discovery-fallback" OneOf(&["exit", "proxy"]), "exit", OnlyDefault, at "";
+            "What the member does if discovery fails."
         "discovery-srv" Text, "", Supported;
-            "DNS domain whose SRV records contain the members of a new cluster."
+            "DNS domain whose SRV records list the members of a new cluster."
         "discovery-srv-name" Text, "", Supported;
-            "Suffix of the SRV service name."
+            "Suffix of the service name in SRV queries, which separates several clusters in one domain."
         "strict-reconfig-check" Bool, "true", Supported;
-            "Refuse membership changes that would lose the quorum."
+            "Refuse to add or remove a member if the cluster could lose its quorum as a result."
         "pre-vote" Bool, "true", Supported;
-            "Run a pre-vote before an election, so that a member that cannot win does not disturb the leader."
+            "Use Raft's pre-vote phase, so that a member that cannot win an election does not raise the term and \
+             depose the leader."
         "auto-compaction-retention" Text, "0", Supported;
-            "History that automatic compaction keeps: a duration such as 5m (without a unit: hours), or a number of revisions; 0 disables it."
+            "How much history automatic compaction keeps. In periodic mode, a duration such as 5m, or a number of \
+             hours. In revision mode, a number of revisions. 0 disables automatic compaction."
         "auto-compaction-mode" Text, "periodic", Supported;
-            "Meaning of --auto-compaction-retention: periodic (a duration) or revision (a number of revisions)."
+            "Whether automatic compaction keeps history by age (periodic) or by number of revisions (revision)."
         "v2-deprecation" SomeOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]), "write-only", Deprecated("--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.");
             "Stage of the removal of etcd's v2 store."
     }
     Security: {
         "cert-file" Text, "", Supported, at "client-transport-security/cert-file";
-            "TLS certificate of the client ports."
+            "TLS server certificate for client and metrics URLs."
         "key-file" Text, "", Supported, at "client-transport-security/key-file";
-            "Key of --cert-file."
-        "client-cert-file" Text, "", Supported, at "client-transport-security/client-cert-file";
-            "Certificate for this server's own requests to client URLs; default: --cert-file."
-        "client-key-file" Text, "", Supported, at "client-transport-security/client-key-file";
-            "Key of --client-cert-file."
+            "Private key of --cert-file."
+        "client-cert-file" Text, "", NoEffect(GATEWAY_IN_PROCESS), at "client-transport-security/client-cert-file";
+            "TLS client certificate with which etcd's JSON gateway connects to its own gRPC port."
+        "client-key-file" Text, "", NoEffect(GATEWAY_IN_PROCESS), at "client-transport-security/client-key-file";
+            "Private key of --client-cert-file."
         "client-cert-auth" Bool, "false", Supported, at "client-transport-security/client-cert-auth";
-            "Require clients to present a certificate."
+            "Require a valid TLS certificate from each client. If authentication is enabled, its common name (CN) is \
+             the user of gRPC requests without a token."
         "client-crl-file" Text, "", Supported, at "";
-            "Revocation list (CRL) for client certificates."
+            "Certificate revocation list (CRL) for client certificates."
         "client-cert-allowed-hostname" List, "", Supported, at "client-transport-security/allowed-hostname";
-            "Allowed host names: a client certificate must have one of them."
+            "Host names or IP addresses, separated by commas. A client certificate must be valid for one of them. \
+             Empty allows all."
         "trusted-ca-file" Text, "", Supported, at "client-transport-security/trusted-ca-file";
-            "Trusted CA certificates for client certificates."
+            "CA certificates with which to verify clients. If set, each client must present a certificate."
         "auto-tls" Bool, "false", Supported, at "client-transport-security/auto-tls";
-            "Create a self-signed certificate for the client ports."
+            "Generate a self-signed certificate for client URLs, unless --cert-file is set."
         "peer-cert-file" Text, "", Supported, at "peer-transport-security/cert-file";
-            "TLS certificate of the peer ports."
+            "TLS certificate for connections between members."
         "peer-key-file" Text, "", Supported, at "peer-transport-security/key-file";
-            "Key of --peer-cert-file."
+            "Private key of --peer-cert-file."
         "peer-client-cert-file" Text, "", Supported, at "peer-transport-security/client-cert-file";
-            "Certificate for connections to other members; default: --peer-cert-file."
+            "TLS certificate for outgoing connections to other members. If empty, --peer-cert-file is used."
         "peer-client-key-file" Text, "", Supported, at "peer-transport-security/client-key-file";
-            "Key of --peer-client-cert-file."
+            "Private key of --peer-client-cert-file."
         "peer-client-cert-auth" Bool, "false", Supported, at "peer-transport-security/client-cert-auth";
-            "Require other members to present a certificate."
+            "Require a valid TLS certificate from each member that connects."
         "peer-trusted-ca-file" Text, "", Supported, at "peer-transport-security/trusted-ca-file";
-            "Trusted CA certificates for the certificates of members."
+            "CA certificates with which to verify other members. If set, each member that connects must present a \
+             certificate."
         "peer-cert-allowed-cn" List, "", Supported, at "peer-transport-security/allowed-cn";
-            "Allowed common names: the certificate of a member must have one of them."
+            "Common names (CN) that are allowed in the certificates of other members, separated by commas. Empty \
+             allows all."
         "peer-cert-allowed-hostname" List, "", Supported, at "peer-transport-security/allowed-hostname";
-            "Allowed host names: the certificate of a member must have one of them."
+            "Host names or IP addresses, separated by commas. The certificate of another member must be valid for \
+             one of them. Empty allows all."
         "peer-auto-tls" Bool, "false", Supported, at "peer-transport-security/auto-tls";
-            "Create a self-signed certificate for the peer ports."
+            "Generate a self-signed certificate for peer URLs, unless --peer-cert-file is set. Traffic is then \
+             encrypted, but members are not authenticated."
         "peer-crl-file" Text, "", Supported, at "";
-            "Revocation list (CRL) for the certificates of members."
+            "Certificate revocation list (CRL) for the certificates of other members."
         "peer-skip-client-san-verification" Bool, "false", Supported, at "peer-transport-security/skip-client-san-verification";
-            "Skip the check that the certificate of a member contains the member's address."
+            "Accept a member whose certificate does not contain the address from which it connects."
         "self-signed-cert-validity" Uint, "1", Supported;
-            "Validity of self-signed certificates in years."
+            "Validity of the certificates that --auto-tls and --peer-auto-tls generate, in years."
         "cipher-suites" List, "", Supported;
-            "Allowed TLS cipher suites."
+            "Cipher suites to allow for TLS 1.2, separated by commas. Empty allows all supported suites."
         "tls-min-version" Text, "TLS1.2", Supported;
-            "Minimum TLS version: TLS1.2 or TLS1.3."
+            "Oldest TLS version to allow: TLS1.2 or TLS1.3."
         "tls-max-version" Text, "", Supported;
-            "Maximum TLS version: TLS1.2 or TLS1.3."
+            "Newest TLS version to allow: TLS1.2 or TLS1.3. Empty means TLS1.3."
         "cors" Origins, "*", Supported;
-            "Origins of web pages that may send requests (CORS)."
+            "Origins from which browsers may send cross-origin requests (CORS), separated by commas. * allows all."
         "host-whitelist" Set, "*", Supported;
-            "Host names that plain HTTP requests may contain."
+            "Host names that are allowed in the Host header of HTTP requests without TLS, separated by commas. This \
+             prevents DNS rebinding. * allows all."
     }
     Auth: {
         "auth-token" Text, "simple", Supported;
-            "Kind of authentication token, simple or jwt, with its options."
+            "Type of authentication tokens: simple, or jwt with options, as in \
+             jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m."
         "bcrypt-cost" Uint, "10", Supported;
-            "Cost of the bcrypt hash of passwords, 4 to 31."
+            "Cost factor of bcrypt for new passwords, from 4 to 31. Each step doubles the time of a login."
         "auth-token-ttl" Uint, "300", Supported;
-            "Lifetime of a simple token in seconds."
+            "Time after its last use at which a simple token expires, in seconds."
     }
     Monitoring: {
         "enable-pprof" Bool, "false", NoEffect("it serves profiles of the Go runtime, which this server does not have");
-            "Serve profiles at /debug/pprof."
+            "Serve Go profiles at /debug/pprof."
         "metrics" Text, "basic", Supported;
-            "Level of detail of the metrics: basic, or extensive with the durations of calls."
+            "Detail of the Prometheus metrics: basic, or extensive, which adds latency histograms of gRPC calls."
         "listen-metrics-urls" Urls, "", Supported;
-            "Additional URLs to listen on, which serve only metrics and health."
+            "Additional URLs on which to serve only metrics and health checks, separated by commas."
     }
     Logging: {
-        "logger" Text, "zap", Supported;
-            "Logger; only zap is supported."
+        "logger" Text, "zap", OnlyDefault;
+            "Logging library of etcd, whose format the log follows."
         "log-outputs" Set, "default", Supported;
-            "Destinations of log lines: default (stderr), stderr, stdout, or paths of files, separated by commas."
+            "Where to write the log: stderr, stdout or paths of files, separated by commas; or systemd/journal \
+             alone. default means stderr."
         "log-level" Text, "info", Supported;
-            "Minimum level of log lines: debug, info, warn, error, panic or fatal."
+            "Lowest severity to log: debug, info, warn, error, panic or fatal."
         "log-format" Text, "json", Supported;
-            "Format of log lines: json or console."
+            "Format of the log: json, or console for tab-separated text."
         "enable-log-rotation" Bool, "false", Supported;
-            "Enable the rotation of the log file."
+            "Rotate the log file. --log-outputs must name exactly one file."
         "log-rotation-config-json" Text, "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}", Supported;
-            "Settings of the log rotation."
+            "Settings of log rotation, as JSON: maxsize of a file in MiB, maxage of old files in days, maxbackups \
+             (their number), localtime in their names, and compress with gzip. 0 for maxage or maxbackups means no \
+             limit."
         "warning-unary-request-duration" Duration, "300ms", Supported;
-            "Duration from which a request is logged as slow."
+            "Log a warning for each unary request that takes longer than this, and record it in the journal."
     }
     Tracing: {
         "enable-distributed-tracing" Bool, "false", Unsupported;
-            "Send OpenTelemetry spans."
+            "Export traces to an OpenTelemetry collector."
         "distributed-tracing-address" Text, "localhost:4317", NoEffect(NO_TRACING);
             "Address of the OpenTelemetry collector."
         "distributed-tracing-service-name" Text, "etcd", NoEffect(NO_TRACING);
-            "Service name in spans; must be the same for all members."
+            "Service name in exported traces."
         "distributed-tracing-instance-id" Text, "", NoEffect(NO_TRACING);
-            "Instance ID in spans; must be different for each member."
+            "ID of this member in exported traces."
         "distributed-tracing-sampling-rate" Int, "0", NoEffect(NO_TRACING);
-            "Number of sampled spans per million."
+            "Number of spans to sample per million."
     }
     Features: {
         "corrupt-check-time" Duration, "0s", Supported;
-            "Interval between comparisons of the members' data."
+            "Time between two corruption checks, in which the leader compares hashes of all members' data. 0 \
+             disables them."
         "compact-hash-check-time" Duration, "1m", Supported;
-            "Interval between comparisons of the hashes that members compute at a compaction."
+            "Time between two comparisons of the hashes that members compute during compaction. Requires the feature \
+             gate CompactHashCheck."
         "compaction-batch-limit" Int, "0", NoEffect(COMPACTION_STEPS);
-            "Maximum number of revisions that etcd removes in a batch of a compaction."
+            "Maximum number of revisions that etcd deletes in one batch of a compaction."
         "compaction-sleep-interval" Duration, "0s", NoEffect(COMPACTION_STEPS);
-            "Pause between the batches of a compaction in etcd."
+            "Time that etcd waits between two batches of a compaction."
         "watch-progress-notify-interval" Duration, "0s", Supported;
-            "Interval between progress notifications to watchers; 0 means 10m."
+            "Time between two progress notifications to an idle watcher that has requested them. 0 means 10m."
         "warning-apply-duration" Duration, "100ms", Supported;
-            "Duration from which applying a request is logged as slow."
-        "bootstrap-defrag-threshold-megabytes" Uint, "0", Supported;
-            "Free space in megabytes from which etcd defragments at a start. In this server a start leaves no free space."
+            "Log a warning if the member takes longer than this to process one batch of requests and log entries."
+        "bootstrap-defrag-threshold-megabytes" Uint, "0", NoEffect("a start loads the data without free space");
+            "Free space in the database, in megabytes, above which etcd defragments it at a start."
         "max-learners" Int, "1", Supported;
-            "Maximum number of learners in the cluster."
+            "Maximum number of learners (non-voting members) in the cluster."
         "downgrade-check-time" Duration, "5s", Supported;
-            "Interval between checks of a downgrade in progress."
+            "Time between two checks whether a downgrade has finished. 0 disables them."
         "local-journal" Bool, "true", Supported;
-            "Write a journal with the times of revisions, slow requests and actions of operators. etcd has no such flag."
+            "Keep a journal of the times of revisions, slow requests and administrative actions, which `holdfastctl` \
+             can query. etcd does not have this flag."
     }
     Unsafe: {
         "force-new-cluster" Bool, "false", Supported;
-            "Start as the only member of a new cluster that has the data of this member."
+            "Remove all other members from the cluster at the start, and keep this member's data. Use it only if the \
+             quorum is lost for good."
         "unsafe-no-fsync" Bool, "false", Supported;
-            "Respond before data is on disk. A crash then loses acknowledged writes."
+            "Never flush writes to the disk. A power loss or a crash of the operating system can then lose \
+             acknowledged writes."
     }
     Program: {
         "config-file" Text, "", Supported, at "";
-            "YAML or JSON file with all settings. Other flags and environment variables are then ignored."
+            "YAML or JSON file from which to read all settings. All other flags and ETCD_ variables are then \
+             ignored."
         "version" Bool, "false", Supported, at "";
             "Print the version and exit."
     }

@@ -10,27 +10,76 @@ pub struct Gate {
     pub name: &'static str,
     pub stage: &'static str,
     pub default: bool,
+    /// What the gate does, or why it has no effect.
+    pub help: &'static str,
 }
 
-const fn gate(name: &'static str, stage: &'static str, default: bool) -> Gate {
-    Gate { name, stage, default }
+const fn gate(name: &'static str, stage: &'static str, default: bool, help: &'static str) -> Gate {
+    Gate { name, stage, default, help }
 }
 
 pub const GATES: [Gate; 11] = [
-    gate(ALL_ALPHA, "ALPHA", false),
-    gate(ALL_BETA, "BETA", false),
-    gate("CompactHashCheck", "ALPHA", false),
-    // No effect: the leader always confirms renewals of leases like linearizable reads, as etcd does without this gate.
-    gate("FastLeaseKeepAlive", "BETA", true),
-    gate("InitialCorruptCheck", "ALPHA", false),
-    gate("LeaseCheckpoint", "ALPHA", false),
-    gate("LeaseCheckpointPersist", "ALPHA", false),
-    gate("PriorityRequest", "ALPHA", false),
-    gate("SetMemberLocalAddr", "ALPHA", false),
-    // No effect: a member continues to serve clients while it defragments.
-    gate("StopGRPCServiceOnDefrag", "ALPHA", false),
-    // No effect: the gate selects how etcd copies a buffer before a transaction. This server has no such buffer.
-    gate("TxnModeWriteWithSharedBuffer", "BETA", true),
+    gate(ALL_ALPHA, "ALPHA", false, "Set all alpha gates that are not listed."),
+    gate(
+        ALL_BETA,
+        "BETA",
+        false,
+        "Set all beta gates that are not listed. Has no effect: no beta gate has one.",
+    ),
+    gate(
+        "CompactHashCheck",
+        "ALPHA",
+        false,
+        "Compare the hashes that members compute during compaction, to detect corruption.",
+    ),
+    gate(
+        "FastLeaseKeepAlive",
+        "BETA",
+        true,
+        "Has no effect: the leader always confirms a lease renewal as it does a linearizable read.",
+    ),
+    gate(
+        "InitialCorruptCheck",
+        "ALPHA",
+        false,
+        "Compare this member's data with that of the others before serving clients.",
+    ),
+    gate(
+        "LeaseCheckpoint",
+        "ALPHA",
+        false,
+        "Record the remaining TTL of leases every 5 minutes, so that a new leader does not reset it.",
+    ),
+    gate(
+        "LeaseCheckpointPersist",
+        "ALPHA",
+        false,
+        "Requires LeaseCheckpoint. Has no effect: lease checkpoints are always stored on disk.",
+    ),
+    gate(
+        "PriorityRequest",
+        "ALPHA",
+        false,
+        "Accept lease revocations for longer than other writes when the member is overloaded.",
+    ),
+    gate(
+        "SetMemberLocalAddr",
+        "ALPHA",
+        false,
+        "Connect to other members from the first non-loopback IP address in --initial-advertise-peer-urls.",
+    ),
+    gate(
+        "StopGRPCServiceOnDefrag",
+        "ALPHA",
+        false,
+        "Has no effect: a member keeps serving clients while it defragments.",
+    ),
+    gate(
+        "TxnModeWriteWithSharedBuffer",
+        "BETA",
+        true,
+        "Has no effect: it concerns a buffer of etcd's backend that this server does not have.",
+    ),
 ];
 
 /// `AllAlpha` and `AllBeta` set all gates of their stage that are not listed themselves.

@@ -1,79 +1,95 @@
 //! The output of `--help` and `--version`.
 
-use super::flags::FLAGS;
-use super::gates::GATES;
+use super::flags::{FILE_ONLY, FLAGS};
+use super::gates::{GATES, Gate};
 use super::table::{Flag, Group, Kind, Status};
-use std::fmt::Write;
 
 /// The etcd release with which this server is compatible. `Status.version` and `/version` also report it.
 pub const ETCD_VERSION: &str = "3.7.4";
+
+const COLUMNS_MAX: usize = 120;
 
 /// The usage, which is also printed after a flag that could not be parsed.
 pub fn usage() -> String {
     "Usage:
 
   holdfast [flags]
-    Start a server.
+    Start a server. Each flag can also be set by an environment variable, such as ETCD_DATA_DIR for --data-dir.
+
+  holdfast --config-file PATH
+    Start a server with the settings in a YAML or JSON file. Other flags and ETCD_ variables are ignored.
 
   holdfast check-config [--show-settings] [flags]
-    Check the settings without starting, and report all problems.
+    Validate the configuration and report all problems, without starting a server.
 
   holdfast lab start|run|do|...
-    Run a cluster for tests, which fails on demand. `holdfast lab --help` lists its commands.
+    Run a local test cluster and inject faults into it. `holdfast lab --help` lists the commands.
 
   holdfast gateway start [flags]
-    Forward TCP connections to the members of a cluster.
+    Run a TCP proxy that forwards client connections to the members of a cluster.
 
   holdfast grpc-proxy start [flags]
-    Run a proxy of gRPC calls, which shares watches among its clients.
+    Run a gRPC proxy that coalesces watches and lease renewals, and caches serializable reads.
 
   holdfast completion bash|zsh|fish|powershell
-    Print a completion script.
+    Print a shell completion script.
 
   holdfast --version
     Print the version.
 
   holdfast -h | --help
-    Print all flags.
-
-  holdfast --config-file PATH
-    Read all settings from a YAML or JSON file. Other flags and ETCD_ variables are ignored.
-    Durations in the file are nanoseconds, or texts such as \"10m\".
+    List all flags with their defaults.
 "
     .to_owned()
 }
 
-/// The usage, then all flags with their defaults, by group.
+/// The usage, then all flags with their defaults, by group, then the settings that only the config file has.
 pub fn help() -> String {
     let mut text = usage();
     for group in Group::ALL {
-        write!(text, "\n{}:\n", group.title()).expect("writing to a String cannot fail");
+        text += &format!("\n{}:\n", group.title());
         for flag in FLAGS.iter().filter(|flag| flag.group == group) {
-            write_flag(&mut text, flag);
+            text += &entry(&format!("--{}", flag.name), flag);
         }
     }
-    text.push_str("\nUnsafe flags may violate the guarantees of the consensus protocol.\n");
+    text += "\nOnly in the config file:\n";
+    for flag in FILE_ONLY {
+        text += &entry(&flag.file_key.replace('/', "."), flag);
+    }
     text
 }
 
-fn write_flag(text: &mut String, flag: &Flag) {
+/// The lines of one flag, which is shown as `name`.
+fn entry(name: &str, flag: &Flag) -> String {
     let default = if flag.name == "data-dir" { "${name}.etcd" } else { flag.default };
-    write!(text, "  --{} '{default}'\n    {}\n", flag.name, description(flag))
-        .expect("writing to a String cannot fail");
+    let mut text = format!("  {name} '{default}'\n{}", wrap(&description(flag), "    "));
     if flag.kind == Kind::Gates {
-        for gate in &GATES {
-            writeln!(text, "    {}=true|false ({} - default={})", gate.name, gate.stage, gate.default)
-                .expect("writing to a String cannot fail");
+        for Gate { name, stage, default, help } in &GATES {
+            text += &format!("    {name}=true|false ({stage} - default={default})\n{}", wrap(help, "      "));
         }
     }
+    text
+}
+
+/// Breaks a text into indented lines of at most `COLUMNS_MAX` columns.
+fn wrap(text: &str, indent: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + 1 + word.len() <= COLUMNS_MAX => *line += &format!(" {word}"),
+            _ => lines.push(format!("{indent}{word}")),
+        }
+    }
+    lines.join("\n") + "\n"
 }
 
 /// What a flag is for, and whether it has an effect.
 pub(super) fn description(flag: &Flag) -> String {
     let status = match flag.status {
         Status::Supported => String::new(),
+        Status::OnlyDefault => format!(" The only valid value is {}.", flag.default),
         Status::NoEffect(reason) => format!(" Has no effect: {reason}."),
-        Status::Deprecated(_) => " Deprecated, has no effect.".to_owned(),
+        Status::Deprecated(_) => " Has no effect: the flag is deprecated.".to_owned(),
         Status::Unsupported => " Not supported yet.".to_owned(),
     };
     format!("{}{status}", flag.help)

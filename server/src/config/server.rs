@@ -56,7 +56,7 @@ pub struct ServerConfig {
     pub heartbeat_interval: Duration,
     /// `--election-timeout`, from 5 heartbeats to 50 s.
     pub election_timeout: Duration,
-    /// `--initial-election-tick-advance`
+    /// `--initial-election-tick-advance`, which has no effect and is only logged.
     pub initial_election_tick_advance: bool,
     /// `--pre-vote`
     pub pre_vote: bool,
@@ -78,7 +78,7 @@ pub struct ServerConfig {
     pub priority_request: bool,
     /// `--corrupt-check-time`, `--compact-hash-check-time`, and the feature gates of these checks.
     pub integrity: IntegrityChecks,
-    /// `--bootstrap-defrag-threshold-megabytes`, in bytes; 0 means off.
+    /// `--bootstrap-defrag-threshold-megabytes`, in bytes. It has no effect, and is only logged unless it is 0.
     pub bootstrap_defrag_bytes: u64,
     /// `--downgrade-check-time`; zero means that downgrades are not checked.
     pub downgrade_check_time: Duration,
@@ -99,13 +99,12 @@ pub struct ServerConfig {
     pub max_request_bytes: u64,
     /// `--max-concurrent-streams`, per connection.
     pub max_concurrent_streams: u32,
-    /// `--grpc-keepalive-min-time`: a client that sends pings at a shorter interval receives GOAWAY. Zero allows any
-    /// interval.
+    /// `--grpc-keepalive-min-time`, which has no effect.
     pub grpc_keepalive_min_time: Duration,
-    /// `--grpc-keepalive-interval`: interval between pings to a client; zero disables them.
+    /// `--grpc-keepalive-interval`: time without data from a client after which it is pinged.
     pub grpc_keepalive_interval: Duration,
-    /// `--grpc-keepalive-timeout`: time without a response to a ping after which the connection is closed; zero
-    /// disables pings.
+    /// `--grpc-keepalive-timeout`: time without a response to a ping after which the connection is closed. If
+    /// this or the interval is zero, both have their defaults.
     pub grpc_keepalive_timeout: Duration,
     /// `--watch-progress-notify-interval`; 10 minutes if it was 0.
     pub watch_progress_notify_interval: Duration,

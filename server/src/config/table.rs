@@ -41,8 +41,10 @@ pub enum Kind {
 /// How far this server supports a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// The flag has the same effect as in etcd.
+    /// The flag has the effect that its help text states. `tests/tests/flags/effects.txt` names a test that shows it.
     Supported,
+    /// The default is the only value that etcd still accepts. `check.rs` refuses others with etcd's texts.
+    OnlyDefault,
     /// The flag concerns a part of etcd that this server does not have, for the given reason. A value other than the
     /// default causes a warning and has no effect.
     NoEffect(&'static str),
@@ -86,13 +88,13 @@ impl Group {
             Group::Member => "Member",
             Group::Clustering => "Clustering",
             Group::Security => "Security",
-            Group::Auth => "Auth",
-            Group::Monitoring => "Profiling and Monitoring",
+            Group::Auth => "Authentication",
+            Group::Monitoring => "Monitoring",
             Group::Logging => "Logging",
             Group::Tracing => "Distributed tracing",
-            Group::Features => "Features",
-            Group::Unsafe => "Unsafe feature",
-            Group::Program => "Program",
+            Group::Features => "Maintenance",
+            Group::Unsafe => "Unsafe",
+            Group::Program => "General",
         }
     }
 }

@@ -168,6 +168,7 @@ fn status_decides_what_another_value_does() {
             Status::Deprecated(warning) => {
                 assert!(config_of(result).warnings.iter().any(|text| text == warning))
             }
+            Status::OnlyDefault => assert_eq!(result.expect_err("the value is invalid").code, 1),
             Status::Supported => {}
         }
     }
@@ -295,7 +296,7 @@ fn help_and_version_print() {
         for flag in FLAGS {
             assert!(text.contains(&format!("\n  --{} '", flag.name)), "{}", flag.name);
         }
-        assert!(text.contains("\nMember:\n") && text.contains("\nUnsafe feature:\n"));
+        assert!(text.contains("\nMember:\n") && text.contains("\nUnsafe:\n"));
         assert!(text.contains("\n    FastLeaseKeepAlive=true|false (BETA - default=true)\n"));
     }
     let Ok(StartAction::Print(text)) = run_with(&["--version"], &[], None) else {
@@ -422,6 +423,7 @@ unknown: {a: [b]}
         [
             "/etc/holdfast.yml:22: proxy: unknown",
             "/etc/holdfast.yml:23: unknown: unknown",
+            "--grpc-keepalive-min-time has no effect: clients may ping as often as they want",
             "--socket-reuse-address has no effect: listeners always set SO_REUSEADDR",
         ]
     );

@@ -22,19 +22,40 @@ use crate::host::supervisor::notify_ready;
 use crate::logs::{self, LogSettings};
 
 /// The subcommands that are not part of the server.
-pub static ROOT: Spec = Spec::holder("etcd", "etcd server", &[&GATEWAY, &GRPC_PROXY]);
+pub static ROOT: Spec = Spec::holder(
+    "etcd",
+    "A distributed key-value store that serves the etcd v3 API",
+    &[&GATEWAY, &GRPC_PROXY],
+);
 
-static GATEWAY: Spec = Spec::holder("gateway <subcommand>", "A gateway of TCP connections", &[&START]);
+static GATEWAY: Spec = Spec::holder(
+    "gateway <subcommand>",
+    "Forwards TCP connections of clients to the members of a cluster",
+    &[&START],
+);
 
-static START: Spec = Spec::leaf("start", "Starts the gateway", |parsed| Box::pin(start(parsed))).flags(&[
-    Flag::text("discovery-srv", "", "domain whose SRV records contain the endpoints"),
-    Flag::text("discovery-srv-name", "", "suffix of the service name in the SRV query"),
-    Flag::texts("endpoints", "127.0.0.1:2379", "endpoints of the cluster"),
-    Flag::bool("insecure-discovery", "accept endpoints without TLS from SRV records"),
-    Flag::text("listen-addr", "127.0.0.1:23790", "address to listen on"),
-    Flag::duration("retry-delay", "1m0s", "interval between attempts to reach a failed endpoint"),
-    Flag::text("trusted-ca-file", "", "certificate authorities that verify the endpoints of SRV records"),
-]);
+static START: Spec =
+    Spec::leaf("start", "Starts the TCP gateway", |parsed| Box::pin(start(parsed))).flags(&[
+        Flag::text(
+            "discovery-srv",
+            "",
+            "DNS domain whose SRV records list the endpoints; preferred to --endpoints",
+        ),
+        Flag::text("discovery-srv-name", "", "suffix of the service name in SRV queries"),
+        Flag::texts("endpoints", "127.0.0.1:2379", "client endpoints of the cluster, separated by commas"),
+        Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS"),
+        Flag::text("listen-addr", "127.0.0.1:23790", "host:port on which to accept clients"),
+        Flag::duration(
+            "retry-delay",
+            "1m0s",
+            "time between attempts to reconnect to a failed endpoint (0 means 5m)",
+        ),
+        Flag::text(
+            "trusted-ca-file",
+            "",
+            "CA certificates to verify endpoints from SRV records, unless --insecure-discovery is set",
+        ),
+    ]);
 
 /// Prints an error to standard output, as etcd does for this command, and returns exit code 1.
 fn error_on_stdout(text: String) -> Exit {

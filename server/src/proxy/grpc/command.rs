@@ -41,70 +41,124 @@ fn slow_after(parsed: &ParsedArgs) -> Duration {
     if parsed.bool("experimental-enable-grpc-logging") { Duration::ZERO } else { Duration::MAX }
 }
 
-pub static GRPC_PROXY: Spec =
-    Spec::holder("grpc-proxy <subcommand>", "A proxy of gRPC calls that shares watches and more", &[&START]);
+pub static GRPC_PROXY: Spec = Spec::holder(
+    "grpc-proxy <subcommand>",
+    "Proxies gRPC calls, coalesces watches and lease renewals, and caches serializable reads",
+    &[&START],
+);
 
-static START: Spec = Spec::leaf("start", "Starts the proxy", |parsed| Box::pin(start(parsed))).flags(FLAGS);
+static START: Spec =
+    Spec::leaf("start", "Starts the gRPC proxy", |parsed| Box::pin(start(parsed))).flags(FLAGS);
 
 static FLAGS: &[Flag] = &[
     Flag::text(
         "advertise-client-url",
         "127.0.0.1:23790",
-        "address of this proxy for clients, also in member lists",
+        "address at which clients reach this proxy, for member lists and /proxy/health",
     ),
-    Flag::bool("auto-tls", "serve clients with a self-signed certificate"),
-    Flag::text("cacert", "", "certificate authorities that verify the cluster's certificates"),
-    Flag::text("cert", "", "client certificate for the cluster; its common name must be empty"),
-    Flag::text("cert-file", "", "server certificate for clients"),
-    Flag::text("client-crl-file", "", "list of revoked client certificates"),
-    Flag::text("data-dir", "default.proxy", "directory of self-signed certificates"),
-    Flag::bool("debug", "log more details"),
-    Flag::duration("dial-keepalive-time", "0s", "interval between pings to the cluster (0: none)"),
-    Flag::duration("dial-keepalive-timeout", "20s", "timeout for the response to such a ping"),
-    Flag::text("discovery-srv", "", "domain whose SRV records contain the endpoints"),
-    Flag::text("discovery-srv-name", "", "suffix of the service name in the SRV query"),
-    Flag::bool("enable-pprof", "no effect (profiles of the Go runtime)"),
-    Flag::texts("endpoints", "127.0.0.1:2379", "endpoints of the cluster"),
+    Flag::bool("auto-tls", "serve TLS with a generated self-signed certificate, unless --cert-file is set"),
+    Flag::text("cacert", "", "CA certificates with which to verify the cluster"),
+    Flag::text("cert", "", "TLS client certificate to present to the cluster; its common name must be empty"),
+    Flag::text("cert-file", "", "TLS server certificate to present to clients"),
+    Flag::text("client-crl-file", "", "certificate revocation list (CRL) for client certificates"),
+    Flag::text("data-dir", "default.proxy", "directory in which --auto-tls stores its certificate"),
+    Flag::bool("debug", "log at debug level"),
+    Flag::duration(
+        "dial-keepalive-time",
+        "0s",
+        "time without data from the cluster before a ping; at least 10s (0 disables pings)",
+    ),
+    Flag::duration(
+        "dial-keepalive-timeout",
+        "20s",
+        "time to wait for the cluster's response to a ping before disconnecting",
+    ),
+    Flag::text(
+        "discovery-srv",
+        "",
+        "DNS domain whose SRV records list the endpoints; preferred to --endpoints",
+    ),
+    Flag::text("discovery-srv-name", "", "suffix of the service name in SRV queries"),
+    Flag::bool("enable-pprof", "has no effect: it serves Go profiles, and this proxy is not written in Go"),
+    Flag::texts("endpoints", "127.0.0.1:2379", "client endpoints of the cluster, separated by commas"),
     Flag::duration(
         "endpoints-auto-sync-interval",
         "0s",
-        "interval between updates of the endpoints from the member list (0: none)",
+        "time between updates of the endpoints from the member list (0 disables them)",
     ),
-    Flag::bool("experimental-enable-grpc-logging", "log each unary call, with keys and sizes"),
+    Flag::bool("experimental-enable-grpc-logging", "log each unary call, with its keys and sizes"),
     Flag::text(
         "experimental-leasing-prefix",
         "",
-        "prefix of the keys that allow proxies to serve reads from memory",
+        "cache linearizable reads, and store the ownership of cached keys under this prefix",
     ),
     Flag::bool(
         "experimental-serializable-ordering",
-        "serializable reads never return an older revision than before",
+        "never let a serializable read return an older revision than an earlier one",
     ),
-    Flag::duration("grpc-keepalive-interval", "2h0m0s", "interval between pings to a client (0: two hours)"),
-    Flag::duration("grpc-keepalive-min-time", "5s", "no effect (pings of clients are not limited)"),
-    Flag::duration("grpc-keepalive-timeout", "20s", "timeout for the response to such a ping"),
-    Flag::bool("insecure-discovery", "accept endpoints without TLS from SRV records"),
-    Flag::bool("insecure-skip-tls-verify", "do not verify the cluster's certificates (for tests only)"),
-    Flag::text("key", "", "key of the client certificate for the cluster"),
-    Flag::text("key-file", "", "key of the server certificate for clients"),
-    Flag::text("listen-addr", "127.0.0.1:23790", "address to listen on"),
-    Flag::texts("listen-cipher-suites", "", "TLS cipher suites for clients (default: all)"),
-    Flag::uint("max-concurrent-streams", "4294967295", "maximum number of concurrent calls per connection"),
-    Flag::int("max-recv-bytes", "2147483647", "maximum size of a response from the cluster"),
-    Flag::int("max-send-bytes", "1572864", "maximum size of a request to the cluster"),
-    Flag::text("metrics-addr", "", "URL of an additional port for metrics and health"),
-    Flag::text("namespace", "", "prefix of all keys in the cluster, which clients do not see"),
-    Flag::bool("permit-without-stream", "no effect (pings are sent as long as a connection is open)"),
-    Flag::text("resolver-prefix", "", "prefix of the keys under which proxies register for member lists"),
-    Flag::int("resolver-ttl", "0", "seconds after which the registration of a stopped proxy expires"),
-    Flag::uint("self-signed-cert-validity", "1", "validity of self-signed certificates in years"),
+    Flag::duration(
+        "grpc-keepalive-interval",
+        "2h0m0s",
+        "time without data from a client before a ping (0 resets it and the timeout)",
+    ),
+    Flag::duration("grpc-keepalive-min-time", "5s", "has no effect: clients may ping as often as they want"),
+    Flag::duration(
+        "grpc-keepalive-timeout",
+        "20s",
+        "time to wait for a client's response to a ping (0 resets it and the interval)",
+    ),
+    Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS"),
+    Flag::bool(
+        "insecure-skip-tls-verify",
+        "accept any certificate from the cluster; insecure, and meant for tests",
+    ),
+    Flag::text("key", "", "private key of --cert"),
+    Flag::text("key-file", "", "private key of --cert-file"),
+    Flag::text("listen-addr", "127.0.0.1:23790", "host:port on which to accept clients"),
+    Flag::texts(
+        "listen-cipher-suites",
+        "",
+        "TLS 1.2 cipher suites to allow for clients (empty allows all supported suites)",
+    ),
+    Flag::uint(
+        "max-concurrent-streams",
+        "4294967295",
+        "maximum number of concurrent calls on one client connection",
+    ),
+    Flag::int("max-recv-bytes", "2147483647", "maximum size of a response from the cluster, in bytes"),
+    Flag::int("max-send-bytes", "1572864", "maximum size of a request to the cluster, in bytes"),
+    Flag::text("metrics-addr", "", "additional URL on which to serve only metrics and health checks"),
+    Flag::text(
+        "namespace",
+        "",
+        "prefix that the proxy adds to the keys of requests and removes from responses",
+    ),
+    Flag::bool(
+        "permit-without-stream",
+        "has no effect: the cluster is pinged only while a call is in progress",
+    ),
+    Flag::text(
+        "resolver-prefix",
+        "",
+        "key prefix under which proxies register; member lists then contain the proxies",
+    ),
+    Flag::int("resolver-ttl", "0", "TTL of this proxy's registration under --resolver-prefix, in seconds"),
+    Flag::uint(
+        "self-signed-cert-validity",
+        "1",
+        "validity of the certificate that --auto-tls generates, in years",
+    ),
     Flag::text(
         "tls-max-version",
         "",
-        "maximum TLS version for clients: TLS1.2, TLS1.3 (default: the newest)",
+        "newest TLS version to allow for clients: TLS1.2 or TLS1.3 (empty means TLS1.3)",
     ),
-    Flag::text("tls-min-version", "TLS1.2", "minimum TLS version for clients: TLS1.2, TLS1.3"),
-    Flag::text("trusted-ca-file", "", "certificate authorities that verify client certificates"),
+    Flag::text("tls-min-version", "TLS1.2", "oldest TLS version to allow for clients: TLS1.2 or TLS1.3"),
+    Flag::text(
+        "trusted-ca-file",
+        "",
+        "CA certificates with which to verify clients; each must then present a certificate",
+    ),
 ];
 
 fn check(parsed: &ParsedArgs) -> CommandResult {
