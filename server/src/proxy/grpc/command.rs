@@ -274,6 +274,8 @@ async fn endpoints(parsed: &ParsedArgs) -> Result<Vec<String>, Exit> {
             .map_err(Exit::error)?
             .into_iter()
             .filter(|endpoint| accepts_plain || endpoint.starts_with("https://"))
+            // The system does not find a name with a final dot in /etc/hosts.
+            .map(|endpoint| endpoint.replace(".:", ":"))
             .collect();
         if !found.is_empty() {
             info!(endpoints = found.join(","), "discovered endpoints by SRV records");
