@@ -1,4 +1,5 @@
-//! The effect of flags on a running server, and the first line of its log.
+//! How the server reads its settings, and the first line of its log. The modules test the effect of each flag, and
+//! `flags/effects.txt` lists those tests.
 
 use std::fs;
 use std::path::Path;
@@ -8,8 +9,19 @@ use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Server, built};
 use holdfast_tests::wait::until;
 
+mod discovery;
+mod effects;
+mod embedded;
+mod keepalive;
+mod logs;
+mod member;
+mod proxies;
+mod raft;
+mod setup;
+mod tls;
+
 #[tokio::test]
-async fn server_logs_its_settings_first_and_ignores_unsupported_log_flags() {
+async fn server_logs_its_settings_first_and_finds_its_log_without_the_flag() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let path = |name: &str| scratch.path().join(name).to_string_lossy().into_owned();
     let (wal, log) = (path("elsewhere/wal"), path("logs/etcd.log"));
@@ -63,6 +75,9 @@ async fn server_logs_its_settings_first_and_ignores_unsupported_log_flags() {
 /// If the process may not lock its memory, `--memory-mlock` prevents the start.
 #[tokio::test]
 async fn memory_is_locked_or_the_start_refused() {
+    if !Path::new("/proc/self/status").exists() {
+        return holdfast_report::skip("locked memory is read from /proc, which only Linux has");
+    }
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut server = Server::new(Program::holdfast(), &scratch.path().join("data"), "one");
     let cluster = format!("one={}", server.peer_url());
@@ -259,5 +274,24 @@ fn help_names_all_commands_of_the_server() {
     let help = String::from_utf8_lossy(&help);
     for command in holdfast_server::config::command_table::root().commands {
         assert!(help.contains(&format!("\n  holdfast {} ", command.name())), "{}", command.name());
+    }
+}
+
+#[test]
+fn help_fits_a_terminal_and_flags_without_effect_cause_a_warning() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let (_, help, _) = holdfast(scratch.path(), &["--help"]);
+    assert_eq!(help.lines().find(|line| line.len() > 120), None);
+    let flags = [
+        "--grpc-keepalive-min-time=1s",
+        "--initial-election-tick-advance=false",
+        "--bootstrap-defrag-threshold-megabytes=1",
+        "--client-cert-file=c",
+        "--client-key-file=k",
+    ];
+    let (code, _, warnings) = holdfast(scratch.path(), &[&["check-config"], &flags[..]].concat());
+    assert_eq!(code, Some(0), "{warnings}");
+    for (name, _) in flags.map(|flag| flag.split_once('=').expect("it has a value")) {
+        assert!(warnings.contains(&format!("warning: {name} has no effect: ")), "{name} in\n{warnings}");
     }
 }
