@@ -1,7 +1,7 @@
 //! SIGKILL under load, repeatedly: no acknowledged write is lost, no revision is used twice, and a watch that resumes
 //! after its last event misses none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -126,7 +126,7 @@ async fn check(server: &Server, reported: &AckedWrites, round: u32) {
         assert!(mod_revision > revision || found == *value, "{key} at {revision} changed");
     }
     let leases = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await;
-    let found: Vec<i64> = leases.expect("served").into_inner().leases.iter().map(|lease| lease.id).collect();
+    let found: BTreeSet<i64> = leases.expect("served").into_inner().leases.iter().map(|lease| lease.id).collect();
     for id in &reported.leases {
         assert!(found.contains(id), "lease {id:x} is lost");
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_report::{on_path, or_skip};
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::foreign::run;
-use holdfast_tests::process::{built, free_port};
+use holdfast_tests::process::{built, clear_settings, free_port};
 
 use super::example::{Example, Numbers, examples};
 use super::text_of;
@@ -66,9 +66,7 @@ impl Page {
         }
         let mut command = Command::new(bin.join("bash"));
         command.arg("-c").arg(with_free_ports(&self.script()));
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
-            command.env_remove(name);
-        }
+        clear_settings(&mut command);
         command.env("PATH", &bin).env("LC_ALL", "C").env("no_proxy", "*");
         // On a busy machine, the start of three members or a login may take longer than a client waits by default.
         command.env("ETCDCTL_COMMAND_TIMEOUT", "60s").env("ETCDCTL_DIAL_TIMEOUT", "60s");
@@ -183,6 +181,11 @@ fn readme_prints_what_it_shows() {
 #[test]
 fn getting_started_prints_what_it_shows() {
     Page::new("getting-started.md").check();
+}
+
+#[test]
+fn guarantees_prints_what_it_shows() {
+    Page::new("guarantees.md").check();
 }
 
 #[test]
