@@ -1,19 +1,21 @@
-//! `holdfast lab`: each fault as a client sees it, and time that passes at once.
+//! `holdfast lab`: each fault as a client sees it, time that passes at once, and the exit code of a scenario.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use holdfast_core::boundary::EventKind;
 use holdfast_ctl::client::Config;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_scenarios::READY_SCENARIOS;
+use holdfast_scenarios::{Known, READY_SCENARIOS, ReadyScenario, parse_step};
 use holdfast_tests::client::Client;
+use holdfast_tests::foreign::{WITHIN, run};
 use holdfast_tests::process::built;
 use holdfast_tests::watch_stream::WatchStream;
+use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 
 /// The recipe for a lock.
@@ -23,6 +25,12 @@ mod lock;
 
 /// The program, which is built once.
 static HOLDFAST: LazyLock<PathBuf> = LazyLock::new(|| built("holdfast"));
+
+/// Arguments for a test that needs the first leader to stay, even if a busy machine delays its heartbeats.
+const STABLE_LEADER: [&str; 3] = ["--", "--heartbeat-interval=500", "--election-timeout=20000"];
+
+/// The limit for an event that must happen.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running lab, which ends when this value is dropped.
 struct Lab {
@@ -88,6 +96,10 @@ async fn put_with_lease(client: &mut Client, key: &str, lease: i64) {
     client.kv.put(request).await.expect("there is a leader");
 }
 
+async fn in_time<T>(event: impl Future<Output = T>) -> T {
+    tokio::time::timeout(EVENT_TIMEOUT, event).await.expect("the event happens")
+}
+
 /// Whether the key exists.
 async fn exists(client: &mut Client, key: &'static str) -> bool {
     client.get(key, 0).await.expect("there is a leader").is_some()
@@ -95,7 +107,7 @@ async fn exists(client: &mut Client, key: &'static str) -> bool {
 
 #[tokio::test]
 async fn lease_of_an_hour_ends_at_once_while_watches_and_the_leader_stay() {
-    let lab = Lab::start(&[]);
+    let lab = Lab::start(&STABLE_LEADER);
     let mut client = lab.client(0);
     let lease = client.grant(3600).await.expect("there is a leader");
     put_with_lease(&mut client, "service", lease).await;
@@ -104,11 +116,9 @@ async fn lease_of_an_hour_ends_at_once_while_watches_and_the_leader_stay() {
     assert!(watch.next().await.created);
     let before = client.maintenance.status(pb::StatusRequest {}).await.expect("it is running").into_inner();
 
-    let began = Instant::now();
     assert_eq!(lab.act("advance 1h"), "1h0m0s has passed\n");
     assert_eq!(watch.next().await.events[0].kind, EventKind::Delete);
     assert!(!exists(&mut client, "service").await);
-    assert!(began.elapsed() < Duration::from_secs(30));
     let after = client.maintenance.status(pb::StatusRequest {}).await.expect("it is running").into_inner();
     assert_eq!((after.leader, after.raft_term), (before.leader, before.raft_term), "there was no election");
 }
@@ -160,43 +170,73 @@ async fn old_revisions_and_tokens_end_when_time_passes() {
 #[tokio::test]
 async fn cluster_serves_clients_while_one_member_fails() {
     let lab = Lab::start(&[]);
+    // Requests do not time out then, however long an election takes.
+    lab.act("freeze");
     for fault in ["isolate leader", "pause leader", "kill leader"] {
-        let leader = member_in(&lab.act("move leader"));
-        assert_eq!(member_in(&lab.act(fault)), leader);
+        let leader = member_in(&lab.act(fault));
         let mut other = lab.client((leader + 1) % 3);
-        let revision = other.put("a", "").await.expect("two members are a quorum");
+        let revision = in_time(other.put("a", "")).await.expect("two members are a quorum");
         lab.act("heal");
         if fault == "kill leader" {
             let error = lab.client(leader).put("a", "").await.expect_err("the member is not running");
             assert_eq!(error.code(), Code::Unavailable);
             lab.act(&format!("restart n{}", leader + 1));
         }
-        let next = lab.client(leader).put("a", "").await.expect("the member is back");
+        let next = in_time(lab.client(leader).put("a", "")).await.expect("the member is back");
         assert!(next > revision, "{fault}: {next} follows {revision}");
     }
 }
 
 #[tokio::test]
+async fn leadership_moves_to_the_chosen_member() {
+    let lab = Lab::start(&STABLE_LEADER);
+    let follower = member_in(&lab.act("move leader"));
+    let status = lab.client(follower).maintenance.status(pb::StatusRequest {}).await;
+    let status = status.expect("it is running").into_inner();
+    assert_eq!(status.leader, status.header.expect("every response has a header").member_id);
+}
+
+#[tokio::test]
 async fn requests_without_a_quorum_time_out_with_etcds_error() {
-    let lab = Lab::start(&[]);
+    let lab = Lab::start(&STABLE_LEADER);
     let mut client = lab.client(0);
     client.put("a", "").await.expect("there is a leader");
+    // Only `advance` can end the request then.
+    lab.act("freeze");
     lab.act("drop quorum");
     let waiting = tokio::spawn(async move { client.put("a", "").await });
-    // The request has to arrive before its time passes.
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    lab.act("advance 1m");
+    in_time(async {
+        // Time that passes before the request has arrived does not count for it.
+        while !waiting.is_finished() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            lab.act("advance 1m");
+        }
+    })
+    .await;
     let error = waiting.await.expect("no panic").expect_err("there is no quorum");
     assert!(error.message().starts_with("etcdserver: request timed out"), "{error}");
     lab.act("heal");
-    lab.act("move leader");
-    lab.client(0).put("a", "").await.expect("there is a leader again");
+    in_time(lab.client(0).put("a", "")).await.expect("there is a quorum again");
+}
+
+#[tokio::test]
+async fn advance_waits_for_a_slow_cluster_to_revoke_expired_leases() {
+    let lab = Lab::start(&["--members=1"]);
+    let mut client = lab.client(0);
+    let lease = client.grant(3600).await.expect("there is a leader");
+    put_with_lease(&mut client, "service", lease).await;
+    lab.act("slow disk n1 500ms");
+    lab.act("advance 2h");
+    let request = pb::RangeRequest { key: "service".into(), serializable: true, ..Default::default() };
+    assert_eq!(client.kv.range(request).await.expect("it is running").into_inner().count, 0);
 }
 
 #[tokio::test]
 async fn faults_of_disks_delay_writes() {
     let lab = Lab::start(&["--members=1"]);
     let mut client = lab.client(0);
+    // The delayed writes must not time out.
+    lab.act("freeze");
     lab.act("slow disk n1 300ms");
     let began = Instant::now();
     client.put("a", "").await.expect("there is a leader");
@@ -237,7 +277,7 @@ async fn write_happens_although_its_reply_is_lost() {
 
 #[tokio::test]
 async fn saved_state_returns_with_its_leases() {
-    let lab = Lab::start(&[]);
+    let lab = Lab::start(&STABLE_LEADER);
     let mut client = lab.client(0);
     let lease = client.grant(60).await.expect("there is a leader");
     put_with_lease(&mut client, "leased", lease).await;
@@ -279,6 +319,8 @@ fn mistakes_are_answered_with_what_was_meant() {
     for (words, expected) in [
         ("isolat leader", "did you mean `isolate`?"),
         ("kill n7", "`n7` is not a member; there are n1, leader, follower"),
+        ("kill 4", "there is no member 4; there are n1, leader, follower"),
+        ("clock n1 1.5", "a lab cannot do this, but the simulator can: { clock = "),
         ("load strat", "there are empty"),
         ("drop quorum", "a single member has no links"),
         ("advance 1 hour", "write `advance DURATION`"),
@@ -289,32 +331,167 @@ fn mistakes_are_answered_with_what_was_meant() {
     }
 }
 
+/// Runs `holdfast lab run ARGUMENTS -- /bin/sh -c SCRIPT` in a directory with the file `s.toml`. Returns the exit code
+/// and the output.
+fn run_scenario(file: impl AsRef<[u8]>, arguments: &str, script: &str) -> (i32, String) {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    std::fs::write(scratch.path().join("s.toml"), file).expect("scratch is writable");
+    let mut command = Command::new(&*HOLDFAST);
+    command.args(["lab", "run"]).args(arguments.split(' ')).args(["--", "/bin/sh", "-c", script]);
+    command.current_dir(scratch.path()).env("HOLDFAST", &*HOLDFAST).env("ETCDCTL_COMMAND_TIMEOUT", "60s");
+    let (ended, output) = run(command, &scratch.path().join("run"), WITHIN);
+    (ended.and_then(|status| status.code()).unwrap_or_else(|| panic!("{ended:?}: {output}")), output)
+}
+
+#[track_caller]
+fn assert_run((code, output): (i32, String), expected_code: i32, expected: &[&str]) {
+    assert_eq!(code, expected_code, "{output}");
+    for text in expected {
+        assert!(output.contains(text), "no {text:?} in:\n{output}");
+    }
+}
+
 #[test]
 fn command_runs_with_a_cluster_and_its_exit_code_is_returned() {
-    let script = format!("{} put a b && sleep 1 && exit 7", built("holdfastctl").display());
-    let scratch = tempfile::tempdir().expect("a scratch directory");
-    let scenario = scratch.path().join("scenario.toml");
+    let script = format!("'{}' put a b && exit 7", built("holdfastctl").display());
     let steps = "step = [{ when = 'leader', as = 'a' }, { slow_disk = { member = 'a', sync = '1ms' } }]";
     // PowerShell saves the output of commands like this.
     let saved: Vec<u8> = format!("\u{feff}{steps}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    std::fs::write(&scenario, saved).expect("scratch is writable");
+    let expected =
+        ["OK\n", "n1 leads", "1 x KV/Put", "each write of n1 takes 1ms longer", "the scenario has ended"];
+    assert_run(run_scenario(saved, "--members=1 s.toml", &script), 7, &expected);
+}
+
+#[test]
+fn failed_step_fails_a_command_that_has_succeeded() {
+    for (step, why) in [
+        ("{ get = { to = 0, key = 'k' }, expect = { count = 1 } }", "but { count = 1 } was expected"),
+        ("{ when = 'no_leader', within = '10ms' }", "\"no_leader\" within 10ms"),
+        ("{ cut = { between = 0, and = 'rest' } }", "a single member has no links"),
+    ] {
+        let file = format!("nodes = 1\nstep = [\n{step},\n]");
+        let expected = ["Error: s.toml:3: this step has failed", why];
+        assert_run(run_scenario(&file, "--repeat s.toml", "sleep 0.1"), 125, &expected);
+    }
+}
+
+#[test]
+fn step_that_was_not_reached_fails_a_command_that_has_succeeded() {
+    let file = "nodes = 1\nstep = [\n{ when = 'leader' },\n{ after = '1h', close_connections = 0 },\n]";
+    let expected = ["Error: s.toml:4: the command ended before this step", "--repeat"];
+    assert_run(run_scenario(file, "s.toml", "true"), 125, &expected);
+    assert_run(run_scenario(file, "s.toml", "\"$HOLDFAST\" lab do end; true"), 125, &expected);
+    assert_run(run_scenario(file, "--repeat s.toml", "exit 3"), 3, &["line 4: this step was not reached"]);
+}
+
+#[test]
+fn checks_at_the_end_of_a_scenario_are_performed_after_the_command() {
+    let file = "nodes = 1\nstep = [\n{ when = 'no_leader', within = '1s' },\n]";
+    assert_run(run_scenario(file, "s.toml", "true"), 125, &["s.toml:3: this step has failed"]);
+    let file = "nodes = 1\nstep = [{ get = { to = 0, key = 'k' }, expect = { count = 0 }, as = 'read' },
+        { when = { answered = 'read' } }]";
+    assert_run(run_scenario(file, "s.toml", "true"), 0, &["the scenario has ended"]);
+}
+
+#[test]
+fn repetitions_at_the_end_of_a_scenario_need_not_be_reached() {
+    let steps = "{ crash = { member = 0, down = '1h' } }, { repeat = { steps = 1, times = 1000 } }";
+    let (code, output) = run_scenario(format!("nodes = 1\nstep = [{steps}]"), "s.toml", "true");
+    assert_eq!((code, output.matches("n1 was killed").count()), (0, 1), "{output}");
+}
+
+#[test]
+fn settings_of_a_scenario_reach_the_members() {
+    let print = "echo \"members: $(IFS=,; set -- $ETCDCTL_ENDPOINTS; echo $#)\"";
+    for (nodes, arguments, expected) in [
+        ("5", "s.toml", "members: 5"),
+        ("{ voters = 1 }", "--members=1 s.toml", "members: 1"),
+        ("[1, 5]", "s.toml", "members: 3"),
+    ] {
+        let file = format!("nodes = {nodes}\nstep = [{{ when = 'leader' }}]");
+        assert_run(run_scenario(file, arguments, print), 0, &[expected]);
+    }
+    let built_in = run_scenario("", "--members=1 closed_connections", &format!("{print}; exit 3"));
+    assert_run(built_in, 3, &["members: 1"]);
+    let file = "nodes = 1
+        timing = { auto_compaction_retention = '1h', watch_progress = '1s', corrupt_check_time = '1h' }
+        limits = { quota_bytes = 1000000 }
+        check = { hits = ['two_leaders'] }
+        step = [
+          { put = { to = 0, key = 'k' }, expect = { revision = 2 } },
+          { put = { to = 0, key = 'k' }, expect = { revision = 3 } },
+          { advance = '3h' },
+          { get = { to = 0, key = 'k', revision = 2 }, expect = 'Compacted' },
+          { put = { to = 0, key = 'k', value_bytes = 1100000 }, expect = 'NoSpace' },
+        ]";
+    let expected = ["s.toml:4: `check` applies only to runs of the simulator"];
+    assert_run(run_scenario(file, "--repeat s.toml", "sleep 0.1"), 0, &expected);
+}
+
+#[test]
+fn what_a_lab_cannot_honour_is_refused_with_its_line() {
+    let settings = [
+        ("nodes = 5", "`nodes` conflicts with --members 3"),
+        ("profile = 'lagging-members'", "random faults need the simulator"),
+        ("fault = [{ kind = 'crash' }]", "random faults need the simulator"),
+        ("network = { tail = 1.0 }", "unknown key `network` in a scenario; remove it"),
+        ("limits = { work_max = 1 }", "unknown key `work_max` in limits"),
+        ("timing = { sync = '1ms' }", "unknown key `sync` in timing"),
+        ("timing = { heartbeat = '1m' }", "the election timeout exceeds 50s"),
+    ];
+    let steps = [
+        ("wipe = { member = 0 }", "a lab cannot do this"),
+        ("crash = { member = 0 }", "write how long the member is down"),
+        ("when = { snapshot_at = 0 }", "only the simulator can wait"),
+        ("get = { to = 0 }, by = 'anonymous'", "a lab sends requests only as root"),
+        ("get = { to = 0 }, waits = false", "a lab waits for each request"),
+        ("get = { to = 0 }, expect = { ttl = 1 }", "the response to this request has no `ttl`"),
+    ];
+    let settings = settings.map(|(line, why)| (format!("step = [{{ when = 'leader' }}]\n{line}"), why));
+    let steps = steps.map(|(step, why)| (format!("step = [\n{{ {step} }}]"), why));
+    for (file, why) in settings.into_iter().chain(steps) {
+        assert_run(run_scenario(file, "--members=3 s.toml", "exit 3"), 1, &[&format!("s.toml:2: {why}")]);
+    }
+    assert_run(run_scenario("nodes = 7", "s.toml", "exit 3"), 1, &["s.toml:1: a lab has 1, 3 or 5 members"]);
+    assert_run(run_scenario("", "s.toml", "exit 3"), 1, &["s.toml:1: the scenario has no steps"]);
+}
+
+#[test]
+fn sigterm_reaches_the_command() {
     let mut command = Command::new(&*HOLDFAST);
-    command.args(["lab", "run", "--members=1"]).arg(scenario).args(["--", "sh", "-c", &script]);
+    command.args(["lab", "run", "--members=1", "--", "/bin/sh", "-c", "echo started; exec sleep 60"]);
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it was built");
-    let (mut printed, mut report) = (String::new(), String::new());
-    process.stdout.take().expect("it is a pipe").read_to_string(&mut printed).expect("it is text");
-    process.stderr.take().expect("it is a pipe").read_to_string(&mut report).expect("it is text");
-    assert_eq!(process.wait().expect("it is a child process").code(), Some(7), "{report}");
-    assert_eq!(printed, "OK\n");
-    for line in ["n1 leads", "1 x KV/Put", "each write of n1 takes 1ms longer", "the scenario has ended"] {
-        assert!(report.contains(line), "{report}");
+    let mut lines = BufReader::new(process.stdout.take().expect("it is a pipe")).lines();
+    assert_eq!(lines.next().expect("the command prints a line").expect("it is text"), "started");
+    kill_process(Pid::from_child(&process), Signal::TERM).expect("it is a child process");
+    let output = process.wait_with_output().expect("it is a child process");
+    let report = String::from_utf8(output.stderr).expect("it is text");
+    assert_run(
+        (output.status.code().expect("the lab catches the signal"), report),
+        143,
+        &["What has happened"],
+    );
+}
+
+#[tokio::test]
+async fn test_in_rust_learns_that_its_scenario_has_not_passed() {
+    for (step, expected) in [
+        ("get n1 key=k expect=Compacted", "but \"Compacted\" was expected"),
+        ("after 1h kill n1", "this step was not reached"),
+    ] {
+        let lab = holdfast_server::lab::start(1).await.expect("ports are free");
+        lab.start_scenario(vec![parse_step(step, &Known::named(["n1"])).expect("the step is valid")]);
+        let error = lab.run("end").await.expect_err("the scenario has not passed");
+        assert!(error.contains(expected), "{error}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn test_in_rust_starts_a_cluster_in_its_own_process() {
     let lab = holdfast_server::lab::start(1).await.expect("ports are free");
-    let client = holdfast_ctl::client::Client::new(Config::new(lab.endpoints().to_vec())).await;
+    let config = Config::new(lab.endpoints().to_vec());
+    let config = Config { dial_timeout: EVENT_TIMEOUT, connect_timeout: EVENT_TIMEOUT, ..config };
+    let client = holdfast_ctl::client::Client::new(config).await;
     let client = client.unwrap_or_else(|exit| panic!("{exit:?}"));
     let lock = lock::Lock::acquire(&client, b"name/").await.expect("the lock is free");
     assert!(lock.put("data", "in time".to_owned()).await.expect("the cluster responds"));
@@ -327,17 +504,17 @@ async fn test_in_rust_starts_a_cluster_in_its_own_process() {
 /// `sim/tests/scenarios.rs`.
 #[test]
 fn ready_scenarios_have_the_same_outcome_as_in_the_simulator() {
-    let wait = "while curl -s $HOLDFAST_LAB | grep -q '\"scenario\":\"running\"'; do sleep 0.1; done";
-    let run = |scenario: &'static str| {
-        let mut command = Command::new(&*HOLDFAST);
-        command.args(["lab", "run", scenario, "--", "sh", "-c", wait]).output().expect("it was built")
-    };
-    // They mostly wait.
+    // They mostly wait, but the heartbeats of all clusters together would occupy a processor.
+    let queue = Mutex::new(READY_SCENARIOS.iter());
+    let next = || queue.lock().expect("no thread panics while it holds the lock").next();
     std::thread::scope(|scope| {
-        let runs = READY_SCENARIOS.iter().map(|scenario| (scenario.name, scope.spawn(|| run(scenario.name))));
-        for (name, output) in runs.collect::<Vec<_>>() {
-            let report = String::from_utf8(output.join().expect("no panic").stderr).expect("it is text");
-            assert!(report.contains("the scenario has ended"), "{name}: {report}");
+        for _ in 0..3 {
+            scope.spawn(|| {
+                while let Some(ReadyScenario { name, .. }) = next() {
+                    let (code, output) = run_scenario("", &format!("--repeat {name}"), "sleep 0.2");
+                    assert!(code == 0 && output.contains("the scenario has ended"), "{name}: {output}");
+                }
+            });
         }
     });
 }

@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_core::base::{LeaseId, MemberId};
+use holdfast_core::base::LeaseId;
 use holdfast_core::node::AutoCompaction;
 use holdfast_core::request::{CompactRequest, DeleteRangeRequest, Request, Response};
 use holdfast_net::core_handle::CoreHandle;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{LEADER_TIMEOUT, Lab};
+use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT};
 use super::member::{LabMember, Surroundings};
 use super::saved::Saved;
 use super::words::{self, Action};
 use crate::config::suggest::{did_you_mean, nearest};
 
-/// How long a change of time waits for each response of a member. Without a quorum, some requests have none.
+/// How long a change of time waits for a response that may never come, because the member has no quorum.
 const TURN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Interval in which the leader revokes a limited number of leases.
@@ -32,33 +32,36 @@ impl Lab {
     /// Does what was requested. Returns what has happened.
     /// Errors: why it is impossible.
     pub async fn act(&self, action: Action) -> Result<String, String> {
-        if let Action::Step(step) = &action {
-            self.wait_for(&step.when).await?;
-        }
-        let mut members = self.members.lock().await;
         let done = match action {
-            Action::Step(step) => self.perform(&mut members, &step).await?,
+            Action::Step(step) => {
+                let (mut members, action) = self.wait_until_due(&step).await?;
+                self.perform(&mut members, step.name.as_deref(), action).await?
+            }
             Action::Pause(word) => {
+                let members = self.members.lock().await;
                 let member = &members[self.find(&members, &word).await?];
                 self.pause(member, None);
                 format!("{} is paused until `heal`", member.name())
             }
-            Action::MoveLeader(word) => self.move_leader(&members, word).await?,
-            Action::RevokeLease(id) => self.revoke(&members, id).await?,
+            Action::MoveLeader(word) => self.move_leader(&self.members.lock().await, word).await?,
+            Action::RevokeLease(id) => self.revoke(&self.members.lock().await, id).await?,
             Action::Freeze => self.set_frozen(true),
             Action::Run => self.set_frozen(false),
-            Action::Save(name) => self.save(&members, name).await?,
-            Action::Load(name) => self.load(&members, &name).await?,
-            Action::End => {
-                join_all(members.iter_mut().map(|member| member.kill(&self.surroundings))).await;
-                self.has_ended.send_replace(true);
-                "the cluster has ended".to_owned()
-            }
+            Action::Save(name) => self.save(&self.members.lock().await, name).await?,
+            Action::Load(name) => self.load(&self.members.lock().await, &name).await?,
+            Action::End => self.end().await?,
         };
-        if !done.is_empty() {
-            self.history.record(&done);
-        }
+        self.history.record(&done);
         Ok(done)
+    }
+
+    /// Stops the scenario and all members. Errors: the scenario has not passed.
+    async fn end(&self) -> Result<String, String> {
+        let passed = self.stop_scenario().await;
+        let mut members = self.members.lock().await;
+        join_all(members.iter_mut().map(|member| member.kill(&self.surroundings))).await;
+        self.has_ended.send_replace(true);
+        passed.map(|()| "the cluster has ended".to_owned())
     }
 
     /// Ends all faults, except that killed members stay down.
@@ -78,11 +81,15 @@ impl Lab {
         }
     }
 
-    pub(super) async fn restart(&self, member: &mut LabMember) -> Result<String, String> {
-        member.kill(&self.surroundings).await;
-        member.start(&self.surroundings).await?;
+    /// Starts a member that is not running.
+    pub(super) async fn restart(&self, members: &mut [LabMember], index: usize) -> Result<String, String> {
+        // If the member has ended by itself, this closes its port.
+        members[index].kill(&self.surroundings).await;
+        members[index].start(&self.surroundings).await?;
         // Without a quorum, the member serves clients only later.
-        let is_ready = timeout(LEADER_TIMEOUT, member.wait_ready()).await;
+        let limit = if self.reaches_quorum(members, index) { PROGRESS_TIMEOUT } else { NO_QUORUM_TIMEOUT };
+        let member = &mut members[index];
+        let is_ready = timeout(limit, member.wait_ready()).await;
         let serves = match is_ready {
             Ok(true) => "",
             Ok(false) => return Err(format!("{} has ended; the log has the reason", member.name())),
@@ -113,8 +120,7 @@ impl Lab {
             Some(word) => self.find(members, &word).await?,
             None => self.find(members, "follower").await?,
         };
-        let target_id = member_id(&members[target]).ok_or("the member is not running")?;
-        call(&members[leader], Request::MoveLeader { target: target_id }).await?;
+        call(&members[leader], Request::MoveLeader { target: members[target].id }).await?;
         Ok(format!("{} leads", members[target].name()))
     }
 
@@ -200,21 +206,26 @@ impl Lab {
         let turns = running.map(|core_handle| core_handle.call_as_root(Request::Status));
         // A member that does not respond notices the time later.
         timeout(TURN_TIMEOUT, join_all(turns)).await.ok();
-        let leader = self.current_leader(members).and_then(|leader| members[leader].core_handle());
-        let Some(leader) = leader else { return false };
+        let Some((leader, limit)) = self.leader_and_timeout(members) else { return false };
         // Deletes nothing, and is applied after everything that the leader has proposed before.
         let nothing = DeleteRangeRequest { key: "\0".into(), ..DeleteRangeRequest::default() };
-        let applied = timeout(TURN_TIMEOUT, leader.call_as_root(Request::DeleteRange(nothing))).await;
+        let applied = timeout(limit, leader.call_as_root(Request::DeleteRange(nothing))).await;
         applied.is_ok_and(|response| response.is_ok())
+    }
+
+    /// The current leader, and how long to wait for each of its responses.
+    fn leader_and_timeout<'a>(&self, members: &'a [LabMember]) -> Option<(&'a CoreHandle, Duration)> {
+        let leader = self.current_leader(members)?;
+        let limit = if self.reaches_quorum(members, leader) { PROGRESS_TIMEOUT } else { TURN_TIMEOUT };
+        Some((members[leader].core_handle()?, limit))
     }
 
     /// Waits until the leases that have expired are gone. As in production, the leader revokes at most 500 in half a second
     /// of its time. If there are more, this time passes too.
     async fn expire_leases(&self, members: &[LabMember]) {
         let mut before = None;
-        while let Some(leader) = self.current_leader(members).and_then(|leader| members[leader].core_handle())
-        {
-            let request = |request| timeout(TURN_TIMEOUT, leader.call_as_root(request));
+        while let Some((leader, limit)) = self.leader_and_timeout(members) {
+            let request = |request| timeout(limit, leader.call_as_root(request));
             let Ok(Ok(Response::LeaseLeases { ids, .. })) = request(Request::LeaseLeases).await else {
                 return;
             };
@@ -233,11 +244,6 @@ impl Lab {
             }
         }
     }
-}
-
-/// The id of a member that is running.
-pub(super) fn member_id(member: &LabMember) -> Option<MemberId> {
-    member.core_handle().map(|core_handle| core_handle.identity().member_id)
 }
 
 /// Sends a request to a member as root. Errors: the text that clients receive.

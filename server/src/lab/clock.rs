@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_core::base::Instant;
 use holdfast_net::clock::WallClock;
-use tokio::time::Instant as Clock;
+use tokio::time::{Instant as Clock, sleep};
 
 use crate::member::clock::MemberClock;
 
@@ -59,6 +59,19 @@ impl LabTime {
     /// Lets ticks run at their usual rate.
     pub fn end_first_election(&self) {
         self.dials().ticks.set_rate(1);
+    }
+
+    /// Halves the rate of ticks whenever they have advanced by `period`, down to the usual rate. A busy machine cannot
+    /// complete an election within a timeout that is too short.
+    pub async fn slow_down_ticks(&self, period: Duration) {
+        loop {
+            let rate = self.dials().ticks.rate;
+            if rate == 1 {
+                return;
+            }
+            sleep(Duration::from_nanos(nanos(period) / rate)).await;
+            self.dials().ticks.set_rate(rate / 2);
+        }
     }
 
     /// Moves the time of the nodes forward, and ticks by one `tick`: some parts of a node look at the time only then.
@@ -209,6 +222,16 @@ mod tests {
         assert_eq!(clock.to_ticking(clock.now()), clock.ticking_now());
         let restarted = clock.begin();
         assert_eq!(restarted.now(), Instant(0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ticks_slow_down_to_the_usual_rate_if_no_leader_is_elected() {
+        let time = LabTime::new();
+        let clock = LabClock::new(time.clone(), Arc::default()).begin();
+        time.slow_down_ticks(Duration::from_secs(2)).await;
+        let before = clock.ticking_now();
+        tokio::time::advance(HOUR).await;
+        assert_eq!(clock.ticking_now().0 - before.0, nanos(HOUR));
     }
 
     #[tokio::test(start_paused = true)]

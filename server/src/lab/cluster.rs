@@ -18,15 +18,19 @@ use super::links::Links;
 use super::member::{LabMember, Surroundings};
 use super::requests::Requests;
 use super::saved::Saved;
+use super::scenario_run::ScenarioRun;
 use super::settings::{MEMBERS_MAX, Reservation, peer_url};
 use super::steps::StepNames;
 use crate::config::ServerConfig;
 use crate::config::suggest::{did_you_mean, nearest};
 use crate::metrics::Metrics;
 
-/// How long a cluster may take to start, and a leader to be elected.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
-pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a lab waits for something that must happen, such as an election in a cluster with a quorum. Only a fault
+/// of the lab should reach this limit, even on a busy machine.
+pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a lab waits for a leader while faults prevent a quorum. A pause may end in this time.
+pub const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running cluster.
 pub struct Lab {
@@ -43,8 +47,7 @@ pub struct Lab {
     /// States of the cluster, by the names under which they were saved.
     pub(super) saved: Mutex<BTreeMap<String, Saved>>,
     pub history: History,
-    /// `steps::RUNNING`, or how the scenario has ended; empty: there is none.
-    pub(super) scenario_state: watch::Sender<String>,
+    pub(super) scenario: ScenarioRun,
     step_names: sync::Mutex<StepNames>,
     /// The current leader and the one before.
     leaders: sync::Mutex<[Option<usize>; 2]>,
@@ -65,6 +68,7 @@ impl Lab {
             check_directory(directory, configs.len())?;
         }
         let (auto_compaction, tick) = (configs[0].auto_compaction, configs[0].heartbeat_interval);
+        let election_timeout = configs[0].election_timeout;
         let txn_ops_max = usize::try_from(configs[0].max_txn_ops).unwrap_or(usize::MAX);
         let mut members = Vec::new();
         for (index, config) in configs.into_iter().enumerate() {
@@ -76,7 +80,9 @@ impl Lab {
         let metrics: Vec<Metrics> = members.iter().filter_map(LabMember::metrics).cloned().collect();
         let ready = async {
             let ready = pin!(join_all(members.iter_mut().map(LabMember::wait_ready)));
-            match select(ready, pin!(end_first_election(&metrics, &surroundings.time))).await {
+            match select(ready, pin!(end_first_election(&metrics, &surroundings.time, election_timeout)))
+                .await
+            {
                 Either::Left((ready, _)) => {
                     surroundings.time.end_first_election();
                     ready
@@ -84,10 +90,10 @@ impl Lab {
                 Either::Right(((), ready)) => ready.await,
             }
         };
-        match timeout(READY_TIMEOUT, ready).await {
+        match timeout(PROGRESS_TIMEOUT, ready).await {
             Ok(ready) if ready.iter().all(|is_ready| *is_ready) => {}
             Ok(_) => return Err("a member has ended; the log has the reason".to_owned()),
-            Err(_) => return Err(format!("the cluster has no leader after {READY_TIMEOUT:?}")),
+            Err(_) => return Err(format!("the cluster has no leader after {PROGRESS_TIMEOUT:?}")),
         }
         let endpoints = members.iter().map(LabMember::endpoint).collect();
         let (surroundings, members) = (Arc::new(surroundings), Mutex::new(members));
@@ -104,7 +110,7 @@ impl Lab {
             txn_ops_max,
             saved,
             history,
-            scenario_state: watch::Sender::default(),
+            scenario: ScenarioRun::default(),
             step_names: sync::Mutex::default(),
             leaders: sync::Mutex::default(),
             has_ended,
@@ -124,9 +130,23 @@ impl Lab {
         members.iter().find(can_lead).map(|member| member.index)
     }
 
+    /// Whether a member can commit entries together with the members that it reaches.
+    pub(super) fn reaches_quorum(&self, members: &[LabMember], index: usize) -> bool {
+        let can_write = |member: &LabMember| member.is_running() && !member.disk_faults.is_full();
+        let is_reached = |other: &&LabMember| self.surroundings.links.connects(index, other.index);
+        let reached = members.iter().filter(is_reached).filter(|other| can_write(other));
+        can_write(&members[index]) && reached.count() > members.len() / 2
+    }
+
+    /// How long to wait for a leader.
+    pub(super) fn leader_timeout(&self, members: &[LabMember]) -> Duration {
+        let has_quorum = (0..members.len()).any(|index| self.reaches_quorum(members, index));
+        if has_quorum { PROGRESS_TIMEOUT } else { NO_QUORUM_TIMEOUT }
+    }
+
     /// The index of the leader. An election may be in progress, so this waits for a while.
     pub(super) async fn leader(&self, members: &[LabMember]) -> Result<usize, String> {
-        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let deadline = Instant::now() + self.leader_timeout(members);
         loop {
             if let Some(leader) = self.current_leader(members) {
                 return Ok(leader);
@@ -189,7 +209,7 @@ impl Lab {
             "members": each.collect::<Vec<_>>(),
             "elapsed_s": time.elapsed().as_secs_f64(),
             "frozen": time.is_frozen(),
-            "scenario": *self.scenario_state.borrow(),
+            "scenario": self.scenario.describe(),
         })
     }
 
@@ -236,10 +256,14 @@ impl Lab {
 }
 
 /// Lets ticks run at their usual rate once there is a leader. With faster ticks, a busy machine would soon lose it again.
-async fn end_first_election(members: &[Metrics], time: &LabTime) {
-    while members.iter().all(|metrics| metrics.raft.is_leader.get() == 0) {
-        sleep(Duration::from_millis(1)).await;
-    }
+async fn end_first_election(members: &[Metrics], time: &LabTime, election_timeout: Duration) {
+    let elected = async {
+        while members.iter().all(|metrics| metrics.raft.is_leader.get() == 0) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    // A member campaigns after at most two timeouts, so each rate allows for a second attempt.
+    select(pin!(elected), pin!(time.slow_down_ticks(4 * election_timeout))).await;
     time.end_first_election();
 }
 

@@ -142,8 +142,11 @@ impl Control {
     /// Starts a cluster in memory, with the flags of this one. The field `members` can change the number of members.
     async fn start_another(self, body: Bytes) -> Result<Value, String> {
         let fields: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let member_count = fields["members"].as_u64().and_then(|count| usize::try_from(count).ok());
-        let member_count = member_count.unwrap_or(self.settings.member_count);
+        let member_count = match &fields["members"] {
+            Value::Null => self.settings.member_count,
+            members => (members.as_u64().and_then(|count| usize::try_from(count).ok()))
+                .ok_or_else(|| format!("`members` must be a number, not {members}"))?,
+        };
         let settings = LabSettings { member_count, data_dir: None, client_port: 0, ..self.settings };
         let (lab, url) = start(settings).await?;
         Ok(json!({ "endpoints": lab.endpoints().join(","), "lab": url }))

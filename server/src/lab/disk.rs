@@ -30,11 +30,15 @@ impl DiskFaults {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
 
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
     /// What is wrong with the disk; empty if nothing is.
     pub fn describe(&self) -> String {
         let delay = Duration::from_nanos(self.delay_ns.load(Ordering::Relaxed));
         let slow = (!delay.is_zero()).then(|| format!("disk slowed by {delay:?}"));
-        let full = self.is_full.load(Ordering::Relaxed).then(|| "disk full".to_owned());
+        let full = self.is_full().then(|| "disk full".to_owned());
         slow.into_iter().chain(full).collect::<Vec<_>>().join(", ")
     }
 }
@@ -76,7 +80,7 @@ impl Disk for LabDisk {
             if delay_ns > 0 {
                 tokio::time::sleep(Duration::from_nanos(delay_ns)).await;
             }
-            if self.faults.is_full.load(Ordering::Relaxed) && !self.is_killed.load(Ordering::Relaxed) {
+            if self.faults.is_full() && !self.is_killed.load(Ordering::Relaxed) {
                 return Err(ErrorKind::StorageFull.into());
             }
         }

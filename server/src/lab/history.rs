@@ -33,9 +33,10 @@ impl History {
         self.began.elapsed()
     }
 
+    /// Adds an event, unless its text is empty.
     pub fn record(&self, text: &str) {
         let mut events = self.events.lock().expect("no thread panics while it holds the lock");
-        if events.len() < EVENTS_MAX {
+        if !text.is_empty() && events.len() < EVENTS_MAX {
             let (at, requests) = (self.began.elapsed(), self.requests.take_counts());
             events.push(Event { at, text: text.to_owned(), requests });
         }

@@ -119,6 +119,11 @@ impl Links {
         others.peek().is_some() && others.all(|other| faults.cut.contains(&(member, other)))
     }
 
+    /// Whether the links between two members are whole in both directions.
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        *self.are_open[one][other].borrow() && *self.are_open[other][one].borrow()
+    }
+
     /// Holds back everything that a paused member would send or receive.
     pub fn set_paused(&self, member: usize, is_paused: bool) {
         self.change(|faults| faults.is_paused[member] = is_paused);

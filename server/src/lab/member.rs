@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Limits;
 use holdfast_core::wal::LayoutConfig;
 use holdfast_net::core_handle::CoreHandle;
@@ -46,6 +47,8 @@ pub struct Surroundings {
 /// A member that is running or can be started.
 pub struct LabMember {
     pub index: usize,
+    /// Known from the first start on.
+    pub id: MemberId,
     pub config: ServerConfig,
     pub disk_faults: Arc<DiskFaults>,
     pub pause: Arc<Pause>,
@@ -78,6 +81,7 @@ impl LabMember {
         let (disk_faults, pause, client_cut) = Default::default();
         Ok(LabMember {
             index,
+            id: MemberId(0),
             config,
             disk_faults,
             pause,
@@ -129,6 +133,7 @@ impl LabMember {
         };
         let limits = Limits { checkpoint_log_bytes_min: CHECKPOINT_LOG_BYTES_MIN, ..Limits::default() };
         let mut member = start(&self.config, limits, host).await.map_err(|error| error.to_string())?;
+        self.id = member.identity.member_id;
         surroundings.links.set_target(self.index, Some(peer_address));
         let served = Served {
             config: self.config.clone(),

@@ -17,8 +17,11 @@ mod links;
 mod member;
 mod requests;
 mod saved;
+mod scenario_file;
+mod scenario_run;
 mod settings;
 mod steps;
+mod test_run;
 mod words;
 
 use std::sync::Arc;
@@ -29,10 +32,10 @@ use settings::LabSettings;
 
 /// Starts a cluster in this process, for tests in Rust.
 ///
-/// `Lab::run` lets it fail, and `run("end")` ends it. Errors: one line.
+/// `Lab::run` injects faults, and `run("end")` stops the cluster. Errors: one line.
 pub async fn start(member_count: usize) -> Result<Arc<Lab>, String> {
     control::start(LabSettings { member_count, ..LabSettings::default() }).await.map(|(lab, _)| lab)
 }
 
-/// What a lab says of itself in its first line, its log and `/version`.
+/// The warning in the first line of a lab, in its log and in `/version`.
 const NOTICE: &str = "this is a lab for tests; it does not keep data safely";

@@ -9,10 +9,13 @@ use crate::http::ports;
 /// Limit of the members of a lab.
 pub const MEMBERS_MAX: usize = 5;
 
-/// Flags of all members, which those of the user replace. Elections are faster than in production, and passwords are
-/// hashed with the lowest cost.
-const FLAGS: [&str; 4] =
-    ["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4", "--log-level=warn"];
+/// The numbers of members that a lab can have.
+pub const MEMBER_COUNTS: [usize; 3] = [1, 3, MEMBERS_MAX];
+pub const MEMBERS_DEFAULT: usize = 3;
+
+/// The default interval of heartbeats, and the election timeout in heartbeats. Elections are faster than in production.
+pub const HEARTBEAT_MS: u64 = 50;
+pub const ELECTION_TICKS: u64 = 10;
 
 /// Ports for clients. They are below those for outgoing connections, which could otherwise occupy the port of a member
 /// that is not running.
@@ -38,7 +41,7 @@ impl LabSettings {
     /// The settings of all members, as those of a server with these flags, and the reservations of their client ports.
     /// Errors: the problems with the user's flags.
     pub fn configs(&self) -> Result<(Vec<ServerConfig>, Vec<Reservation>), String> {
-        if ![1, 3, MEMBERS_MAX].contains(&self.member_count) {
+        if !MEMBER_COUNTS.contains(&self.member_count) {
             return Err(format!("a lab has 1, 3 or {MEMBERS_MAX} members, not {}", self.member_count));
         }
         let names: Vec<String> = (1..=self.member_count).map(|number| format!("n{number}")).collect();
@@ -60,7 +63,14 @@ impl LabSettings {
                 format!("--initial-cluster={}", cluster.join(",")),
                 "--initial-cluster-token=holdfast-lab".to_owned(),
             ];
-            let flags = FLAGS.map(str::to_owned).into_iter().chain(self.flags.iter().cloned());
+            // The flags of the user replace these.
+            let defaults = [
+                format!("--heartbeat-interval={HEARTBEAT_MS}"),
+                format!("--election-timeout={}", HEARTBEAT_MS * ELECTION_TICKS),
+                "--bcrypt-cost=4".to_owned(),
+                "--log-level=warn".to_owned(),
+            ];
+            let flags = defaults.into_iter().chain(self.flags.iter().cloned());
             match parse(&flags.chain(own).collect::<Vec<_>>(), &context) {
                 Ok(StartAction::Run(config)) => configs.push(*config),
                 Ok(StartAction::Print(_)) => {

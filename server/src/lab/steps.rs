@@ -1,37 +1,33 @@
 //! Performs the steps of scenarios, which also run in the simulator, on the cluster of a lab.
 
-use std::collections::BTreeMap;
-use std::ffi::OsStr;
-use std::path::Path;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_ctl::go::duration;
-use holdfast_scenarios::table::{FileError, Item, Table};
+use holdfast_scenarios::format::{Format, Worded};
 use holdfast_scenarios::{
-    Action as Step, Cluster, Down, Known, MemberGroup, READY_SCENARIOS, RequestOutcome, ScenarioStep,
-    StepRequest, StepUser, When, request_about,
+    Action as Step, Cluster, Down, Expect, MemberGroup, RequestOutcome, ScenarioStep, StepRequest, When,
+    request_about,
 };
+use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::actions::member_id;
 use super::client_port::PortCommand;
-use super::cluster::{LEADER_TIMEOUT, Lab};
+use super::cluster::Lab;
 use super::member::LabMember;
 use super::requests::is_write;
-use super::words::Action;
+use super::scenario_file::check_step;
 
 /// Interval at which conditions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The state of a scenario that has not ended.
-pub const RUNNING: &str = "running";
-
-/// Names that steps have given to members and partitions.
+/// Names that steps have given to members, partitions and requests.
 #[derive(Debug, Default)]
 pub struct StepNames {
     members: BTreeMap<String, usize>,
     partitions: BTreeMap<String, Partition>,
+    /// The requests that have received a response.
+    answered: BTreeSet<String>,
 }
 
 /// What a partition cuts.
@@ -48,6 +44,7 @@ struct View {
     /// Name, whether the member is running, and the index of the last entry that it has applied.
     members: Vec<(String, bool, i64)>,
     named: BTreeMap<String, usize>,
+    answered: BTreeSet<String>,
     leader: Option<usize>,
     old_leader: Option<usize>,
 }
@@ -75,78 +72,44 @@ impl Cluster for View {
     }
 
     fn has_caught_up(&self, member: usize) -> bool {
-        let (_, is_running, applied) = &self.members[member];
+        let Some((_, is_running, applied)) = self.members.get(member) else { return false };
         !is_running || self.members.iter().all(|(_, _, other)| other <= applied)
     }
-}
 
-/// The scenario that a user means by `word`: a file, or the name of a ready one. `None`: neither.
-/// Errors: the file cannot be read.
-pub fn find(word: &OsStr) -> Option<Result<String, String>> {
-    let path = Path::new(word);
-    if path.extension().is_some_and(|kind| kind == "toml") {
-        return Some(crate::text_file::read(path).map_err(|error| error.to_string()));
+    fn has_response(&self, name: &str) -> bool {
+        self.answered.contains(name)
     }
-    let ready = READY_SCENARIOS.iter().find(|scenario| scenario.name == word);
-    ready.map(|scenario| Ok(scenario.text.to_owned()))
-}
-
-/// Reads the steps of a scenario. Its settings for the simulator have no effect in a lab, and the command that uses the
-/// lab takes the place of random requests. `name`: for messages.
-/// Errors: one line, with the line of the file.
-pub fn read(name: &OsStr, text: &str, member_count: usize) -> Result<Vec<ScenarioStep>, String> {
-    let line_of = |at: usize| 1 + text.bytes().take(at).filter(|byte| *byte == b'\n').count() as u32;
-    let steps = || -> Result<Vec<ScenarioStep>, FileError> {
-        let mut file = Table::parse(text, 0)?;
-        if let Some(random) = file.take("fault") {
-            return Err(random.error_at("random faults need the simulator; a lab performs `step`"));
-        }
-        let steps = file.take("step").map_or(Ok(Vec::new()), Item::tables)?;
-        known(member_count, &[]).read_steps(steps, &line_of)
-    };
-    steps().map_err(|error| format!("{}:{}: {}", name.display(), line_of(error.at), error.what))
-}
-
-/// The names to which a step can refer. `words`: others that may be names; the lab refuses them later if they are not.
-pub fn known(member_count: usize, words: &[&str]) -> Known {
-    let names: Vec<String> = (1..=member_count).map(|number| format!("n{number}")).collect();
-    let mut known = Known::named(names.iter().map(String::as_str));
-    known.names.extend(words.iter().map(|word| (*word).to_owned()));
-    known
 }
 
 impl Lab {
-    /// Begins to perform the steps of a scenario, until one of them fails.
-    pub fn start_scenario(self: &Arc<Self>, steps: Vec<ScenarioStep>) {
-        self.scenario_state.send_replace(RUNNING.to_owned());
-        let lab = Arc::clone(self);
-        tokio::spawn(async move { lab.run_scenario(steps).await });
+    /// Waits until a step can be performed. Returns the members, and the action with the numbers of its members.
+    /// Errors: a lab cannot perform the step, its condition was not met in time, or a member does not exist.
+    pub(super) async fn wait_until_due(
+        &self,
+        step: &ScenarioStep,
+    ) -> Result<(MutexGuard<'_, Vec<LabMember>>, Step), String> {
+        check_step(step)?;
+        self.wait_for(&step.when).await?;
+        let members = self.members.lock().await;
+        let action = self.resolve(&members, &step.action).await?;
+        Ok((members, action))
     }
 
-    async fn run_scenario(&self, steps: Vec<ScenarioStep>) {
-        let mut end = "the scenario has ended".to_owned();
-        for step in steps {
-            let line = step.line;
-            if let Err(why) = self.act(Action::Step(Box::new(step))).await {
-                end = format!("the scenario ends in line {line}: {why}");
-                break;
-            }
-        }
-        self.history.record(&end);
-        self.scenario_state.send_replace(end);
-    }
-
-    /// Waits until a step is due.
-    /// Errors: its condition was not met in time.
-    pub(super) async fn wait_for(&self, when: &When) -> Result<(), String> {
+    async fn wait_for(&self, when: &When) -> Result<(), String> {
         match when {
+            When::After(0) => {}
             When::After(ns) => sleep(Duration::from_nanos(*ns)).await,
             When::At(ns) => sleep(Duration::from_nanos(*ns).saturating_sub(self.history.elapsed())).await,
             When::Once { condition, within_ns } => {
-                let deadline = Instant::now() + Duration::from_nanos(*within_ns);
+                let within = Duration::from_nanos(*within_ns);
+                let deadline = Instant::now() + within;
                 while !condition.holds(&self.view(&self.members.lock().await)) {
                     if Instant::now() >= deadline {
-                        return Err(format!("the condition was not met in time: {condition:?}"));
+                        return Err(format!(
+                            "the condition was not met in time: {} within {}; check the earlier steps, or raise `within`",
+                            as_written(condition),
+                            duration::format(within),
+                        ));
                     }
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -155,29 +118,34 @@ impl Lab {
         Ok(())
     }
 
-    /// Performs the action of a step. Returns what has happened; nothing if the step only waits.
-    /// Errors: a member does not exist, or only the simulator can do this.
+    /// Performs an action from `wait_until_due`. `name`: the `as` of its step. Returns what has happened; nothing if
+    /// the step only waits.
+    /// Errors: the action has failed, or a request does not have the expected result.
     pub(super) async fn perform(
         &self,
         members: &mut [LabMember],
-        step: &ScenarioStep,
+        name: Option<&str>,
+        action: Step,
     ) -> Result<String, String> {
-        let resolved = self.resolve(members, &step.action).await?;
-        if let Some(name) = &step.name {
-            self.name(name, &resolved);
+        if let Some(name) = name {
+            self.name(name, &action);
         }
-        match resolved {
+        match action {
             Step::Wait | Step::Member(_) => Ok(String::new()),
             Step::CutLinks(links) => self.cut(members, links),
             Step::Heal(None) => Ok(self.heal(members)),
             Step::Heal(Some(name)) => self.end_partition(members, &name),
-            Step::Crash { down: Down::Random, .. } => Err("write how long the member is down".to_owned()),
             Step::Crash { members: group, down, .. } => {
                 for member in group.numbers() {
                     members[member].kill(&self.surroundings).await;
                 }
-                let Down::For(ns) = down else { return Ok(format!("{} was killed", names(members, &group))) };
-                sleep(Duration::from_nanos(ns)).await;
+                let killed = format!("{} was killed", names(members, &group));
+                let Down::For(ns) = down else { return Ok(killed) };
+                if ns > 0 {
+                    self.history.record(&killed);
+                    // When the program under test has ended, nothing observes the rest of this time.
+                    timeout(Duration::from_nanos(ns), self.scenario.stopping()).await.ok();
+                }
                 self.start_members(members, &group).await
             }
             Step::Start(group) => self.start_members(members, &group).await,
@@ -187,7 +155,7 @@ impl Lab {
                 Ok(format!("{} has passed", duration::format(by)))
             }
             Step::CompactAll(to) => self.compact(&members[to.number()]).await,
-            Step::Call { to, call } => self.send(members, &members[to.number()], call).await,
+            Step::Call { to, call } => self.send(members, &members[to.number()], name, call).await,
             other => self.disturb(members, other),
         }
     }
@@ -200,6 +168,10 @@ impl Lab {
         };
         Ok(match action {
             Step::Pause { members: group, lasts_ns } => {
+                let group = MemberGroup::of(group.numbers().into_iter().filter(|m| members[*m].is_running()));
+                if group.numbers().is_empty() {
+                    return Err("the member is not running; start it before the pause".to_owned());
+                }
                 let lasts = Duration::from_nanos(lasts_ns);
                 let paused = each(&group, &|member| self.pause(member, Some(lasts)));
                 format!("{paused} is paused for {}", duration::format(lasts))
@@ -223,16 +195,16 @@ impl Lab {
                 self.surroundings.requests.lose_replies(count);
                 format!("the replies to the next writes will be lost: {count}")
             }
-            other => return Err(format!("a lab cannot do this, but the simulator can: {other:?}")),
+            other => unreachable!("`check_step` refuses {other:?}"),
         })
     }
 
     /// Finds the members of an action. An election may be in progress, so this waits for a while.
     async fn resolve(&self, members: &[LabMember], action: &Step) -> Result<Step, String> {
-        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let deadline = Instant::now() + self.leader_timeout(members);
         loop {
             let view = self.view(members);
-            match action.resolved(&view) {
+            match action.resolved(&view).and_then(|action| check_numbers(action, members.len())) {
                 Err(_) if view.leader.is_none() && Instant::now() < deadline => sleep(CHECK_INTERVAL).await,
                 Err(why) => {
                     let names: Vec<&str> = members.iter().map(LabMember::name).collect();
@@ -248,9 +220,11 @@ impl Lab {
             let applied = member.metrics().map_or(0, |metrics| metrics.raft.applied.get());
             (member.name().to_owned(), member.is_running(), applied)
         };
+        let names = self.names();
         View {
             members: members.iter().map(state).collect(),
-            named: self.names().members.clone(),
+            named: names.members.clone(),
+            answered: names.answered.clone(),
             leader: self.current_leader(members),
             old_leader: self.old_leader(),
         }
@@ -303,7 +277,11 @@ impl Lab {
     async fn start_members(&self, members: &mut [LabMember], group: &MemberGroup) -> Result<String, String> {
         let mut started = Vec::new();
         for member in group.numbers() {
-            started.push(self.restart(&mut members[member]).await?);
+            started.push(if members[member].is_running() {
+                format!("{} is already running", members[member].name())
+            } else {
+                self.restart(members, member).await?
+            });
         }
         Ok(started.join("; "))
     }
@@ -314,12 +292,11 @@ impl Lab {
         &self,
         members: &[LabMember],
         member: &LabMember,
+        name: Option<&str>,
         step: StepRequest,
     ) -> Result<String, String> {
-        let StepRequest { by: StepUser::Root, subject, request, expect, timeout_ns, .. } = step else {
-            return Err("a lab sends requests only as root".to_owned());
-        };
-        let subject = subject.and_then(|subject| member_id(&members[subject.number()]));
+        let StepRequest { subject, request, expect, timeout_ns, .. } = step;
+        let subject = subject.map(|subject| members[subject.number()].id);
         let request = request_about(&request, subject);
         let is_write = is_write(&request);
         let outcome = match member.core_handle() {
@@ -331,20 +308,51 @@ impl Lab {
                         RequestOutcome::Unknown("the reply was lost".to_owned())
                     }
                     Ok(result) => RequestOutcome::Responded(result),
-                    Err(_) => RequestOutcome::Unknown("in time".to_owned()),
+                    Err(_) => RequestOutcome::Unknown("it has timed out".to_owned()),
                 }
             }
         };
+        if let (Some(name), RequestOutcome::Responded(_)) = (name, &outcome) {
+            self.names().answered.insert(name.to_owned());
+        }
         let result = match &outcome {
             RequestOutcome::Responded(Ok(_)) => "a request of the scenario succeeded".to_owned(),
             RequestOutcome::Responded(Err(status)) => format!("a request of the scenario failed: {status}"),
             unknown => format!("a request of the scenario has {unknown}"),
         };
-        match expect.is_met_by(&outcome) {
-            true => Ok(result),
-            false => Err(format!("{result}, but {expect:?} was expected: {outcome}")),
+        if expect.is_met_by(&outcome) {
+            return Ok(result);
         }
+        let expected = as_written(&expect);
+        let advice = if Expect::Unknown.is_met_by(&outcome) {
+            "check that the member has a quorum here; on a busy machine, raise `election_ticks` in `timing`"
+                .to_owned()
+        } else {
+            format!("compare `expect` with the result: {outcome}")
+        };
+        Err(format!("{result}, but {expected} was expected; {advice}"))
     }
+}
+
+/// Refuses an action with the number of a member that the lab does not have, such as one that a step has added.
+fn check_numbers(mut action: Step, member_count: usize) -> Result<Step, String> {
+    let mut numbers = Vec::new();
+    action.visit_members(&mut |group| {
+        numbers.extend(group.numbers());
+        Ok(())
+    })?;
+    match numbers.into_iter().find(|number| *number >= member_count) {
+        Some(number) => Err(format!("there is no member {number}")),
+        None => Ok(action),
+    }
+}
+
+/// A condition or an expectation as a scenario file contains it.
+fn as_written<T: Clone>(value: &T) -> String
+where
+    Worded: Format<T>,
+{
+    Worded.write(&mut value.clone()).unwrap_or_else(|error| error.what)
 }
 
 fn names(members: &[LabMember], group: &MemberGroup) -> String {

@@ -3,8 +3,8 @@
 use holdfast_core::base::LeaseId;
 use holdfast_scenarios::{ScenarioStep, parse_step};
 
+use super::scenario_file::known;
 use super::settings::MEMBERS_MAX;
-use super::steps::known;
 use crate::config::suggest::{did_you_mean, nearest};
 
 /// The members that a fault concerns, as they were typed: a name, `leader` or `follower`.
@@ -31,27 +31,23 @@ pub enum Action {
 const ACTIONS: [(&str, &str, &str); 19] = [
     ("isolate", "MEMBER", "cuts a member off from all others; clients still reach it"),
     ("drop quorum", "", "cuts all members off from each other"),
-    ("kill", "MEMBER", "ends a member without a warning"),
+    ("kill", "MEMBER", "stops a member at once, like SIGKILL"),
     ("restart", "MEMBER", "starts a member with its data; kills it first if it is running"),
-    ("pause", "MEMBER [DURATION]", "stops a member like SIGSTOP, for this time or until `heal`"),
+    ("pause", "MEMBER [DURATION]", "suspends a member like SIGSTOP, for this time or until `heal`"),
     ("slow disk", "MEMBER DURATION", "delays each write of a member"),
-    ("fill disk", "MEMBER", "leaves a member no space for writes"),
+    ("fill disk", "MEMBER", "makes the writes of a member fail for lack of space"),
     ("heal", "", "ends all faults; killed members need `restart`"),
     ("move leader", "[MEMBER]", "transfers leadership"),
     ("compact", "", "removes all old revisions"),
     ("close connections", "", "closes the connections of all clients"),
-    (
-        "lose replies",
-        "[COUNT]",
-        "lets the next writes happen, but closes their connections instead of replying",
-    ),
-    ("revoke lease", "ID", "ends a lease"),
-    ("advance", "DURATION", "lets time pass at once: leases and tokens expire, old revisions are compacted"),
-    ("freeze", "", "stops time: nothing expires"),
-    ("run", "", "lets time run again"),
-    ("save", "NAME", "keeps a copy of all keys, leases and users"),
+    ("lose replies", "[COUNT]", "applies the next writes, but closes their connections instead of replying"),
+    ("revoke lease", "ID", "revokes a lease"),
+    ("advance", "DURATION", "moves the clock forward: leases and tokens expire, automatic compaction runs"),
+    ("freeze", "", "stops the clock: nothing expires"),
+    ("run", "", "starts the clock again"),
+    ("save", "NAME", "saves a copy of all keys, leases, users and roles"),
     ("load", "NAME", "restores a copy; `load empty` deletes everything"),
-    ("end", "", "ends the cluster"),
+    ("end", "", "stops the cluster"),
 ];
 
 /// Returns a list of all actions.
