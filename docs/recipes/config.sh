@@ -5,7 +5,7 @@
 # one transaction, so that no reader sees one change without the other.
 set -eu
 
-read_config() { etcdctl get --prefix recipes/config/ --print-value-only | paste -s -d ' '; }
+read_config() { etcdctl get --prefix recipes/config/ --print-value-only | paste -s -d ' ' -; }
 etcdctl txn > /dev/null <<'TXN'
 
 put recipes/config/db/host one
@@ -25,6 +25,6 @@ put recipes/config/db/port 2
 
 
 TXN
-until grep -q changed changes.txt; do sleep 0.1; done
+until grep -qs changed changes.txt; do sleep 0.1; done
 echo "read again: $(read_config)"
 kill $watch

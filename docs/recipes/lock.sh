@@ -13,7 +13,7 @@ n=$(etcdctl get recipes/lock/counter --print-value-only)
 etcdctl put recipes/lock/counter $((${n:-0} + 1)) > /dev/null
 '
 for _ in 1 2 3 4 5; do
-    etcdctl lock recipes/lock/name -- sh -c "$guarded" &
+    etcdctl lock --ttl=60 recipes/lock/name -- sh -c "$guarded" &
 done
 wait
 echo "five at once, one at a time: $(etcdctl get recipes/lock/counter --print-value-only)"
@@ -31,8 +31,8 @@ put $1/fence $(printf %020d "$3")
 TXN
 }
 etcdctl put recipes/lock/data/fence "$(printf %020d 0)" > /dev/null
-old=$(etcdctl lock recipes/lock/name -- sh -c 'echo $ETCD_LOCK_REV')
-new=$(etcdctl lock recipes/lock/name -- sh -c 'echo $ETCD_LOCK_REV')
+old=$(etcdctl lock --ttl=60 recipes/lock/name -- sh -c 'echo $ETCD_LOCK_REV')
+new=$(etcdctl lock --ttl=60 recipes/lock/name -- sh -c 'echo $ETCD_LOCK_REV')
 # The later holder writes first. Then the earlier one continues after a pause, and its write fails.
 echo "the later holder: $(fenced_put recipes/lock/data new "$new" | head -n 1)"
 echo "the earlier holder: $(fenced_put recipes/lock/data old "$old" | head -n 1)"

@@ -44,7 +44,7 @@ done
 etcdctl put recipes/topic/news hello > /dev/null
 etcdctl put recipes/topic/news world > /dev/null
 for subscriber in 1 2; do
-    until grep -q world "received.$subscriber"; do sleep 0.1; done
+    until grep -qs world "received.$subscriber"; do sleep 0.1; done
     echo "subscriber $subscriber:" $(grep -v -e PUT -e recipes "received.$subscriber")
 done
 kill $watches

@@ -6,7 +6,7 @@
 set -eu
 
 register() { # instance, address: prints the lease
-    lease=$(etcdctl lease grant 5 | cut -d ' ' -f 2)
+    lease=$(etcdctl lease grant 60 | cut -d ' ' -f 2)
     etcdctl put "recipes/registry/web/$1" "$2" --lease="$lease" > /dev/null
     echo "$lease"
 }
@@ -19,11 +19,10 @@ echo "registered:" $(etcdctl get --prefix recipes/registry/web/ --print-value-on
 revision=$(etcdctl get --prefix recipes/registry/web/ -w fields | sed -n 's/^"Revision" : //p')
 etcdctl watch --prefix recipes/registry/web/ --rev=$((revision + 1)) > watched.txt &
 watch=$!
-# The second instance has crashed: its lease is not renewed, and expires.
-until [ -z "$(etcdctl get recipes/registry/web/b)" ]; do sleep 0.2; done
+# The second instance crashes. The recipe revokes its lease instead of waiting until it expires.
+etcdctl lease revoke "$b" > /dev/null
 echo "alive:" $(etcdctl get --prefix recipes/registry/web/ --print-value-only)
-until grep -q . watched.txt; do sleep 0.1; done
+until grep -qs web/b watched.txt; do sleep 0.1; done
 echo "watched:" $(cat watched.txt)
 kill $alive $watch
 etcdctl lease revoke "$a" > /dev/null
-etcdctl lease revoke "$b" > /dev/null 2>&1 || true

@@ -3,7 +3,9 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use holdfast_report::{is_installed, on_path, or_skip, skip};
 use holdfast_tests::foreign::{WITHIN, build, build_go, go, run};
 use holdfast_tests::process::{Program, Server, built, built_example};
 
@@ -42,10 +44,18 @@ const RECIPES: [(&str, &str); 9] = [
 /// Recipes that exist as programs too.
 const PROGRAMS: [&str; 4] = ["lock", "election", "registry", "config"];
 
+/// The programs that the shell scripts use, apart from etcdctl and the builtins of the shell.
+const SCRIPT_TOOLS: [&str; 12] =
+    ["sh", "awk", "cat", "cut", "grep", "head", "paste", "sed", "sleep", "sort", "tail", "tr"];
+
+/// The limit for the tests of a language. Go and Maven compile them first.
+const TESTS_WITHIN: Duration = Duration::from_secs(600);
+
 /// Runs a recipe and compares its output.
 fn check(name: &str, mut command: Command, scratch: &Path, server: &Server) {
     let directory = scratch.join(name);
     command.env("ETCDCTL_ENDPOINTS", server.endpoint());
+    command.envs([("ETCDCTL_COMMAND_TIMEOUT", "60s"), ("ETCDCTL_DIAL_TIMEOUT", "60s")]);
     let (ended, output) = run(command, &directory, WITHIN);
     assert!(ended.is_some_and(|status| status.success()), "{name} ends with {ended:?}:\n{output}");
     let (_, expected) = RECIPES.iter().find(|(known, _)| *known == name).expect("in the table");
@@ -58,6 +68,9 @@ fn recipes() -> PathBuf {
 
 #[test]
 fn every_recipe_prints_its_output() {
+    if !is_installed(&SCRIPT_TOOLS) {
+        return;
+    }
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let tools = scratch.path().join("bin");
     std::fs::create_dir(&tools).expect("scratch is writable");
@@ -76,30 +89,26 @@ fn every_recipe_prints_its_output() {
     }
 }
 
-/// Runs the programs of a language. `prepare` builds them and returns a function that creates the command for a program,
-/// or the reason why they cannot run.
-fn check_programs(language: &str, prepare: impl Fn(&Path) -> Result<Runner, String>) {
+/// Runs the programs of a language. `prepare` builds them and returns a function that creates the command for a
+/// program, or what this machine lacks.
+fn check_programs(prepare: impl Fn(&Path) -> Result<Runner, String>) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    match prepare(scratch.path()) {
-        Err(why) => eprintln!("SKIPPED: the recipes in {language} are not run: {why}"),
-        Ok(runner) => {
-            let server = Server::start(Program::holdfast(), scratch.path(), &[]);
-            PROGRAMS.iter().for_each(|name| check(name, runner(name), scratch.path(), &server));
-        }
-    }
+    let Some(runner) = or_skip(prepare(scratch.path())) else { return };
+    let server = Server::start(Program::holdfast(), scratch.path(), &[]);
+    PROGRAMS.iter().for_each(|name| check(name, runner(name), scratch.path(), &server));
 }
 
 type Runner = Box<dyn Fn(&str) -> Command>;
 
 #[test]
 fn programs_in_rust() {
-    check_programs("Rust", |_| Ok(Box::new(|name| Command::new(built_example(name)))));
+    check_programs(|_| Ok(Box::new(|name| Command::new(built_example(name)))));
 }
 
 #[test]
 fn programs_in_python() {
-    check_programs("Python", |_| {
-        holdfast_report::on_path("python3")?;
+    check_programs(|_| {
+        on_path("python3")?;
         Ok(Box::new(|name| {
             let mut command = Command::new("python3");
             command.arg("-B").arg(recipes().join("python").join(format!("{name}.py")));
@@ -110,15 +119,16 @@ fn programs_in_python() {
 
 #[test]
 fn programs_in_java() {
-    check_programs("Java", |scratch| {
-        holdfast_report::on_path("javac")?;
+    check_programs(|scratch| {
+        on_path("javac")?;
+        on_path("java")?;
         let classes = scratch.join("classes");
         let files = std::fs::read_dir(recipes().join("java")).expect("they are in the repository");
         let files = files.map(|file| file.expect("readable").path());
         let sources = files.filter(|path| path.extension().is_some_and(|extension| extension == "java"));
         let mut javac = Command::new("javac");
         javac.arg("-d").arg(&classes).args(sources);
-        build(javac, &scratch.join("javac"));
+        build(javac, &scratch.join("javac")).expect("the recipes compile");
         Ok(Box::new(move |name| {
             let mut command = Command::new("java");
             let class = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
@@ -130,7 +140,7 @@ fn programs_in_java() {
 
 #[test]
 fn programs_in_go() {
-    check_programs("Go", |scratch| {
+    check_programs(|scratch| {
         let programs = build_go(&recipes().join("go"), scratch)?;
         Ok(Box::new(move |name| Command::new(programs.join(name))))
     });
@@ -142,25 +152,21 @@ fn run_in_lab(tests: Command, directory: &Path) -> (bool, String) {
     command.args(["lab", "run", "--"]).arg(tests.get_program()).args(tests.get_args());
     command.envs(tests.get_envs().filter_map(|(name, value)| Some((name, value?))));
     command.current_dir(tests.get_current_dir().expect("each language has a folder"));
-    let (ended, output) = run(command, directory, WITHIN);
+    let (ended, output) = run(command, directory, TESTS_WITHIN);
     (ended.is_some_and(|status| status.success()), output)
 }
 
-/// Runs the tests of a language, which let the cluster fail. `prepare` returns the command that runs them in a folder, or
-/// the reason why it cannot.
-fn check_faults(language: &str, prepare: impl Fn(&Path) -> Result<Command, String>) {
+/// Runs the tests of a language, which inject faults. `prepare` returns the command that runs them in a folder, or what
+/// this machine lacks.
+fn check_faults(prepare: impl Fn(&Path) -> Result<Command, String>) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    match prepare(scratch.path()) {
-        Err(why) => eprintln!("SKIPPED: the tests in {language} are not run: {why}"),
-        Ok(tests) => {
-            let (succeeds, output) = run_in_lab(tests, &scratch.path().join("run"));
-            assert!(succeeds, "{output}");
-        }
-    }
+    let Some(tests) = or_skip(prepare(scratch.path())) else { return };
+    let (succeeds, output) = run_in_lab(tests, &scratch.path().join("run"));
+    assert!(succeeds, "{output}");
 }
 
 fn pytest(folder: &Path) -> Result<Command, String> {
-    holdfast_report::on_path("pytest")?;
+    on_path("pytest")?;
     let mut command = Command::new("pytest");
     command.args(["-q", "-p", "no:cacheprovider"]).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(folder);
     Ok(command)
@@ -168,17 +174,15 @@ fn pytest(folder: &Path) -> Result<Command, String> {
 
 #[test]
 fn recipes_in_python_survive_faults() {
-    check_faults("Python", |_| pytest(&recipes().join("python")));
+    check_faults(|_| pytest(&recipes().join("python")));
 }
 
 /// A lock whose holder writes without checking that it still holds the lock.
 #[test]
 fn faults_show_a_mistake_in_a_recipe() {
-    check_mistake().unwrap_or_else(|why| eprintln!("SKIPPED: the mistake is not planted: {why}"));
-}
-
-fn check_mistake() -> Result<(), String> {
     let scratch = tempfile::tempdir().expect("a scratch directory");
+    let Some(mut tests) = or_skip(pytest(scratch.path())) else { return };
+    tests.args(["-k", "test_holder_without_a_lease"]);
     for file in std::fs::read_dir(recipes().join("python")).expect("they are in the repository") {
         let path = file.expect("readable").path();
         let text = std::fs::read_to_string(&path).expect("it is text");
@@ -186,15 +190,14 @@ fn check_mistake() -> Result<(), String> {
         std::fs::write(scratch.path().join(path.file_name().expect("a file")), text)
             .expect("scratch is writable");
     }
-    let (succeeds, output) = run_in_lab(pytest(scratch.path())?, &scratch.path().join("run"));
+    let (succeeds, output) = run_in_lab(tests, &scratch.path().join("run"));
     assert!(!succeeds && output.contains("FAILED test_recipes.py::test_holder_without_a_lease"), "{output}");
-    assert!(output.contains("1 failed"), "{output}");
-    Ok(())
+    assert!(output.contains("assert not True"), "the late write has succeeded: {output}");
 }
 
 #[test]
 fn recipes_in_go_survive_faults() {
-    check_faults("Go", |scratch| {
+    check_faults(|scratch| {
         build_go(&recipes().join("go"), scratch)?;
         Ok(go(&recipes().join("go"), &["test", "-count=1", "-vet=off", "-p=1", "./..."]))
     });
@@ -202,29 +205,29 @@ fn recipes_in_go_survive_faults() {
 
 #[test]
 fn recipes_in_java_survive_faults() {
-    check_faults("Java", |scratch| {
-        holdfast_report::on_path("mvn")?;
-        let folder = scratch.join("java");
-        let copied = Command::new("cp").arg("-r").arg(recipes().join("java")).arg(&folder).status();
-        assert!(copied.is_ok_and(|status| status.success()), "scratch is writable");
-        let maven = |goal: &str| {
-            let mut command = Command::new("mvn");
-            command.args(["-q", "-B", goal]).current_dir(&folder);
-            command
-        };
-        // This downloads JUnit.
-        let (ended, output) = run(maven("test-compile"), &scratch.join("compile"), WITHIN);
-        match ended.is_some_and(|status| status.success()) {
-            true => Ok(maven("test")),
-            false => Err(format!("the tests cannot be built: {output}")),
-        }
-    });
+    if !is_installed(&["mvn", "javac", "cp"]) {
+        return;
+    }
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let folder = scratch.path().join("java");
+    let copied = Command::new("cp").arg("-R").arg(recipes().join("java")).arg(&folder).status();
+    assert!(copied.is_ok_and(|status| status.success()), "scratch is writable");
+    let mut maven = Command::new("mvn");
+    // Without `-U`, Maven remembers for a day that a download has failed.
+    maven.args(["-q", "-B", "-U", "test"]).current_dir(&folder);
+    let (succeeds, output) = run_in_lab(maven, &scratch.path().join("run"));
+    if !succeeds && output.contains("Could not transfer artifact") {
+        return skip("Maven cannot download JUnit and its plugins; give it access to its repository");
+    }
+    assert!(succeeds, "{output}");
+    let report = std::fs::read_to_string(folder.join("target/surefire-reports/RecipesTest.txt"));
+    assert!(!report.expect("Maven has found the tests").contains("Tests run: 0"), "{output}");
 }
 
 #[test]
 fn programs_in_javascript_can_use_a_lab() {
-    check_faults("JavaScript", |_| {
-        holdfast_report::on_path("node")?;
+    check_faults(|_| {
+        on_path("node")?;
         let mut command = Command::new("node");
         command.arg("--test").current_dir(recipes().join("javascript"));
         Ok(command)

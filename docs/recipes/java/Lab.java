@@ -4,7 +4,7 @@ import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse.BodyHandlers;
 
-/** Lets the cluster of {@code holdfast lab run} fail, or turns its clock. Copy this file into your project. */
+/** Injects faults into {@code holdfast lab run}, or changes its clock. Copy this file into your project. */
 final class Lab {
     private Lab() {}
 

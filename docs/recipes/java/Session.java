@@ -5,7 +5,7 @@ import java.util.concurrent.TimeUnit;
 
 /** A lease that is kept alive. Once it is lost, the keys attached to it may be deleted at any moment. */
 final class Session implements AutoCloseable {
-    private static final long TTL_S = 10;
+    private static final long TTL_S = 60;
     final String lease;
     private final long ttl = TimeUnit.SECONDS.toNanos(TTL_S);
     private final CountDownLatch lost = new CountDownLatch(1);
@@ -20,7 +20,7 @@ final class Session implements AutoCloseable {
 
     private void renew(long end) {
         try {
-            while (!lost.await(ttl / 6, TimeUnit.NANOSECONDS) && end - System.nanoTime() > 0) {
+            while (!lost.await(ttl / 20, TimeUnit.NANOSECONDS) && end - System.nanoTime() > 0) {
                 long sent = System.nanoTime();
                 try {
                     var left = Duration.ofNanos(end - sent);

@@ -67,14 +67,14 @@ def watch(prefix, revision):
 class Session:
     """A lease that is kept alive. Once `lost` is set, the keys attached to the lease may be deleted at any moment."""
 
-    def __init__(self, ttl=10):
+    def __init__(self, ttl=60):
         sent = time.monotonic()
         self.ttl, self.lost = ttl, threading.Event()
         self.lease = call("lease/grant", {"TTL": ttl})["ID"]
         threading.Thread(target=self._renew, args=(sent + ttl,), daemon=True).start()
 
     def _renew(self, end):
-        while not self.lost.wait(self.ttl / 6) and (left := end - time.monotonic()) > 0:
+        while not self.lost.wait(self.ttl / 20) and (left := end - time.monotonic()) > 0:
             sent = time.monotonic()
             try:
                 response = call("lease/keepalive", {"ID": self.lease}, timeout=left)

@@ -1,4 +1,4 @@
-"""Lets the cluster of `holdfast lab run` fail, or turns its clock. Copy this file into your project."""
+"""Injects faults into `holdfast lab run`, or changes its clock. Copy this file into your project."""
 import json
 import os
 import urllib.error

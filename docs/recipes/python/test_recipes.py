@@ -22,7 +22,7 @@ def test_holder_without_a_lease_cannot_write():
     assert lock.put("data", "in time")
     lab("advance 1h")
     assert not lock.put("data", "too late")
-    assert lock.session.lost.wait(5)
+    assert lock.session.lost.wait(60)
     assert read("data")[0] == {"data": "in time"}
 
 
@@ -40,9 +40,9 @@ def test_next_candidate_leads_when_the_lease_of_the_leader_ends():
     candidate = threading.Thread(target=lambda: elected.append(Leadership("election", "second")))
     candidate.start()
     lab(f"revoke lease {int(first.session.lease):x}")
-    candidate.join(10)
+    candidate.join(60)
     assert leader("election") == "second"
-    assert first.session.lost.wait(5)
+    assert first.session.lost.wait(60)
 
 
 def test_watch_continues_at_another_member():

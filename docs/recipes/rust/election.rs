@@ -21,7 +21,7 @@ struct Leadership {
 impl Leadership {
     /// Returns when the candidate is elected.
     async fn campaign(client: Client, proposal: &'static str) -> Result<Leadership, CallError> {
-        let session = Session::new(&client, 10).await?;
+        let session = Session::new(&client, 60).await?;
         let queue_entry = client.join_queue(ELECTION, session.lease, proposal.as_bytes()).await?;
         client.wait_turn(ELECTION, queue_entry.create_revision).await?;
         Ok(Leadership { client, session, queue_entry })

@@ -20,7 +20,7 @@ pub struct Lock {
 impl Lock {
     /// Waits until the lock is free.
     pub async fn acquire(client: &Client, name: &[u8]) -> Result<Lock, CallError> {
-        let session = Session::new(client, 10).await?;
+        let session = Session::new(client, 60).await?;
         let queue_entry = client.join_queue(name, session.lease, b"").await?;
         client.wait_turn(name, queue_entry.create_revision).await?;
         Ok(Lock { client: client.clone(), session, queue_entry })

@@ -14,7 +14,7 @@ const PREFIX: &str = "recipes/registry/web/";
 
 /// Registers an instance. When the session has ended, the instance must register again.
 async fn register(client: &Client, instance: &str, address: &'static str) -> Result<Session, CallError> {
-    let session = Session::new(client, 10).await?;
+    let session = Session::new(client, 60).await?;
     let key = format!("{PREFIX}{instance}").into();
     let put = pb::PutRequest { key, value: address.into(), lease: session.lease, ..Default::default() };
     client.put(put).await?;

@@ -23,7 +23,7 @@ type Leadership struct {
 
 // Lead waits until it is elected.
 func Lead(ctx context.Context, client *clientv3.Client, name, proposal string) *Leadership {
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(10))
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(60))
 	check(err)
 	election := concurrency.NewElection(session, name)
 	check(election.Campaign(ctx, proposal))

@@ -1,4 +1,4 @@
-// Package lab lets the cluster of `holdfast lab run` fail, or turns its clock. Copy this file into your project.
+// Package lab injects faults into `holdfast lab run`, or changes its clock. Copy this file into your project.
 package lab
 
 import (

@@ -26,7 +26,7 @@ type Lock struct {
 
 // Acquire waits until the lock is free.
 func Acquire(ctx context.Context, client *clientv3.Client, name string) *Lock {
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(10))
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(60))
 	check(err)
 	mutex := concurrency.NewMutex(session, name)
 	check(mutex.Lock(ctx))

@@ -19,7 +19,7 @@ const prefix = "recipes/registry/web/"
 
 // Register registers an instance. It must be called again when the session has ended.
 func Register(ctx context.Context, client *clientv3.Client, instance, address string) *concurrency.Session {
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(10))
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(60))
 	check(err)
 	_, err = client.Put(ctx, prefix+instance, address, clientv3.WithLease(session.Lease()))
 	check(err)
