@@ -148,8 +148,12 @@ fn programs_in_go() {
 
 /// Runs the tests of a language with the cluster of a lab. Returns whether they succeed, and their output.
 fn run_in_lab(tests: Command, directory: &Path) -> (bool, String) {
+    // The tests expect no elections apart from those that they cause. Compilers can delay heartbeats for a second.
+    let scenario = directory.with_extension("toml");
+    let settings = "timing = { heartbeat = '100ms', election_ticks = 20 }\nstep = [{ when = 'leader' }]";
+    std::fs::write(&scenario, settings).expect("scratch is writable");
     let mut command = Command::new(built("holdfast"));
-    command.args(["lab", "run", "--"]).arg(tests.get_program()).args(tests.get_args());
+    command.args(["lab", "run"]).arg(scenario).arg("--").arg(tests.get_program()).args(tests.get_args());
     command.envs(tests.get_envs().filter_map(|(name, value)| Some((name, value?))));
     command.current_dir(tests.get_current_dir().expect("each language has a folder"));
     let (ended, output) = run(command, directory, TESTS_WITHIN);
