@@ -139,6 +139,9 @@ fn put_fields(put: &mut PutRequest, f: &mut Fields<'_>) -> Read<()> {
 /// Shortest padding that is written as `value_bytes`.
 const PADDING_BYTES_MIN: usize = 8;
 
+/// Longest padded value. Recorded plans contain requests that are many times larger than members accept.
+const VALUE_BYTES_MAX: u64 = 32 << 20;
+
 /// Lists the fields of a value. `value_bytes` pads it with dots, so that a large value is short to write.
 fn value_fields(value: &mut Bytes, f: &mut Fields<'_>) -> Read<()> {
     let padding = value.iter().rev().take_while(|byte| **byte == b'.').count();
@@ -147,7 +150,7 @@ fn value_fields(value: &mut Bytes, f: &mut Fields<'_>) -> Read<()> {
         _ => (value.clone(), None),
     };
     f.field("value", BYTES, &mut text)?;
-    f.option("value_bytes", Number(0, (4 << 20) - 1), &mut length)?;
+    f.option("value_bytes", Number(0, VALUE_BYTES_MAX), &mut length)?;
     let mut padded = text.to_vec();
     padded.resize(length.unwrap_or(0).max(text.len()), b'.');
     *value = padded.into();
