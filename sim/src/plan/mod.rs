@@ -10,6 +10,7 @@ mod fixed_values;
 mod membership;
 mod planted_fault;
 mod profile;
+mod recording;
 mod releases;
 mod wipes;
 
@@ -29,6 +30,7 @@ pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, Timing}
 pub use membership::{MemberMachine, MembershipPlan};
 pub use planted_fault::PlantedFault;
 pub use profile::Profile;
+pub use recording::{Recording, RunProperties};
 pub use releases::{EARLIER, ReleasePlan};
 pub use wipes::WipePlan;
 
@@ -173,6 +175,8 @@ pub struct Plan {
     pub duration: DurationPlan,
     /// Steps that happen in addition to everything drawn. The fault phase lasts until the last one is done.
     pub script: Vec<ScenarioStep>,
+    /// `None`, unless the script was recorded from a run.
+    pub recording: Option<Recording>,
     /// The scenario file that the plan comes from, if there is one.
     pub scenario: Option<String>,
     /// `None` except in tests of the checks.
@@ -246,6 +250,7 @@ impl Plan {
                 stalls_ns_max: 0,
             },
             script: Vec::new(),
+            recording: None,
             scenario: None,
             planted: None,
         };

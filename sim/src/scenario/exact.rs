@@ -7,15 +7,18 @@ use holdfast_scenarios::format::{COUNT, FLAG, ID, List, Number, OneOf, PROBABILI
 use holdfast_scenarios::table::{FileError, Read};
 
 use super::settings::limits;
-use crate::plan::{MemberMachine, MemberPlan, Plan, Routing};
+use crate::plan::{CrashPoint, MemberMachine, MemberPlan, Plan, Profile, Routing};
 
-/// Lists `[exact]`, `[[member]]` and `[[joining_member]]`.
+/// Lists `[exact]`, `[recording]`, `[[member]]` and `[[joining_member]]`.
 pub fn exact(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.section("exact", |f| {
         f.need_all();
         clients(plan, f)?;
         world(plan, f)
     })?;
+    if f.has("recording") || plan.recording.is_some() {
+        f.section("recording", |f| recording(plan, f))?;
+    }
     let (place, count, first) = (f.place_of("member"), plan.members.len(), plan.members[0].clone());
     f.sections("member", &first, &mut plan.members, member)?;
     if plan.members.len() != count {
@@ -56,7 +59,37 @@ fn world(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.set("suspend", TIMES, &mut clocks.suspend_ns)?;
     f.set("merge", PROBABILITY, &mut clocks.merge)?;
     f.set("merged_max", COUNT, &mut clocks.merged_max)?;
-    clocks.wall_wrong = 0.0;
+    if f.is_reader() {
+        clocks.wall_wrong = 0.0;
+    }
+    Ok(())
+}
+
+/// Lists what a plan needs to repeat its run exactly. Files of earlier versions do not have it.
+fn recording(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
+    // Unlike the profile at the top of a file, this one draws nothing. It only selects checks.
+    f.set("profile", OneOf(Profile::NAMES), &mut plan.profile)?;
+    f.field("wall_clock_wrong", PROBABILITY, &mut plan.clocks.wall_wrong)?;
+    if f.has("crash_point") || plan.crashes.exactly.is_some() {
+        let point = plan.crashes.exactly.get_or_insert(CrashPoint { member: 0, index: 0, is_power: false });
+        f.table("crash_point", |f| {
+            f.need("member", COUNT, &mut point.member)?;
+            f.need("index", COUNT, &mut point.index)?;
+            f.need("power", FLAG, &mut point.is_power)
+        })?;
+    }
+    let recording = plan.recording.get_or_insert_default();
+    f.field("undisturbed", FLAG, &mut recording.properties.is_undisturbed)?;
+    f.field("journals", FLAG, &mut recording.properties.has_journals)?;
+    f.field("resumes_all_streams", FLAG, &mut recording.properties.resumes_all_streams)?;
+    let mut instants: Vec<(u64, Vec<u64>)> =
+        std::mem::take(&mut recording.events_before).into_iter().collect();
+    let key = if f.is_reader() { "order" } else { "recording.order" };
+    f.sections(key, &(0, Vec::new()), &mut instants, |(at_ns, counts), f| {
+        f.need("at", TIME, at_ns)?;
+        f.need("events_before", List(COUNT), counts)
+    })?;
+    recording.events_before = instants.into_iter().collect();
     Ok(())
 }
 

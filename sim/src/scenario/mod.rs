@@ -192,6 +192,10 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
     if is_fixed {
         plan.use_fixed_values();
     }
+    if f.has("recording") {
+        // A recorded plan has these only if its file names them.
+        (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
+    }
     settings::settings(&mut plan, f)?;
     if !steps.is_empty() {
         // A script determines the faults, so a response that it expects must not be lost at random.
@@ -211,7 +215,9 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
         },
         ..Known::default()
     };
-    plan.script = known.read_steps(steps, &|at| line_of(text, at))?;
+    // A recorded plan has thousands of steps, so the text is searched only once.
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    plan.script = known.read_steps(steps, &|at| 1 + line_ends.partition_point(|end| *end < at) as u32)?;
     for id in known.added {
         let membership = &mut plan.membership;
         membership.joining.insert(membership.known_members.len(), plan.members[0].clone());

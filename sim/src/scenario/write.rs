@@ -37,7 +37,9 @@ fn write(plan: &mut Plan, origin: &Origin) -> Read<String> {
     f.set("nodes", COUNT, &mut plan.members.len())?;
     settings::settings(plan, f)?;
     exact::exact(plan, f)?;
-    plan.script.iter_mut().for_each(forget_values);
+    if failed_check != "expect" {
+        plan.script.iter_mut().for_each(forget_values);
+    }
     f.sections("step", &ScenarioStep::new(0), &mut plan.script, ScenarioStep::fields)?;
     Ok(f.lines() + "\n")
 }

@@ -8,6 +8,7 @@ use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 
 use super::World;
+use super::event::Event;
 use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
@@ -163,7 +164,7 @@ impl World {
             }
             if self.admin.rng.chance(self.plan.membership.early) {
                 let pause_ns = self.draw_pause((MS, SECOND));
-                self.schedule_first_start(m, pause_ns);
+                self.schedule_after(pause_ns, Event::Join { member: m as u32 });
             }
         }
         self.admin.add_requests.push(request.clone());
@@ -246,7 +247,7 @@ impl World {
                     && !self.admin.rng.chance(self.plan.membership.never)
                 {
                     let pause_ns = self.draw_pause(self.plan.membership.join_ns);
-                    self.schedule_first_start(m, pause_ns);
+                    self.schedule_after(pause_ns, Event::Join { member: m as u32 });
                 }
             }
             Ok(Response::MoveLeader) => self.marks.hit(Mark::LeadershipTransferred),

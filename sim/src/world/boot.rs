@@ -127,9 +127,6 @@ impl World {
         }
         assert!(self.machines[m].process.is_none(), "one process at a time");
         let joins = self.machines[m].joins;
-        if joins && self.machines[m].run_count == 0 {
-            self.record_action(None, Action::Start(MemberGroup::one(m)));
-        }
         self.machines[m].is_known &= !joins;
         let is_member = self.checker.configs.member_table().get(self.ids[m]).is_some();
         self.marks.hit_if(Mark::JoinedBeforeAdded, joins && !is_member);
@@ -291,7 +288,7 @@ impl World {
         self.counts.refused_damage += 1;
         self.marks.hit(Mark::DamageRefused);
         self.machines[m].directory.is_refused = true;
-        if self.machines.len() == 1 {
+        if self.announced_count == 1 {
             self.phase = Phase::Over;
         }
     }
@@ -372,22 +369,26 @@ impl World {
         }
     }
 
-    /// Starts a machine for a script: one that an earlier step stopped, that is switched off, or whose member has just
-    /// been added.
+    /// Starts a machine that an earlier step stopped, that is switched off, or whose member has just been added.
     pub(super) fn start_machine(&mut self, m: usize) {
+        self.record_action(None, Action::Start(MemberGroup::one(m)));
         self.restart_machine(m);
-        self.schedule_first_start(m, 0);
         if std::mem::take(&mut self.machines[m].is_off) {
-            self.record_action(None, Action::Start(MemberGroup::one(m)));
-            self.machines[m].has_started = true;
-            self.schedule_at(self.now_ns, Event::Start { member: m as u32 });
+            self.machines[m].has_started = false;
+        }
+        self.schedule_first_start(m, 0);
+    }
+
+    /// Starts the machine of a new member. After the fault phase, `settle_members` decides which machines run.
+    pub(super) fn on_join_due(&mut self, m: usize) {
+        if self.phase == Phase::Faults && !self.machines[m].has_started && !self.machines[m].is_off {
+            self.start_machine(m);
         }
     }
 
     /// Starts a machine again that a step of the script stopped.
     pub(super) fn restart_machine(&mut self, m: usize) {
         if std::mem::take(&mut self.machines[m].stays_down) {
-            self.record_action(None, Action::Start(MemberGroup::one(m)));
             self.schedule_at(self.now_ns, Event::Start { member: m as u32 });
         }
     }

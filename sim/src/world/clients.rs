@@ -1,9 +1,13 @@
 //! Clients: each sends one request at a time to some member, and waits for the response until a timeout.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Input, StreamOp};
+use holdfast_core::members::derive_added_member_id;
 use holdfast_core::request::{AuthRequest, Credentials, Request, Response};
 use holdfast_core::status::Status;
+use holdfast_scenarios::StepRequest;
 
 use super::event::Event;
 use super::{Phase, World};
@@ -14,6 +18,12 @@ use crate::marks::Mark;
 use crate::plan::{MS, Routing};
 use crate::record::What;
 use crate::workload::root;
+
+/// The client that sends the requests of the final reads.
+const FINAL_CLIENT: u32 = 0;
+
+/// Time after which a client of the final reads tries again to connect.
+pub const RECONNECT_NS: u64 = 10 * MS;
 
 /// The state of a client.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,40 +43,50 @@ impl Client {
 }
 
 impl World {
-    /// Sends the next request of a client, unless it is waiting for a response.
+    /// Sends the next random request of a client.
     pub(super) fn on_think(&mut self, client: u32) {
-        let state = self.clients[client as usize];
-        if state.waits_for.is_some() || state.is_scripted {
+        if self.phase != Phase::Faults {
             return;
         }
-        let (member, (request, credentials)) = match self.phase {
-            Phase::Faults if self.counts.ops < self.plan.clients.ops_max => {
-                match self.next_membership_request(client) {
-                    Some((member, request)) => (member, (request, self.own_credentials())),
-                    None => (self.choose_member(client), self.next_request()),
-                }
-            }
-            Phase::Faults => return self.begin_recovery(),
-            Phase::FinalReads if client == 0 => match self.final_requests_left.pop_front() {
-                Some((member, request)) => (member, (request, self.own_credentials())),
-                None => return self.on_all_final_reads(),
-            },
-            _ => return,
+        if self.counts.ops >= self.plan.clients.ops_max {
+            return self.begin_recovery();
+        }
+        let (member, (request, credentials)) = match self.next_membership_request(client) {
+            Some((member, request)) => (member, (request, self.own_credentials())),
+            None => (self.choose_member(client), self.next_request()),
         };
-        let machine = &self.machines[member];
-        let Some(run) = machine.run_number().filter(|_| machine.is_known) else {
+        let Some(run) = self.serving_run(member) else {
             // Connection refused: the request was never sent.
             self.clients[client as usize].member = None;
-            if self.phase == Phase::FinalReads {
-                self.final_requests_left.push_front((member, request));
-            }
             let pause_ns = self.draw_pause((MS, 20 * MS));
             return self.schedule_after(pause_ns, Event::Think { client });
         };
+        let timeout_ns = self.plan.clients.timeout_ns;
+        self.record_call(
+            member,
+            StepRequest { timeout_ns, ..StepRequest::new(request.clone()) },
+            &credentials,
+        );
         let op = self.send_request(client, member, run, (request, credentials));
-        if self.phase == Phase::Faults {
-            self.schedule_after(self.plan.clients.timeout_ns, Event::RequestTimeout { op });
+        self.schedule_after(timeout_ns, Event::RequestTimeout { op });
+    }
+
+    /// Sends the next request of the final reads.
+    pub(super) fn send_final_request(&mut self) {
+        if self.phase != Phase::FinalReads {
+            return;
         }
+        let Some(&(member, _)) = self.final_requests_left.front() else { return self.on_all_final_reads() };
+        let Some(run) = self.serving_run(member) else {
+            return self.schedule_after(RECONNECT_NS, Event::FinalRequest);
+        };
+        let (_, request) = self.final_requests_left.pop_front().expect("it has a first request");
+        self.send_request(FINAL_CLIENT, member, run, (request, self.own_credentials()));
+    }
+
+    /// The process run of a member, if clients can connect to it.
+    pub(super) fn serving_run(&self, m: usize) -> Option<usize> {
+        self.machines[m].run_number().filter(|_| self.machines[m].is_known)
     }
 
     /// Adds a client that sends a single request.
@@ -89,6 +109,11 @@ impl World {
         let before = self.clients[client as usize].member.replace(member);
         if before.is_some_and(|before| before != member) {
             self.marks.hit(Mark::ClientMoved);
+        }
+        if let Request::MemberAdd { peer_urls, unix_s, .. } = &request
+            && let Some(added) = self.number_of(derive_added_member_id(peer_urls, *unix_s))
+        {
+            self.announce(added);
         }
         let (arrived, response) = (None, None);
         self.history.ops.push(Op { client, member, run, credentials, request, call, arrived, response });
@@ -286,17 +311,18 @@ impl World {
     }
 
     fn think(&mut self, client: u32) {
-        let pause_ns = match self.phase {
-            Phase::Faults => self.draw_pause(self.plan.clients.think_ns),
-            _ => MS,
-        };
-        self.schedule_after(pause_ns, Event::Think { client });
+        if self.phase == Phase::Faults {
+            let pause_ns = self.draw_pause(self.plan.clients.think_ns);
+            self.schedule_after(pause_ns, Event::Think { client });
+        } else if self.phase == Phase::FinalReads && client == FINAL_CLIENT {
+            self.schedule_after(MS, Event::FinalRequest);
+        }
     }
 
     /// Closes the connections to a member, which abandons their requests.
     pub(super) fn close_connections(&mut self, m: usize) {
         let Some(run) = self.machines[m].run_number() else { return };
-        for slot in 0..self.slots.len() as u32 {
+        for slot in self.used_slots() {
             if self.slots[slot as usize].is_open_on(m) {
                 self.send_op(slot, StreamOp::Close);
             }
@@ -306,7 +332,7 @@ impl World {
             let op = &self.history.ops[*op as usize];
             op.run == run && has_open_request(op)
         });
-        for op in open.collect::<Vec<_>>() {
+        for op in open.collect::<BTreeSet<_>>() {
             self.add_input(m, Input::Abandon { waiter: WaiterId(u64::from(op)) });
         }
         self.end_connections(m, run);

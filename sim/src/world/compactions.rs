@@ -17,7 +17,7 @@ impl World {
     pub(super) fn restore_past_revisions(&mut self, m: usize) {
         let ages_ns =
             self.plan.settings.auto_compaction.map(AutoCompaction::ages_to_recall_ns).unwrap_or_default();
-        let moments = match self.has_journals {
+        let moments = match self.properties.has_journals {
             true => self.recorded_past_revisions(m, &ages_ns),
             false => self.true_past_revisions(m),
         };

@@ -3,6 +3,8 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
+use holdfast_scenarios::Occurrence;
+
 use super::World;
 use super::machine::DiskQueueKind;
 use crate::script::Stage;
@@ -14,6 +16,8 @@ pub enum Event {
     Think {
         client: u32,
     },
+    /// The client of the final reads sends its next request.
+    FinalRequest,
     /// A request arrives at its member.
     Arrive {
         op: u32,
@@ -24,6 +28,10 @@ pub enum Event {
     },
     /// A client performs the next operation on a watch stream.
     StreamOp {
+        slot: u32,
+    },
+    /// A watch client opens a stream for the final reads, unless it has one.
+    ResumeStream {
         slot: u32,
     },
     /// A random stream requests progress.
@@ -64,6 +72,10 @@ pub enum Event {
     Start {
         member: u32,
     },
+    /// An operator starts the machine of a new member.
+    Join {
+        member: u32,
+    },
     /// A bit flips in the newest checkpoint of this process run.
     FlipBit {
         run: u32,
@@ -74,6 +86,10 @@ pub enum Event {
     Blackout,
     /// A random process is paused.
     Pause,
+    /// This process is paused before its next turn.
+    PauseBeforeTurn {
+        run: u32,
+    },
     /// A random link is clogged.
     Clog,
     /// A partition begins. `SwitchCut` switches it on and off.
@@ -111,6 +127,34 @@ pub enum Event {
     End,
 }
 
+impl Event {
+    /// Whether the event only chooses or performs actions on the cluster. A recorded plan has steps instead of such
+    /// events. All others are events of the cluster, and happen again when the plan runs.
+    fn is_external(self) -> bool {
+        matches!(
+            self,
+            Event::Think { .. }
+                | Event::StreamOp { .. }
+                | Event::Progress
+                | Event::Join { .. }
+                | Event::FlipBit { .. }
+                | Event::Crash
+                | Event::Blackout
+                | Event::Pause
+                | Event::PauseBeforeTurn { .. }
+                | Event::Clog
+                | Event::Partition
+                | Event::Wipe
+                | Event::Release
+                | Event::Suspend
+                | Event::SwitchCut { .. }
+                | Event::Step { .. }
+                | Event::NextStep { .. }
+                | Event::Recovery
+        )
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion {
     Persisted(u64),
@@ -123,9 +167,11 @@ impl World {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
             Event::Think { client } => self.on_think(client),
+            Event::FinalRequest => self.send_final_request(),
             Event::Arrive { op } => self.on_arrive(op),
             Event::RequestTimeout { op } => self.on_request_timeout(op),
             Event::StreamOp { slot } => self.on_stream_op(slot),
+            Event::ResumeStream { slot } => self.resume_stream(slot),
             Event::Progress => self.request_progress(),
             Event::Credit { slot } => self.on_credit(slot),
             Event::Turn { run } => self.if_running(run, World::on_turn),
@@ -137,10 +183,12 @@ impl World {
             Event::Message { index } => self.on_message(index),
             Event::Lost { run, to } => self.if_running(run, |world, m| world.on_lost(m, to as usize)),
             Event::Start { member } => self.start(member as usize),
+            Event::Join { member } => self.on_join_due(member as usize),
             Event::FlipBit { run } => self.if_running(run, World::on_flip_due),
             Event::Crash => self.on_crash_due(),
             Event::Blackout => self.on_blackout_due(),
             Event::Pause => self.on_pause_due(),
+            Event::PauseBeforeTurn { run } => self.if_running(run, World::pause_at_random),
             Event::Clog => self.on_clog_due(),
             Event::Partition => self.on_partition_due(),
             Event::Wipe => self.on_wipe_due(),
@@ -171,6 +219,11 @@ impl World {
 #[derive(Debug, Default)]
 pub struct EventQueue {
     heap: BinaryHeap<Reverse<ScheduledEvent>>,
+    pushed_count: u64,
+    /// The time of the cluster's last event, and the number of its events at that time.
+    handled: Occurrence,
+    /// The next step of a recorded plan, and the event of the cluster that it precedes.
+    placed: Option<(Occurrence, Event)>,
 }
 
 #[derive(Debug)]
@@ -178,6 +231,12 @@ struct ScheduledEvent {
     /// Time and sequence number in one integer, since the heap mainly compares events.
     order: u128,
     event: Event,
+}
+
+impl ScheduledEvent {
+    fn at_ns(&self) -> u64 {
+        (self.order >> 64) as u64
+    }
 }
 
 impl Ord for ScheduledEvent {
@@ -201,12 +260,57 @@ impl PartialEq for ScheduledEvent {
 impl Eq for ScheduledEvent {}
 
 impl EventQueue {
-    /// Adds an event. `seq` orders events of the same time.
-    pub fn push(&mut self, at_ns: u64, seq: u64, event: Event) {
-        self.heap.push(Reverse(ScheduledEvent { order: u128::from(at_ns) << 64 | u128::from(seq), event }));
+    pub fn push(&mut self, at_ns: u64, event: Event) {
+        self.pushed_count += 1;
+        let order = u128::from(at_ns) << 64 | u128::from(self.pushed_count);
+        self.heap.push(Reverse(ScheduledEvent { order, event }));
+    }
+
+    /// Adds an event that precedes this event of the cluster, or else the first later one. There is one at a time.
+    pub fn place(&mut self, before: Occurrence, event: Event) {
+        self.placed = Some((before, event));
     }
 
     pub fn pop(&mut self) -> Option<(u64, Event)> {
-        self.heap.pop().map(|Reverse(ScheduledEvent { order, event })| ((order >> 64) as u64, event))
+        if let Some((before, event)) = self.placed
+            && self.heap.peek().is_none_or(|Reverse(next)| before.is_met(self.position(next.at_ns())))
+        {
+            self.placed = None;
+            return Some((before.at_ns, event));
+        }
+        self.heap.pop().map(|Reverse(next)| (next.at_ns(), next.event))
+    }
+
+    /// Counts an event after it was handled.
+    pub fn count_handled(&mut self, at_ns: u64, event: Event) {
+        if !event.is_external() {
+            self.handled = Occurrence { at_ns, nth: self.position(at_ns).nth + 1 };
+        }
+    }
+
+    /// The position of the cluster's next event if it happens at this time, or of the one that is being handled.
+    pub fn position(&self, at_ns: u64) -> Occurrence {
+        if self.handled.at_ns == at_ns { self.handled } else { Occurrence { at_ns, nth: 0 } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placed_event_follows_the_given_number_of_the_clusters_events() {
+        let mut queue = EventQueue::default();
+        let start = |member| Event::Start { member };
+        for (at_ns, event) in [(4, start(0)), (5, Event::Crash), (5, start(1)), (5, start(2))] {
+            queue.push(at_ns, event);
+        }
+        queue.place(Occurrence { at_ns: 5, nth: 1 }, Event::Recovery);
+        let mut events = Vec::new();
+        while let Some((at_ns, event)) = queue.pop() {
+            queue.count_handled(at_ns, event);
+            events.push(event);
+        }
+        assert_eq!(events, [start(0), Event::Crash, start(1), Event::Recovery, start(2)]);
     }
 }

@@ -198,7 +198,7 @@ impl World {
 
     /// Whether this append is dropped.
     pub(super) fn drops_append(&mut self) -> bool {
-        let is_later = self.history.runs.len() > self.machines.len();
+        let is_later = self.history.runs.len() > self.announced_count;
         self.plan.planted == Some(PlantedFault::ForgottenAppend) && is_later && self.is_next_due()
     }
 

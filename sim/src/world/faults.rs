@@ -125,9 +125,16 @@ impl World {
             return;
         }
         let m = self.pick_member(0.7);
-        let pause_ns = self.draw_pause(self.plan.timing.pause_ns);
-        self.pause(m, pause_ns);
+        self.pause_at_random(m);
         self.schedule_fault(self.plan.timing.pause_every_ns, Event::Pause);
+    }
+
+    /// Pauses a process for a random time, unless the fault phase has ended.
+    pub(super) fn pause_at_random(&mut self, m: usize) {
+        if self.phase == Phase::Faults {
+            let pause_ns = self.draw_pause(self.plan.timing.pause_ns);
+            self.pause(m, pause_ns);
+        }
     }
 
     /// Pauses a process. Its clock keeps running.

@@ -176,8 +176,10 @@ impl World {
             self.check_forward(m, commands);
         }
         self.load.done[m].sent_bytes += message_bytes(message);
-        let limit =
-            self.resend_factor() * SENT_AGAIN_MAX * (self.machines.len() as u64 - 1) * self.requested_bytes();
+        let limit = self.resend_factor()
+            * SENT_AGAIN_MAX
+            * (self.announced_count as u64 - 1)
+            * self.requested_bytes();
         let sent = self.load.done[m].sent_bytes;
         if sent > limit {
             self.fail("busy", format!("m{m} sent {sent} bytes in a second, more than {limit}"));
@@ -238,7 +240,7 @@ impl World {
         let requests = self.load.requests.iter().sum();
         let times = &mut self.load.done[m].times[work as usize];
         *times += 1;
-        let (times, others) = (*times, self.machines.len() as u64 - 1);
+        let (times, others) = (*times, self.announced_count as u64 - 1);
         let includes_resends = matches!(work, Work::Append | Work::Turn);
         let mut limit = work.limit(others, requests, self.load.keys)
             * if includes_resends { self.resend_factor() } else { 1 };
@@ -268,7 +270,7 @@ impl World {
         let queues = process.node.queues();
         let limits = &self.plan.member(m).limits;
         let requests: u64 = self.load.requests.iter().sum();
-        let others = self.machines.len() as u64 - 1;
+        let others = self.announced_count as u64 - 1;
         let bounds = [
             ("reads", queues.reads, QUEUED_MAX + 2 * requests),
             ("proposals", queues.proposals, QUEUED_MAX + 2 * requests),

@@ -165,10 +165,17 @@ impl World {
             .collect()
     }
 
+    /// From now on, the cluster may learn of this machine. Until then nothing may depend on it, as a random run adds a
+    /// machine when it draws its member, and a recorded plan has all of them from the beginning.
+    pub(super) fn announce(&mut self, m: usize) {
+        self.announced_count = self.announced_count.max(m + 1);
+    }
+
     /// Schedules the first start of a machine, unless it has already been scheduled.
     pub(super) fn schedule_first_start(&mut self, m: usize, pause_ns: u64) {
         if !self.machines[m].has_started && !self.machines[m].is_off {
             self.machines[m].has_started = true;
+            self.announce(m);
             self.schedule_after(pause_ns, Event::Start { member: m as u32 });
         }
     }

@@ -1,8 +1,10 @@
 //! The simulated world around the members of a cluster: virtual time, disks, a network, clients, and faults.
 //!
 //! One queue contains all events, ordered by time and then by the order of their creation. Nothing else determines
-//! what happens next. A run has four phases: requests and faults; recovery, in which faults stop, leases expire and
-//! watches catch up; a power loss of all members; and final reads of all data on every member.
+//! what happens next; `recorded_plan` has the rules that make a run repeatable from its actions.
+//!
+//! A run has four phases: requests and faults; recovery, in which faults stop, leases expire and watches catch up; a
+//! power loss of all members; and final reads of all data on every member.
 
 mod accidents;
 mod admin;
@@ -50,7 +52,7 @@ use holdfast_scenarios::{FlushFault, Occurrence};
 use crate::check::Violation;
 use crate::history::{History, Moment, RunBounds};
 use crate::marks::Marks;
-use crate::plan::{Plan, PlantedFault, Profile};
+use crate::plan::{Plan, PlantedFault, RunProperties};
 use crate::record::Record;
 use crate::rng::{Rng, derive};
 use crate::script::{Script, Stage};
@@ -91,6 +93,7 @@ enum Phase {
 pub struct World {
     plan: Plan,
     now_ns: u64,
+    /// Number of moments so far.
     seq: u64,
     event_queue: EventQueue,
     phase: Phase,
@@ -99,8 +102,9 @@ pub struct World {
     ids: Vec<MemberId>,
     network: Network,
     admin: Admin,
-    /// Whether machines have wall clocks that may be wrong, with which members record their revisions.
-    has_journals: bool,
+    /// Number of machines up to the last one that has started, or whose member a client has requested to add.
+    announced_count: usize,
+    properties: RunProperties,
     faults: Faults,
     checker: InvariantChecker,
     clients: Vec<Client>,
@@ -118,7 +122,7 @@ pub struct World {
     /// The original plan, and everything that was done to the world.
     original_plan: Box<Plan>,
     performed: PerformedActions,
-    /// Random generators for times and for faults.
+    /// Random generators for the times and the targets of actions. The cluster itself must not use them.
     pace: Rng,
     fault_rng: Rng,
     injector: fault_injector::FaultInjector,
@@ -157,6 +161,7 @@ impl World {
         let original_plan = Box::new(plan.clone());
         fault_injector::prepare(&mut plan);
         let (seed, size) = (plan.seed, plan.members.len());
+        let properties = plan.properties();
         let bounds = RunBounds {
             drift: plan.drift,
             ttl_min_s: boot::TTL_MIN_S,
@@ -168,9 +173,7 @@ impl World {
             progress_slack_ns: recovery::progress_slack_ns(&plan),
             token_ttl_ns: plan.settings.auth_token_ttl_ns,
             token_slack_ns: recovery::token_slack_ns(&plan),
-            is_undisturbed: plan.profile == Profile::NoFaults
-                && plan.script.is_empty()
-                && plan.planted.is_none(),
+            is_undisturbed: properties.is_undisturbed,
             has_quota: plan.all_members().any(|member| member.quota_bytes.is_some()),
             strict_reconfig: plan.membership.strict_reconfig,
             learners_max: plan.membership.learners_max,
@@ -191,7 +194,8 @@ impl World {
             ids: boot::ids(size),
             network: Network::new(seed, &plan.network, plan.members_max()),
             admin: Admin::new(seed),
-            has_journals: past::has_journals(&plan),
+            announced_count: size,
+            properties,
             faults: Faults::new(&plan),
             checker: InvariantChecker::new(size),
             clients: vec![Client::default(); plan.clients.count as usize],
@@ -267,6 +271,7 @@ impl World {
             self.now_ns = at_ns;
             self.counts.events += 1;
             self.on_event(event);
+            self.event_queue.count_handled(at_ns, event);
             if self.script.waits_for_condition() {
                 self.check_condition();
             }
@@ -280,8 +285,7 @@ impl World {
 
     /// Schedules an event.
     fn schedule_at(&mut self, at_ns: u64, event: Event) {
-        self.seq += 1;
-        self.event_queue.push(at_ns, self.seq, event);
+        self.event_queue.push(at_ns, event);
     }
 
     fn schedule_after(&mut self, pause_ns: u64, event: Event) {

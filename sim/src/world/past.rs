@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::PastRevision;
 use holdfast_core::past::{Clocks, Noted, Past};
-use holdfast_scenarios::{Action, MemberRef, ScenarioStep};
+use holdfast_scenarios::{Action, MemberRef};
 
 use super::{Phase, World};
 use crate::marks::Mark;
-use crate::plan::{MS, Plan, SECOND};
+use crate::plan::{MS, SECOND};
 
 /// The wall clock time at the beginning of a run.
 const START_MS: i64 = 1_800_000_000_000;
@@ -93,12 +93,6 @@ impl Journal {
     }
 }
 
-/// Whether wall clocks may be wrong in a run of this plan.
-pub fn has_journals(plan: &Plan) -> bool {
-    let is_set = |step: &ScenarioStep| matches!(step.action, Action::WallClock { .. });
-    plan.clocks.wall_wrong > 0.0 || plan.script.iter().any(is_set)
-}
-
 impl World {
     /// From now on, the wall clock of a machine is this many seconds ahead.
     pub(super) fn set_wall_clock(&mut self, m: usize, ahead_s: i64) {
@@ -115,7 +109,7 @@ impl World {
             let error_s = rng.between(CLOCK_ERROR_S.0, CLOCK_ERROR_S.1).cast_signed();
             let sign = if rng.chance(0.5) { 1 } else { -1 };
             let is_wrong = self.phase == Phase::Faults && rng.chance(wrong_share);
-            self.set_wall_clock(m, if is_wrong { sign * error_s } else { 0 });
+            self.machines[m].journal.ahead_ms = if is_wrong { sign * error_s * 1000 } else { 0 };
             if rng.chance(LOSS_PROBABILITY) {
                 self.machines[m].journal.lose();
             }
@@ -131,7 +125,7 @@ impl World {
         if self.plan.settings.auto_compaction.is_some() {
             self.machines[m].note_revision(self.now_ns, clock);
         }
-        if !self.has_journals {
+        if !self.properties.has_journals {
             return;
         }
         let process = self.machines[m].process.as_ref().expect("it is running");

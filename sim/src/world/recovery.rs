@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, LogIndex};
 use holdfast_core::request::{LeaseGrantRequest, PutRequest, RangeRequest, Request};
+use holdfast_scenarios::Action;
 
 use super::event::Event;
 use super::machine::Machine;
@@ -82,6 +83,7 @@ impl World {
         if self.phase != Phase::Faults || !self.may_end_faults() {
             return;
         }
+        self.record_action(None, Action::Wait);
         self.phase = Phase::Recovery;
         for machine in &mut self.machines {
             let DiskFaults { ignores_flush, ignores_directory_flush, .. } = machine.disk.faults;
@@ -154,8 +156,8 @@ impl World {
         self.phase = Phase::FinalRestart;
         self.black_out("before the final reads");
         self.final_requests_left = self.final_requests().into();
-        if let Some(client) = self.clients.first_mut() {
-            *client = Default::default();
+        self.clients.fill(Default::default());
+        if !self.clients.is_empty() {
             self.schedule_after(SECOND, Event::Probe);
         }
         self.schedule_after(FINAL_READS_NS_MAX, Event::End);
@@ -174,14 +176,14 @@ impl World {
             return self.schedule_after(PROBE_NS, Event::Probe);
         }
         self.phase = Phase::FinalReads;
-        self.resume_scripted_streams();
+        self.resume_streams();
         self.log(None, Class::Phase, || "final reads".to_owned());
-        self.schedule_at(self.now_ns, Event::Think { client: 0 });
+        self.schedule_at(self.now_ns, Event::FinalRequest);
         let healthy: Vec<usize> = self.healthy().collect();
         for m in healthy {
             let slot = self.slots.len() as u32;
             self.slots.push(Slot::probe(m));
-            self.schedule_at(self.now_ns, Event::StreamOp { slot });
+            self.schedule_at(self.now_ns, Event::ResumeStream { slot });
         }
     }
 

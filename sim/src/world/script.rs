@@ -6,13 +6,12 @@
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::request::{AuthResponse, CompactRequest, Credentials, Request, Response, Secret};
 use holdfast_scenarios::{
-    Action, Cluster, Down, FilterAction, MemberGroup, MessageFilter, RequestOutcome, ScenarioStep,
-    StepRequest, StepUser, request_about,
+    Action, Cluster, Down, FilterAction, MemberGroup, MemberRef, MessageFilter, Occurrence, RequestOutcome,
+    ScenarioStep, StepRequest, StepUser, request_about,
 };
 
 use super::event::Event;
 use super::machine::{Machine, PendingCrash};
-use super::recorded_plan::StepExpectation;
 use super::{Phase, World};
 use crate::record::Class;
 use crate::script::{Script, Stage};
@@ -93,7 +92,10 @@ impl Stage for World {
     }
 
     fn schedule_step(&mut self, number: u32, at_ns: u64) {
-        self.schedule_at(at_ns, Event::Step { number });
+        match self.plan.events_before(number as usize) {
+            Some(nth) => self.event_queue.place(Occurrence { at_ns, nth }, Event::Step { number }),
+            None => self.schedule_at(at_ns, Event::Step { number }),
+        }
     }
 
     /// The next step must not be performed in the middle of a turn.
@@ -101,9 +103,11 @@ impl Stage for World {
         self.schedule_at(self.now_ns, Event::NextStep { number });
     }
 
-    /// If the fault phase was only waiting for the script, it ends.
+    /// If the fault phase was only waiting for the script, it ends. The last step of a recorded plan is that end.
     fn on_end_of_script(&mut self) {
-        if self.faults_are_over {
+        if self.plan.recording.is_some() {
+            self.event_queue.place(Occurrence { at_ns: self.now_ns, nth: 0 }, Event::Recovery);
+        } else if self.faults_are_over {
             self.schedule_at(self.now_ns, Event::Recovery);
         }
     }
@@ -117,7 +121,6 @@ impl Stage for World {
     }
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {
-        self.trace.fold(number as u64);
         self.log(None, Class::Step, || format!("step of line {}: {:?}", step.line, step.action));
         Ok(match step.action.resolved(self)? {
             Action::Member(member) => Some(Named::Member(member.number())),
@@ -144,7 +147,7 @@ impl Stage for World {
                     Some(Named::Slot(slot)) => Some(*slot),
                     _ => None,
                 };
-                let opened = self.open_scripted(slot, to.number(), (credentials, &op), reads);
+                let opened = self.open_scripted(slot, to.number(), (credentials, op), reads);
                 opened.or(slot).map(Named::Slot)
             }
             Action::Crash { members, power, down } => {
@@ -249,15 +252,17 @@ impl World {
         if is_of_all && power {
             self.note_blackout();
         }
-        let numbers = members.numbers();
-        let members = if is_of_all { MemberGroup::All } else { members };
+        let mut numbers = members.numbers();
+        // As in a random blackout, a removed leader is not stopped while it notifies the others.
+        numbers.retain(|m| !is_of_all || !self.is_leaving(*m));
+        // In a recorded plan, `all` would also keep those machines down that this run has not added yet.
+        let members = if is_of_all && down != Down::UntilStarted {
+            MemberGroup::All
+        } else {
+            MemberGroup::Of(numbers.iter().copied().map(MemberRef::Number).collect())
+        };
         self.record_action(None, Action::Crash { members, power, down });
-        for m in numbers {
-            // As in a random blackout, a removed leader is not stopped while it notifies the others.
-            if !is_of_all || !self.is_leaving(m) {
-                self.crash_for(m, power, down);
-            }
-        }
+        numbers.into_iter().for_each(|m| self.crash_for(m, power, down));
     }
 
     /// Sends an operation on a client's stream. If its connection is broken, the stream has ended and the operation is
@@ -267,7 +272,7 @@ impl World {
             return Err(format!("`{name}` is not a stream"));
         };
         if self.slots[slot as usize].is_open() {
-            self.send_op(slot, op);
+            self.perform_stream_op(slot, op);
         }
         Ok(())
     }
@@ -320,6 +325,7 @@ impl World {
     ) -> Option<u32> {
         let request =
             request_about(&call.request, call.subject.as_ref().map(|member| self.ids[member.number()]));
+        self.record_call(m, StepRequest { request: request.clone(), ..call.clone() }, &credentials);
         let Some(run) = self.machines[m].run_number() else {
             self.check_outcome(step, &RequestOutcome::NoConnection);
             return None;
@@ -328,8 +334,6 @@ impl World {
         let op = self.send_request(client, m, run, (request, credentials));
         self.schedule_after(call.timeout_ns, Event::RequestTimeout { op });
         self.script.add_request(step, op);
-        let expectation = StepExpectation { expect: call.expect.clone(), timeout_ns: call.timeout_ns };
-        self.performed.expectations.insert(op, expectation);
         Some(op)
     }
 

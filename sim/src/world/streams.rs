@@ -3,19 +3,27 @@
 use holdfast_core::base::StreamId;
 use holdfast_core::boundary::{Input, StreamOp, WatchResponse};
 use holdfast_core::request::Credentials;
+use holdfast_scenarios::{Action, MemberRef};
 
+use super::clients::RECONNECT_NS;
 use super::event::Event;
 use super::{Phase, World};
 use crate::history::{Stream, StreamMessage};
 use crate::marks::Mark;
-use crate::plan::{PlantedFault, Routing, SECOND};
-use crate::workload::Workload;
+use crate::plan::{PlantedFault, Routing};
+use crate::rng::Rng;
+use crate::workload::{AuthWorkload, Workload};
+
+/// Share of random watch clients that resume for the final reads. Each costs time, as it may read the whole history.
+const RESUMED_SHARE: f64 = 0.2;
 
 /// A client that keeps one stream open at a time.
 #[derive(Clone, Debug, Default)]
 pub struct Slot {
     /// Index into `History::streams`; `None`: no stream is open.
     pub(super) open: Option<usize>,
+    /// Index of its first stream. Unlike the number of the slot, this is the same in a run and in its recorded plan.
+    first: Option<usize>,
     /// The member of the current or last stream.
     member: Option<usize>,
     /// It belongs to the final reads of this member.
@@ -42,9 +50,9 @@ impl Slot {
         Slot { member: Some(member), is_final_read: true, ..Slot::default() }
     }
 
-    /// A slot for a script.
-    pub fn scripted(member: usize, reads: bool) -> Slot {
-        Slot { member: Some(member), is_scripted: true, never_reads: !reads, ..Slot::default() }
+    /// The name of its streams in a recorded plan.
+    fn name(&self) -> String {
+        format!("stream{}", self.first.expect("it has had a stream"))
     }
 
     pub fn is_open(&self) -> bool {
@@ -63,28 +71,24 @@ impl Slot {
     }
 }
 
+fn is_watch_of_all_keys(op: &StreamOp) -> bool {
+    matches!(op, StreamOp::Create(create) if create.key[..] == [0] && create.range_end[..] == [0])
+}
+
 impl World {
+    /// Performs the next random operation of a watch client.
     pub(super) fn on_stream_op(&mut self, slot: u32) {
-        let is_last = self.phase == Phase::FinalReads;
-        if matches!(self.phase, Phase::Recovery | Phase::FinalRestart | Phase::Settling | Phase::Over) {
-            // Streams resume after the last restart.
-            return self.schedule_after(4 * SECOND, Event::StreamOp { slot });
+        if self.phase != Phase::Faults {
+            return;
         }
         let pause_ns = self.draw_pause(self.plan.streams.every_ns);
         self.schedule_after(pause_ns, Event::StreamOp { slot });
         let op = match self.slots[slot as usize].open {
-            None => match self.open_random_stream(slot) {
-                Some(op) => {
-                    self.send_credentials(slot);
-                    op
-                }
-                None => return,
-            },
-            Some(_) if is_last => return,
+            None => return self.open_random_stream(slot),
             Some(_) if self.fault_rng.chance(0.05) => StreamOp::Close,
             Some(_) => self.workload.stream_op(self.slots[slot as usize].created),
         };
-        self.send_op(slot, op);
+        self.perform_stream_op(slot, op);
     }
 
     /// Requests progress on a random stream, at a moment at which a wrong response is most likely.
@@ -94,16 +98,15 @@ impl World {
         }
         let slot = self.pace.below(self.slots.len() as u64) as u32;
         if self.slots[slot as usize].open.is_some() && !self.slots[slot as usize].is_scripted {
-            self.send_op(slot, StreamOp::Progress);
+            self.perform_stream_op(slot, StreamOp::Progress);
         }
     }
 
-    fn choose_stream_member(&mut self, slot: u32) -> usize {
-        let serving = self.serving();
-        match self.phase {
-            Phase::Faults => *self.pace.pick(&serving),
-            _ => *self.rng_for("stream", u64::from(slot), self.now_ns).pick(&serving),
-        }
+    /// Sends an operation that a watch client or a script has chosen.
+    pub(super) fn perform_stream_op(&mut self, slot: u32, op: StreamOp) {
+        let name = self.slots[slot as usize].name();
+        self.record_action(None, Action::Stream { name, op: op.clone() });
+        self.send_op(slot, op);
     }
 
     /// Opens a stream for a script, in a new slot or in one that it used before.
@@ -111,101 +114,136 @@ impl World {
         &mut self,
         slot: Option<u32>,
         m: usize,
-        (credentials, op): (Credentials, &StreamOp),
+        (credentials, op): (Credentials, StreamOp),
         reads: bool,
     ) -> Option<u32> {
-        let run = self.machines[m].run_number()?;
+        self.machines[m].run_number()?;
         let slot = slot.unwrap_or_else(|| {
-            self.slots.push(Slot::default());
+            self.slots.push(Slot { is_scripted: true, ..Slot::default() });
             self.slots.len() as u32 - 1
         });
-        if self.slots[slot as usize].open.is_some() {
-            self.send_op(slot, StreamOp::Close);
-        }
-        let resume_at = self.slots[slot as usize].resume_at;
-        let watches_all =
-            matches!(op, StreamOp::Create(create) if create.key[..] == [0] && create.range_end[..] == [0]);
-        self.slots[slot as usize] = Slot { resume_at, watches_all, ..Slot::scripted(m, reads) };
-        self.open_stream(slot, m, run);
-        if self.auth_workload.is_some() {
-            self.send_op(slot, StreamOp::Open { credentials });
-        }
-        self.send_op(slot, op.clone());
+        self.open_stream(slot, m, (credentials, op), reads);
         Some(slot)
     }
 
-    /// Resumes the streams of scripts for the final reads.
-    pub(super) fn resume_scripted_streams(&mut self) {
-        for slot in 0..self.slots.len() as u32 {
-            if self.slots[slot as usize].is_scripted {
-                self.schedule_at(self.now_ns, Event::StreamOp { slot });
+    /// Opens a stream with a watch of all keys that resumes after the last one, or with a random operation.
+    fn open_random_stream(&mut self, slot: u32) {
+        let member = self.fixed_member(slot).unwrap_or_else(|| {
+            let serving = self.serving();
+            *self.pace.pick(&serving)
+        });
+        if !self.accepts_streams(member) {
+            return;
+        }
+        if self.fault_rng.chance(0.6) {
+            return self.watch_all(slot, member, 0);
+        }
+        let op = self.workload.stream_op(0);
+        let credentials = self.auth_workload.as_mut().map_or(Credentials::None, AuthWorkload::credentials);
+        self.open_stream(slot, member, (credentials, op), true);
+    }
+
+    /// Lets watch clients resume for the final reads.
+    pub(super) fn resume_streams(&mut self) {
+        for slot in self.used_slots() {
+            if self.properties.resumes_all_streams || self.slot_rng("resumes", slot).chance(RESUMED_SHARE) {
+                self.schedule_at(self.now_ns, Event::ResumeStream { slot });
             }
         }
     }
 
-    /// The first operation of a new stream: a watch of all keys that resumes after the last one, or a random watch.
-    fn open_random_stream(&mut self, slot: u32) -> Option<StreamOp> {
-        let before = self.slots[slot as usize].member;
-        let member = match before {
-            Some(member)
-                if self.slots[slot as usize].is_final_read
-                    || self.plan.clients.routing == Routing::Sticky =>
-            {
-                member
-            }
-            _ => self.choose_stream_member(slot),
-        };
-        let run = self.machines[member].run_number().filter(|_| self.machines[member].is_known)?;
-        // The server of a learner refuses watch streams, as in etcd.
-        if self.is_learner(member) {
-            return None;
+    /// Keeps a watch of all keys open during the final reads.
+    pub(super) fn resume_stream(&mut self, slot: u32) {
+        if self.phase != Phase::FinalReads {
+            return;
         }
-        let resumes = self.phase == Phase::FinalReads || self.fault_rng.chance(0.6);
-        let compacted = self.workload.compacted();
+        self.schedule_after(RECONNECT_NS, Event::ResumeStream { slot });
+        let Slot { open, is_final_read, .. } = self.slots[slot as usize];
+        if open.is_some() {
+            return;
+        }
+        let member =
+            self.fixed_member(slot).unwrap_or_else(|| *self.slot_rng("stream", slot).pick(&self.serving()));
+        if self.accepts_streams(member) {
+            let oldest = if is_final_read { self.workload.compacted().max(1) } else { 1 };
+            self.watch_all(slot, member, oldest);
+        }
+    }
+
+    /// The slots that have had a stream, in the order of their first streams.
+    pub(super) fn used_slots(&self) -> Vec<u32> {
+        let first = |slot: &u32| self.slots[*slot as usize].first;
+        let mut used: Vec<u32> = (0..self.slots.len() as u32).filter(|slot| first(slot).is_some()).collect();
+        used.sort_by_key(first);
+        used
+    }
+
+    fn slot_rng(&self, name: &str, slot: u32) -> Rng {
+        self.rng_for(name, self.slots[slot as usize].first.unwrap_or(0) as u64, self.now_ns)
+    }
+
+    /// The member of a client's next stream, unless the client chooses a random one.
+    fn fixed_member(&self, slot: u32) -> Option<usize> {
+        let Slot { member, is_final_read, .. } = self.slots[slot as usize];
+        member.filter(|_| is_final_read || self.plan.clients.routing == Routing::Sticky)
+    }
+
+    /// The server of a learner refuses watch streams, as in etcd.
+    fn accepts_streams(&self, m: usize) -> bool {
+        self.serving_run(m).is_some() && !self.is_learner(m)
+    }
+
+    /// Opens a stream that watches all keys from the revision after the client's last event, or from `oldest`.
+    fn watch_all(&mut self, slot: u32, member: usize, oldest: i64) {
         let state = &mut self.slots[slot as usize];
-        let oldest = match (self.phase, state.is_final_read) {
-            (Phase::FinalReads, true) => compacted.max(1),
-            (Phase::FinalReads, false) => 1,
-            _ => 0,
-        };
-        let (resume_at, is_final_read) = (state.resume_at.max(oldest), state.is_final_read);
-        if resumes && resume_at > 1 && before.is_some_and(|before| before != member) {
-            self.marks.hit(Mark::WatchMoved);
+        state.resume_at = state.resume_at.max(oldest);
+        let has_moved = state.resume_at > 1 && state.member.is_some_and(|before| before != member);
+        self.marks.hit_if(Mark::WatchMoved, has_moved);
+        let op = StreamOp::Create(Workload::watch_all(state.resume_at));
+        self.open_stream(slot, member, (self.own_credentials(), op), true);
+    }
+
+    /// Replaces the stream of a slot by one to a running member, and sends its first operation.
+    pub(super) fn open_stream(
+        &mut self,
+        slot: u32,
+        member: usize,
+        (credentials, op): (Credentials, StreamOp),
+        reads: bool,
+    ) {
+        if self.slots[slot as usize].is_open() {
+            self.send_op(slot, StreamOp::Close);
         }
-        let is_scripted = state.is_scripted;
-        *state = Slot { is_final_read, is_scripted, resume_at, watches_all: resumes, ..Slot::default() };
-        self.open_stream(slot, member, run);
-        Some(match resumes {
-            true => StreamOp::Create(Workload::watch_all(resume_at)),
-            false => self.workload.stream_op(0),
-        })
-    }
-
-    /// Sends the credentials of a new stream if auth is part of the run. In the final reads the client may read
-    /// everything.
-    fn send_credentials(&mut self, slot: u32) {
-        let credentials = match &mut self.auth_workload {
-            None => return,
-            Some(auth_workload) if self.phase == Phase::Faults && !self.slots[slot as usize].watches_all => {
-                auth_workload.credentials()
-            }
-            Some(_) => self.own_credentials(),
-        };
-        self.send_op(slot, StreamOp::Open { credentials });
-    }
-
-    pub(super) fn open_stream(&mut self, slot: u32, member: usize, run: usize) {
+        let run = self.machines[member].run_number().expect("the member is running");
         let number = self.history.streams.len();
         self.history.streams.push(Stream { member, run, messages: Vec::new(), stays_open: false });
-        let credit_bytes = self.plan.member(member).limits.watch_credit_bytes as i64;
         let state = &mut self.slots[slot as usize];
-        (state.open, state.member, state.credit_bytes) = (Some(number), Some(member), credit_bytes);
-        self.performed.slots.push((slot, !state.never_reads));
+        *state = Slot {
+            open: Some(number),
+            first: state.first.or(Some(number)),
+            member: Some(member),
+            never_reads: !reads,
+            created: 0,
+            watches_all: is_watch_of_all_keys(&op),
+            unacknowledged_bytes: 0,
+            credit_bytes: self.plan.member(member).limits.watch_credit_bytes as i64,
+            ..*state
+        };
+        let name = state.name();
+        let by = self.user_of(&credentials);
+        self.record_action(
+            Some(name),
+            Action::Open { to: MemberRef::Number(member), by, op: op.clone(), reads },
+        );
+        if self.auth_workload.is_some() {
+            self.send_op(slot, StreamOp::Open { credentials });
+        }
+        self.send_op(slot, op);
     }
 
     /// From now on every client reads its streams.
     pub(super) fn read_all_streams(&mut self) {
-        for slot in 0..self.slots.len() as u32 {
+        for slot in self.used_slots() {
             if std::mem::take(&mut self.slots[slot as usize].never_reads) {
                 self.schedule_at(self.now_ns, Event::Credit { slot });
             }

@@ -31,8 +31,8 @@ impl World {
         let (low, high) = self.plan.timing.turn_ns;
         let pause_ns = self.machines[m].turn_rng.between(low, high);
         if self.fault_rng.chance(self.plan.timing.pause) {
-            let pause_ns = self.draw_pause(self.plan.timing.pause_ns);
-            self.pause(m, pause_ns);
+            let run = self.machines[m].run_number().expect("it will take a turn") as u32;
+            self.schedule_at(self.now_ns, Event::PauseBeforeTurn { run });
         }
         self.schedule_turn(m, self.now_ns + pause_ns);
     }
@@ -63,12 +63,12 @@ impl World {
         self.schedule_tick(m);
         self.report_false_version(m);
         self.scrub(m);
-        let others = self.machines.len() as u64 - 1;
+        let others = self.announced_count as u64 - 1;
         let probability = self.plan.network.false_losses;
         if others > 0
             && let Some(mut rng) = self.draw_irregularity(m, b"false loss", probability)
         {
-            let other = (m + 1 + rng.below(others) as usize) % self.machines.len();
+            let other = (m + 1 + rng.below(others) as usize) % self.announced_count;
             self.on_lost(m, other);
         }
         let process = self.machines[m].process.as_mut().expect("it is running");
@@ -153,8 +153,7 @@ impl World {
             self.take_digest(m);
         }
         let probability = self.plan.crashes.while_dirty;
-        let may_crash = probability > 0.0 || !self.machines[m].pending_crashes.is_empty();
-        if may_crash && self.machines[m].disk.is_dirty() {
+        if self.machines[m].disk.is_dirty() {
             self.crash_after(m, CrashTrigger::Turn, probability, "while its disk has unsynced bytes");
         }
     }

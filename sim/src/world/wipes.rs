@@ -80,7 +80,8 @@ impl World {
         let faults = self.machines[m].disk.faults.clone();
         let seed = derive(derive(self.plan.seed, m as u64), self.now_ns);
         let machine = &mut self.machines[m];
-        machine.disk = SimDisk::new(seed, faults);
+        let lost_disk = std::mem::replace(&mut machine.disk, SimDisk::new(seed, faults));
+        machine.disk.flush_faults = lost_disk.flush_faults;
         machine.directory.last_append = (String::new(), 0);
         machine.directory.watermark = None;
         machine.revision_history.clear();

@@ -181,9 +181,8 @@ fn message(w: &World, has_event: bool) -> WatchResponse {
 
 /// Opens a stream on the first member.
 fn open(w: &mut World) -> StreamId {
-    let run = w.machines[0].run_number().expect("it is running");
-    w.open_stream(0, 0, run);
-    w.send_op(0, StreamOp::Progress);
+    w.slots[0].open = None;
+    w.open_stream(0, 0, (w.own_credentials(), StreamOp::Progress), true);
     StreamId(w.history.streams.len() as u64 - 1)
 }
 

@@ -10,7 +10,7 @@ use holdfast_sim::plan::{Plan, SECOND};
 
 /// Candidates in each of which one setting is simpler. Candidates that equal the plan are left out.
 pub fn simpler(plan: &Plan) -> Vec<Plan> {
-    let changes: [fn(&mut Plan); 22] = [
+    let changes: [fn(&mut Plan); 24] = [
         |plan| try_fewer_members(plan, 3, usize::MAX),
         |plan| try_fewer_members(plan, 1, usize::MAX),
         |plan| try_fewer_members(plan, usize::MAX, 0),
@@ -20,6 +20,8 @@ pub fn simpler(plan: &Plan) -> Vec<Plan> {
         },
         |plan| plan.membership.joining.truncate(plan.membership.known_members.len()),
         |plan| plan.all_members_mut().for_each(|member| member.state_version = STATE_VERSION),
+        |plan| plan.recording.iter_mut().for_each(|recording| recording.events_before.clear()),
+        |plan| plan.clocks.wall_wrong = 0.0,
         |plan| plan.clocks.merge = 0.0,
         |plan| plan.network.loss = 0.0,
         |plan| plan.network.duplicate = 0.0,
