@@ -1,6 +1,6 @@
 //! The page of `explain` loads nothing, matches the run, and works in a real browser if one is installed.
 
-use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -121,44 +121,40 @@ fn run_without_failure_has_a_page() {
 }
 
 /// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
-fn chromium() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os("HOLDFAST_CHROMIUM") {
-        return Some(PathBuf::from(named));
-    }
-    let path = std::env::var_os("PATH")?;
+fn chromium() -> Result<PathBuf, &'static str> {
     let names = ["chromium", "chromium-browser", "google-chrome"];
-    std::env::split_paths(&path)
-        .flat_map(|folder| names.map(|name| folder.join(name)))
-        .find(|candidate| candidate.is_file())
+    std::env::var_os("HOLDFAST_CHROMIUM")
+        .map(PathBuf::from)
+        .or_else(|| names.into_iter().find_map(|name| holdfast_report::on_path(name).ok()))
+        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path")
 }
 
 /// The document of a page after a browser has loaded it.
 fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
     let file = folder.join("page.html");
     std::fs::write(&file, html).expect("the folder was created by the test");
+    // The file belongs to the user that runs the test. Chromium refuses to start its sandbox as root.
+    let is_root = file.metadata().expect("it was just written").uid() == 0;
     let output = Command::new(chromium)
-        .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"])
+        .args(is_root.then_some("--no-sandbox"))
+        .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
         .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
         .arg(format!("--user-data-dir={}", folder.join("profile").display()))
         .args(["--virtual-time-budget=2000", "--dump-dom"])
         .arg(format!("file://{}", file.display()))
         .output()
         .expect("the browser starts");
+    assert!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
 fn browser_shows_the_failure_and_reacts_to_keys() {
-    let Some(chromium) = chromium() else {
-        let line =
-            "SKIPPED: no chromium on PATH or in HOLDFAST_CHROMIUM, the page of explain was not loaded\n";
-        std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
-        return;
-    };
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
     let (failure, Page { html, events, .. }) = page(broken_plan());
     let failure = failure.expect("the planted fault is found");
-    let folder = std::env::temp_dir().join(format!("holdfast-explain-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("a folder for the browser");
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let folder = scratch.path();
     let key =
         |key: &str| format!("document.dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}));");
     let pressed = |keys: &[&str]| {
@@ -169,11 +165,10 @@ fn browser_shows_the_failure_and_reacts_to_keys() {
         let (_, from) = dom.split_once("data-event=\"").expect("the page has selected an event");
         from.split('"').next().expect("a number").parse().expect("a number")
     };
-    let fresh = loaded(&chromium, &folder, &html);
-    let stepped = loaded(&chromium, &folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
-    let home = loaded(&chromium, &folder, &pressed(&["Home", "ArrowDown"]));
-    let on_failure = loaded(&chromium, &folder, &pressed(&["Home", "f"]));
-    std::fs::remove_dir_all(&folder).expect("the folder was created above");
+    let fresh = loaded(&chromium, folder, &html);
+    let stepped = loaded(&chromium, folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
+    let home = loaded(&chromium, folder, &pressed(&["Home", "ArrowDown"]));
+    let on_failure = loaded(&chromium, folder, &pressed(&["Home", "f"]));
     assert!(fresh.contains(&failure.violation.what), "the failure is shown");
     assert!(fresh.contains("CHECK FAILED"), "the failure is selected");
     let failure_event = at(&fresh);

@@ -1,5 +1,4 @@
 //! Checks exported histories with porcupine, an independent linearizability checker in Go.
-//! Skipped with a message if Go or the module is not available.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,28 +13,23 @@ use holdfast_sim::world::World;
 /// Number of histories that porcupine checks.
 const HISTORIES: usize = 20;
 
-/// Builds the checker; `None` if that is not possible here.
-fn build_checker() -> Option<PathBuf> {
+/// Builds the checker. Errors: what this machine lacks for that.
+fn build_checker() -> Result<PathBuf, String> {
+    let program = holdfast_report::on_path("go")?;
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/porcupine");
     let checker = Path::new(env!("CARGO_TARGET_TMPDIR")).join("porcupine");
-    let go = |args: &[&str]| Command::new("go").args(args).current_dir(&sources).output();
-    let skip = |why: &str| {
-        let line = format!("SKIPPED: porcupine cannot run here, {why}\n");
-        std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
-    };
-    match go(&["mod", "download"]) {
-        Err(error) => skip(&format!("go cannot be started: {error}")),
-        Ok(got) if !got.status.success() => {
-            skip(&format!("its module cannot be downloaded: {}", String::from_utf8_lossy(&got.stderr)));
-        }
-        Ok(_) => {
-            let to = checker.to_str().expect("the target directory has a name in UTF-8");
-            let built = go(&["build", "-o", to, "."]).expect("go has just run");
-            assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-            return Some(checker);
-        }
+    let go =
+        |args: &[&str]| Command::new(&program).args(args).current_dir(&sources).output().expect("go starts");
+    let download = go(&["mod", "download"]);
+    if !download.status.success() {
+        let error = String::from_utf8_lossy(&download.stderr);
+        return Err(format!("Go cannot download porcupine; connect to a Go module proxy ({error})"));
     }
-    None
+    let to = checker.to_str().expect("the target directory has a name in UTF-8");
+    // With the default, Go would need git.
+    let built = go(&["build", "-buildvcs=false", "-o", to, "."]);
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    Ok(checker)
 }
 
 /// Exported histories of runs without failures. Undecided histories are skipped.
@@ -71,7 +65,7 @@ fn corruptions(text: &str) -> [String; 2] {
 
 #[test]
 fn porcupine_accepts_correct_histories_and_refuses_corrupted_ones() {
-    let Some(checker) = build_checker() else { return };
+    let Some(checker) = holdfast_report::or_skip(build_checker()) else { return };
     let mut texts = exports();
     texts.extend(corruptions(&texts[0].clone()));
     let paths: Vec<PathBuf> =
