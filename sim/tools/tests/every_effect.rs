@@ -24,7 +24,7 @@ fn crash_after_any_effect_violates_no_guarantee() {
         results.failures.len(),
         results.variants
     );
-    assert!(results.crashes * 10 > results.variants * 9, "{results:?}");
+    assert_eq!(results.crashes, results.variants, "every variant has its crash");
     assert!(results.snapshots > 20, "{results:?}");
     assert!(results.checkpoints > 20, "{results:?}");
 }
