@@ -38,7 +38,7 @@ pub fn run_within(
 ) -> Result<(End, Duration), MutationError> {
     let file = File::create(output).map_err(|error| MutationError::io(output, error))?;
     let program = Path::new(command.get_program());
-    let mut limited = Command::new("sh");
+    let mut limited = Command::new("/bin/sh");
     limited.args(["-c", &format!("ulimit -v {MEMORY_KIB_MAX}; exec \"$0\" \"$@\"")]);
     limited.arg(program).args(command.get_args());
     limited.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));

@@ -1,8 +1,8 @@
 //! A mutant as stored in `sim/mutants/`: a header with comments, and a unified diff against the current sources.
 //!
-//! Shape: the lines `What:`, `Catalogue:` and `Fires:`; `Aim:` with the profile that triggers it, if the mutant is
-//! rarely triggered; `Survives:` with the reason, if no seed is known to detect it; an empty line; the diff. `git
-//! apply` ignores everything before the diff.
+//! Shape: the lines `What:` and `Fires:`; `Origin:`, if the bug has really happened; `Aim:` with the profile that
+//! triggers it, if the mutant is rarely triggered; `Survives:` with the reason, if no seed is known to detect it; an
+//! empty line; the diff. `git apply` ignores everything before the diff.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,8 +17,8 @@ pub struct Patch {
     pub path: PathBuf,
     /// What is wrong with the mutant, in one sentence.
     pub what: String,
-    /// Entry in the catalogue of bugs, or a similar one.
-    pub catalogue: String,
+    /// Where the bug has really happened, such as an issue of etcd.
+    pub origin: Option<String>,
     /// The check that should detect it.
     pub fires: String,
     /// The profile whose seeds are tried first, since its runs trigger the bug.
@@ -68,7 +68,7 @@ impl Patch {
         Ok(Patch {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             what: required("What:")?,
-            catalogue: required("Catalogue:")?,
+            origin: field("Origin:").map(str::to_owned),
             fires: required("Fires:")?,
             profile: field("Aim:").map(str::to_owned),
             survives: field("Survives:").map(str::to_owned),
@@ -91,15 +91,15 @@ mod tests {
 
     #[test]
     fn header_and_files_are_read() {
-        let patch = parse("What: a vote\nCatalogue: B18\nFires: votes\n").expect("the patch is complete");
+        let patch = parse("What: a vote\nOrigin: etcd\nFires: votes\n").expect("the patch is complete");
         assert_eq!((patch.name.as_str(), patch.what.as_str()), ("B18-x", "a vote"));
         assert_eq!((&patch.files[..], patch.diff.as_str()), (&["core/src/x.rs".to_owned()][..], DIFF));
-        assert_eq!(patch.survives, None);
+        assert_eq!((patch.origin.as_deref(), patch.survives), (Some("etcd"), None));
     }
 
     #[test]
     fn missing_header_line_is_reported() {
-        let error = parse("What: a vote\nFires: votes\n").expect_err("no catalogue").to_string();
-        assert_eq!(error, "sim/mutants/B18-x.patch: it has no line `Catalogue:`");
+        let error = parse("What: a vote\n").expect_err("it names no check").to_string();
+        assert_eq!(error, "sim/mutants/B18-x.patch: it has no line `Fires:`");
     }
 }

@@ -146,15 +146,15 @@ pub fn summary(table: &Table<'_>) -> String {
 /// All results as text, with the summary as its last line. `untested`: mutants without a result.
 pub fn describe_table(table: &Table<'_>, untested: &[&str]) -> String {
     let mut text =
-        "| mutant | what is wrong with it | catalogue | seeds | seconds | found by | commit |\n".to_owned();
+        "| mutant | what is wrong with it | origin | seeds | seconds | found by | commit |\n".to_owned();
     text += "| --- | --- | --- | ---: | ---: | --- | --- |\n";
     for (patch, outcome) in table {
-        let Patch { name, what, catalogue, .. } = patch;
+        let Patch { name, what, origin, .. } = patch;
+        let origin = origin.as_deref().unwrap_or_default();
         let MutantResult { seeds, seconds, killed, commit, day, .. } = outcome;
         let check = killed.as_ref().map_or(UNDETECTED, |(check, _)| check.as_str());
-        text += &format!(
-            "| {name} | {what} | {catalogue} | {seeds} | {seconds:.1} | {check} | {commit} {day} |\n"
-        );
+        text +=
+            &format!("| {name} | {what} | {origin} | {seeds} | {seconds:.1} | {check} | {commit} {day} |\n");
     }
     text += "\n";
     for (patch, _) in table.iter().filter(|(_, outcome)| outcome.killed.is_none()) {

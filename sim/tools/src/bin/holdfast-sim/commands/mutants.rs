@@ -9,33 +9,33 @@ use super::parse_seed;
 
 #[derive(clap::Args)]
 pub struct Mutants {
-    /// Only mutants whose name begins with this.
+    /// Test only the mutants whose name begins with this text.
     #[arg(long)]
     only: Option<String>,
-    /// Test the mutants of the server in ring 2 (docs/testing.md).
+    /// Test the mutants of the server, in ring 2.
     #[arg(long, conflicts_with = "scenarios")]
     ring2: bool,
     /// Test generic mutants instead: changed operators, function bodies and match arms, which the core's unit tests
     /// must find. Needs cargo-mutants.
     #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds"])]
     generic: bool,
-    /// Test the checks instead: each of their conditions is forced to true and to false, and corrupted histories or
-    /// planted faults must reveal that. `--only` takes the beginning of `FILE:LINE`.
+    /// Test the checks instead: force each of their conditions to true and to false, and see whether a test fails.
+    /// `--only` then takes `FILE` or `FILE:LINE`.
     #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "generic", "table", "fresh"])]
     checks: bool,
     /// Number of generic mutants.
     #[arg(long, default_value_t = 200, requires = "generic")]
     count: usize,
-    /// Seeds for each mutant; default: 10,000, or 1,000 in ring 2.
+    /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Base from which the seeds are derived; decimal, or hexadecimal with 0x.
+    /// Number from which the seeds are derived, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     from: u64,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Run each scenario that names mutants without and with them, and write the results to scenarios/results.tsv.
+    /// Test the mutants that scenarios list in `detects`, and write the results to scenarios/results.tsv.
     #[arg(long, conflicts_with_all = ["list", "seeds"])]
     scenarios: bool,
     /// Also test mutants that were already found.
@@ -44,7 +44,7 @@ pub struct Mutants {
     /// Print the names and descriptions of the mutants, without testing them.
     #[arg(long)]
     list: bool,
-    /// Print the known results and update their file, without testing anything. With --scenarios: those of scenarios.
+    /// Print the stored results (with --scenarios, those of scenarios) and update their file, without testing.
     #[arg(long)]
     table: bool,
 }
@@ -100,7 +100,8 @@ fn list(run: &MutationRun) -> ExitCode {
     match run.patches() {
         Ok(patches) => {
             for patch in patches {
-                println!("{:48} {}  [{}]", patch.name, patch.what, patch.catalogue);
+                let origin = patch.origin.map(|origin| format!("  [{origin}]")).unwrap_or_default();
+                println!("{:48} {}{origin}", patch.name, patch.what);
             }
             ExitCode::SUCCESS
         }
