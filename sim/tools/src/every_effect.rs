@@ -188,7 +188,7 @@ impl fmt::Display for Variant {
         let Variant { scenario, seed, member, point, loss } = self;
         write!(
             f,
-            "--story {} --seed {seed:#x} --member {member} --place {point} --loss {}",
+            "--scenario {} --seed {seed:#x} --member {member} --point {point} --loss {}",
             scenario.name(),
             loss.name()
         )

@@ -12,7 +12,7 @@ use holdfast_sim::rng::parse_seed;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::{scenarios, workspace};
 
-/// Simulation of the whole server (ring 2).
+/// Runs whole Holdfast servers with gRPC clients on a simulated network, disk and clock (ring 2).
 #[derive(Parser)]
 #[command(name = "holdfast-madsim")]
 struct Cli {
@@ -22,15 +22,16 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run many seeds, of the given scenarios or of random faults.
+    /// Run many seeds with random faults, or with the given scenario files.
     Run(Run),
-    /// Run one seed and print what happened.
+    /// Run one seed and print its trace.
     Replay(Replay),
-    /// Print which scenarios ring 2 runs, and update scenarios/ring2.tsv.
+    /// List the scenarios that ring 2 supports, and update scenarios/ring2.tsv.
     #[command(alias = "stories")]
     Scenarios,
-    /// Check which of these scenarios can run in ring 2, and what prevents the others.
+    /// Check whether ring 2 supports these scenarios, and print the reason if it does not.
     Check {
+        /// Scenario files.
         #[arg(required = true)]
         scenarios: Vec<PathBuf>,
     },
@@ -38,14 +39,15 @@ enum Command {
 
 #[derive(clap::Args)]
 struct Run {
+    /// Scenario files; without any, the runs have random faults.
     scenarios: Vec<PathBuf>,
-    /// Number of seeds; default 200, or 20 for each scenario.
+    /// Number of seeds; default: 200, or 20 for each scenario.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Base from which the seeds are derived; decimal, or hexadecimal with 0x.
+    /// Number from which the seeds are derived, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     from: u64,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
     /// Stop after this many failures.
@@ -55,12 +57,12 @@ struct Run {
 
 #[derive(clap::Args)]
 struct Replay {
-    /// A scenario file; without it the run has random faults.
+    /// Scenario file; without one, the run has random faults.
     scenario: Option<PathBuf>,
-    /// Decimal, or hexadecimal with 0x.
+    /// Seed of the run, decimal or hexadecimal with 0x.
     #[arg(long, value_parser = parse_seed)]
     seed: u64,
-    /// Print only this many lines, from the end; 0 prints none.
+    /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
 }

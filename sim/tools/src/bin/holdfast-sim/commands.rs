@@ -24,7 +24,7 @@ use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
 use holdfast_sim::scenario::Scenario;
 
-/// Simulation of the Holdfast core, ring 1.
+/// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/simulator.md.
 #[derive(Parser)]
 #[command(name = "holdfast-sim")]
 struct Cli {
@@ -34,9 +34,9 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Describe a split brain line by line, then find, replay and shrink a planted bug.
+    /// Show a network partition step by step, then find, replay and shrink a planted bug.
     Demo(demo::Demo),
-    /// Run many seeds, of the given scenarios or of random faults.
+    /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
     #[command(alias = "twice")]
@@ -44,24 +44,24 @@ enum Command {
     /// The second process of `check-determinism`.
     #[command(hide = true)]
     Traces(run::Many),
-    /// Run one seed and print what happened.
+    /// Run one seed and print its trace.
     Replay(replay::Replay),
     /// Run one seed and write an HTML page that shows what happened, turn by turn.
     Explain(explain::Explain),
-    /// Turn a failing run into a small plan that fails the same check.
+    /// Reduce a failing run to a short scenario file that fails the same check.
     Shrink(shrink::ShrinkArgs),
-    /// Print what earlier runs in this folder covered, commit by commit.
+    /// Print the faults and situations that earlier runs in this directory have covered, by commit.
     Stats(stats::Stats),
-    /// Plant known bugs one by one in a copy of the tree, and check that seeds find them.
+    /// Plant known bugs one by one in a copy of the sources, and check that the simulator finds each.
     Mutants(mutants::Mutants),
     /// The second process of `mutants --checks`.
     #[command(hide = true)]
     ForceClauses(force_clauses::ForceClauses),
-    /// Run one seed and print what its clients saw, in the format of another checker.
+    /// Run one seed and export its clients' history for another linearizability checker.
     History(history::History),
-    /// Check recovery on many crash states of log and checkpoints.
+    /// Check recovery from many states in which a crash can leave the log and the checkpoints.
     CrashStates(crash_states::CrashStates),
-    /// Run short scenarios with a crash at every effect of every member.
+    /// Repeat short built-in scenarios, with one crash after each effect and disk operation in turn.
     CrashAtEveryEffect(every_effect::CrashAtEveryEffect),
 }
 
@@ -86,18 +86,18 @@ pub fn main() -> ExitCode {
 /// Identifies a run of ring 1.
 #[derive(clap::Args)]
 struct Seed {
-    /// A scenario file; without it the run has random faults.
+    /// Scenario file or recorded plan; without one, the run has random faults.
     scenario: Option<PathBuf>,
-    /// Decimal, or hexadecimal with 0x. Default: the seed in the scenario file.
+    /// Seed of the run, decimal or hexadecimal with 0x; default: the seed in the scenario file.
     #[arg(long, value_parser = parse_seed)]
     seed: Option<u64>,
-    /// Profile; default: drawn from the seed.
+    /// Mix of faults and requests, such as `power-loss`; default: drawn from the seed.
     #[arg(long, value_parser = parse_profile, conflicts_with = "scenario")]
     profile: Option<Profile>,
     /// Number of members; default: drawn from the seed.
     #[arg(long, conflicts_with = "scenario")]
     members: Option<usize>,
-    /// A fault that a check must detect.
+    /// Inject a fault that no cluster can tolerate, such as `early-ack`, to test the checks.
     #[arg(long, value_name = "FAULT", value_parser = parse_planted_fault)]
     plant: Option<PlantedFault>,
 }
@@ -117,7 +117,7 @@ impl Seed {
                 holdfast_sim::run::draw(seed, profile, self.members)
             }
         };
-        Ok(Plan { planted: self.plant, ..plan })
+        Ok(Plan { planted: self.plant.or(plan.planted), ..plan })
     }
 }
 
@@ -139,4 +139,18 @@ fn parse_planted_fault(text: &str) -> Result<PlantedFault, String> {
         let names: Vec<&str> = PlantedFault::ALL.iter().map(|planted| planted.name()).collect();
         format!("one of {}", names.join(", "))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn planted_fault_of_a_file_is_kept() {
+        let folder = tempfile::tempdir().expect("a scratch directory");
+        let path = folder.path().join("plan.toml");
+        std::fs::write(&path, "about = \"x\"\nplant = \"early-ack\"\n").expect("it is writable");
+        let seed = Seed { scenario: Some(path), seed: Some(1), profile: None, members: None, plant: None };
+        assert_eq!(seed.plan().expect("the file is valid").planted, Some(PlantedFault::EarlyAck));
+    }
 }

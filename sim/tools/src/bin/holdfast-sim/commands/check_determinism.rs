@@ -19,8 +19,7 @@ use super::{refuse, scenarios};
 pub struct CheckDeterminism {
     #[command(flatten)]
     many: Many,
-    /// Another build of this tool that runs as the second process. A debug build has the same traces as a release
-    /// build.
+    /// Run this build of holdfast-sim as the second process, for example to compare a debug and a release build.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "scenarios")]
     with: Option<PathBuf>,
 }

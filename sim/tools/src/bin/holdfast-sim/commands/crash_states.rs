@@ -9,8 +9,10 @@ use super::parse_seed;
 
 #[derive(clap::Args)]
 pub struct CrashStates {
+    /// Number of crash states.
     #[arg(long, default_value_t = 50_000)]
     count: u64,
+    /// Number from which the seeds are derived, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     from: u64,
 }

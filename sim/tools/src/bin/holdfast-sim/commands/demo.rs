@@ -16,10 +16,10 @@ const SHRINK: Effort = Effort::Runs(1500);
 
 #[derive(clap::Args)]
 pub struct Demo {
-    /// Seed of the scenario; decimal, or hexadecimal with 0x.
+    /// Seed of the scenario, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "11", value_parser = parse_seed)]
     seed: u64,
-    /// Folder for the pages and the picture.
+    /// Directory for the pages and the picture.
     #[arg(long, default_value = "target/sim/demo")]
     output: PathBuf,
 }

@@ -10,25 +10,25 @@ use super::parse_seed;
 
 #[derive(clap::Args)]
 pub struct CrashAtEveryEffect {
-    /// Scenario to run; default: all.
-    #[arg(long = "story", value_parser = parse_scenario)]
+    /// Name of the built-in scenario; default: all.
+    #[arg(long, alias = "story", value_parser = parse_scenario)]
     scenario: Option<EffectScenario>,
-    /// Decimal, or hexadecimal with 0x.
+    /// Seed of the run, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     seed: u64,
-    /// Run only every nth variant.
+    /// Run only every nth variant. A variant is a member, a crash point and a kind of data loss.
     #[arg(long, default_value_t = 1)]
     step: usize,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Run only one variant and print its trace: the member that crashes.
+    /// Run the one variant in which this member crashes, and print its trace.
     #[arg(long, requires_all = ["scenario", "point", "loss"])]
     member: Option<usize>,
-    /// Number of the crash point.
-    #[arg(long = "place", requires = "member")]
+    /// Crash point of that variant, counted from 0.
+    #[arg(long, alias = "place", requires = "member")]
     point: Option<u64>,
-    /// Which unflushed data its disk loses.
+    /// Unflushed data that the disk loses in that variant.
     #[arg(long, requires = "member", value_parser = parse_loss)]
     loss: Option<Loss>,
 }

@@ -12,7 +12,7 @@ use super::{Seed, refuse};
 pub struct History {
     #[command(flatten)]
     seed: Seed,
-    /// porcupine (JSON lines) or elle (EDN, rw-register).
+    /// Output format: porcupine (JSON lines) or elle (EDN, rw-register).
     #[arg(long, value_parser = Format::by_name)]
     format: Format,
 }

@@ -10,10 +10,10 @@ use super::{Seed, refuse};
 pub struct Replay {
     #[command(flatten)]
     seed: Seed,
-    /// Print only this many lines, from the end; 0 prints none.
+    /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
-    /// Print everything from this turn on.
+    /// Print the trace from this turn on.
     #[arg(long, conflicts_with = "last")]
     from: Option<u64>,
 }

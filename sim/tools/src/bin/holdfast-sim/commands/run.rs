@@ -12,28 +12,28 @@ use super::{corpus, failures, parse_profile, parse_seed, scenarios};
 
 #[derive(clap::Args, Clone)]
 pub struct Many {
-    /// Scenario files; without any, the seeds draw random runs of profiles.
+    /// Scenario files; without any, the runs have random faults.
     #[arg(conflicts_with_all = ["profile", "members", "minutes"])]
     pub scenarios: Vec<PathBuf>,
-    /// Number of seeds; default 1000, or 100 for each scenario.
+    /// Number of seeds; default: 1,000, or 100 for each scenario.
     #[arg(long)]
     pub seeds: Option<u64>,
     /// Run for this many minutes, with as many seeds as possible.
     #[arg(long, conflicts_with = "seeds")]
     pub minutes: Option<f64>,
-    /// Base from which the seeds are derived; decimal, or hexadecimal with 0x.
+    /// Number from which the seeds are derived, decimal or hexadecimal with 0x.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     pub from: u64,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     pub jobs: usize,
-    /// Profile of all runs; default: drawn from each seed.
+    /// Mix of faults and requests, such as `power-loss`; default: drawn from each seed.
     #[arg(long, value_parser = parse_profile)]
     pub profile: Option<Profile>,
     /// Number of members; default: drawn from each seed.
     #[arg(long)]
     pub members: Option<usize>,
-    /// Repeat the runs that failed earlier, and forget those that succeed.
+    /// Repeat the runs that failed earlier in this directory. Those that pass now are removed from the list.
     #[arg(long, conflicts_with_all = ["scenarios", "profile", "members", "minutes", "seeds"])]
     pub failed: bool,
     /// Stop after this many failures.

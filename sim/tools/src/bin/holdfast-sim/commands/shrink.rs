@@ -15,13 +15,13 @@ use super::{Seed, refuse};
 pub struct ShrinkArgs {
     #[command(flatten)]
     seed: Seed,
-    /// Threads.
+    /// Number of threads.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
     /// Stop after this many seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Path of the small plan; default: `target/sim/SEED/shrunk.toml`.
+    /// Path of the reduced scenario file; default: `target/sim/SEED/shrunk.toml`.
     #[arg(long)]
     out: Option<PathBuf>,
 }

@@ -10,7 +10,7 @@ use super::refuse;
 
 #[derive(clap::Args)]
 pub struct Stats {
-    /// Count only runs of commits that start with this text.
+    /// Count only the runs at commits whose hash begins with this text.
     #[arg(long)]
     commit: Option<String>,
 }
