@@ -28,6 +28,7 @@ pub async fn run<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send 
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     #[tokio::test]
     async fn background_work_has_lower_priority_than_its_caller() {

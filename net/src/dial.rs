@@ -204,6 +204,11 @@ fn system_text(error: &io::Error) -> String {
     chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
 }
 
+/// Returns the name of this machine. If it cannot be read, it is empty, as in etcd.
+pub fn host_name() -> String {
+    dns_lookup::get_hostname().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;

@@ -2,7 +2,6 @@
 
 pub mod config;
 pub mod disk;
-#[cfg(not(madsim))]
 pub mod host;
 pub mod http;
 pub mod journal;

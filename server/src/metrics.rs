@@ -560,7 +560,7 @@ mod tests {
     #[test]
     fn scrape_contains_process_metrics() {
         let text = String::from_utf8(metrics().text()).expect("the text is ASCII");
-        assert!(text.contains("process_resident_memory_bytes"), "{text}");
+        assert_eq!(text.contains("process_resident_memory_bytes"), cfg!(target_os = "linux"), "{text}");
         let used = text
             .lines()
             .find_map(|line| line.strip_prefix("os_fd_used "))

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::log_writer::is_disk_full;
 use super::syscall_log::{LoggedFile, SyscallLog};
+use crate::host::system::{self, DIRECT_WRITES};
 
 /// Offsets, lengths and addresses of direct writes are multiples of this.
 pub const ALIGNMENT: usize = 4096;
@@ -25,7 +26,7 @@ pub(super) const PROBE_FILE: &str = ".probe";
 /// How written bytes reach stable storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushMethod {
-    /// `O_DIRECT|O_DSYNC`: bypasses the page cache, durable on return.
+    /// `O_DIRECT|O_DSYNC`: bypasses the page cache, durable on return. Only Linux has it; elsewhere it is `Sync`.
     Direct,
     /// Through the page cache, then `fdatasync` (`F_FULLFSYNC` on Apple systems).
     Sync,
@@ -37,7 +38,7 @@ impl FlushMethod {
     /// Finds the best method that the file system of `dir` supports. Writes a test file and removes it.
     /// Errors: `dir` cannot be written.
     pub fn probe(dir: &Path) -> io::Result<FlushMethod> {
-        if cfg!(not(target_os = "linux")) {
+        if DIRECT_WRITES.is_none() {
             return Ok(FlushMethod::Sync);
         }
         let path = dir.join(PROBE_FILE);
@@ -64,7 +65,7 @@ impl FlushMethod {
         let is_refused =
             || read_directly(segment, 0, ALIGNMENT as u64).is_err_and(|error| is_refusal_of_direct(&error));
         // Opening anything else, such as a pipe, could block.
-        if cfg!(target_os = "linux") && segment.is_file() && !is_refused() {
+        if DIRECT_WRITES.is_some() && segment.is_file() && !is_refused() {
             FlushMethod::Direct
         } else {
             FlushMethod::Sync
@@ -80,9 +81,7 @@ impl FlushMethod {
     fn options(self) -> OpenOptions {
         let mut options = OpenOptions::new();
         options.write(true).mode(0o600);
-        #[cfg(target_os = "linux")]
-        if self == FlushMethod::Direct {
-            let flags = rustix::fs::OFlags::DIRECT | rustix::fs::OFlags::DSYNC;
+        if let (FlushMethod::Direct, Some(flags)) = (self, DIRECT_WRITES) {
             options.custom_flags(i32::try_from(flags.bits()).expect("open flags are an int"));
         }
         options
@@ -117,8 +116,9 @@ impl DurableFile {
     pub fn write(&self, offset: u64, bytes: &AlignedBuffer) -> io::Result<()> {
         self.file.write_all_at(bytes.as_slice(), offset)?;
         match self.flush_method {
-            FlushMethod::Direct | FlushMethod::Never => Ok(()),
-            FlushMethod::Sync => self.file.sync_data(),
+            FlushMethod::Direct if DIRECT_WRITES.is_some() => Ok(()),
+            FlushMethod::Never => Ok(()),
+            FlushMethod::Direct | FlushMethod::Sync => self.file.sync_data(),
         }
     }
 }
@@ -146,11 +146,10 @@ pub fn create_zeroed(
         return Ok(());
     }
     file.file.sync_all()?;
-    #[cfg(target_os = "linux")]
     if flush_method == FlushMethod::Sync {
         // Drops the zeros from the page cache. If they stayed there in large folios, each small write would dirty a
         // whole folio.
-        rustix::fs::fadvise(file.file.file(), 0, None, rustix::fs::Advice::DontNeed)?;
+        system::drop_from_cache(file.file.file())?;
     }
     Ok(())
 }

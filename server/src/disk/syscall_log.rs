@@ -13,6 +13,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use crate::host::system::DIRECT_WRITES;
+
 /// What a record describes.
 #[derive(Clone, Copy)]
 #[repr(u8)]
@@ -175,14 +177,8 @@ impl LoggedFile {
 }
 
 /// Returns whether writes to the file are durable when they return, according to its flags in the operating system.
-#[cfg(target_os = "linux")]
 fn writes_durably(file: &File) -> io::Result<bool> {
-    Ok(rustix::fs::fcntl_getfl(file)?.contains(rustix::fs::OFlags::DSYNC))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn writes_durably(_: &File) -> io::Result<bool> {
-    Ok(false)
+    Ok(DIRECT_WRITES.is_some() && rustix::fs::fcntl_getfl(file)?.contains(rustix::fs::OFlags::DSYNC))
 }
 
 /// Returns the last two components of a path: the subdirectory of the member directory, and the file in it.

@@ -5,5 +5,5 @@
 /// memory and saved no measurable processor time.
 pub fn disable() {
     // If the kernel cannot do this, the process only takes more memory.
-    rustix::thread::disable_transparent_huge_pages(true).ok();
+    super::system::disable_huge_pages().ok();
 }

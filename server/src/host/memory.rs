@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
 use rustix::io::Errno;
-use rustix::mm::{MlockAllFlags, mlockall};
 use tokio::runtime::Runtime;
 
 /// Interval at which freed memory is returned.
@@ -27,10 +26,9 @@ static IS_RELEASING: AtomicBool = AtomicBool::new(false);
 /// Locks the memory of this process, each page from its first use on, so that it is not swapped out (`--memory-mlock`).
 /// Errors: the system does not allow it.
 pub fn lock() -> Result<(), String> {
-    let everything = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    mlockall(everything).map_err(|error| {
-        let hint = match error {
-            Errno::NOMEM | Errno::PERM | Errno::AGAIN => "; `ulimit -l` prints the limit",
+    super::system::lock_memory().map_err(|error| {
+        let hint = match Errno::from_io_error(&error) {
+            Some(Errno::NOMEM | Errno::PERM | Errno::AGAIN) => "; `ulimit -l` prints the limit",
             _ => "",
         };
         format!("--memory-mlock: cannot lock memory: {error}{hint}")
@@ -38,7 +36,7 @@ pub fn lock() -> Result<(), String> {
 }
 
 /// Warns if the memory limit is lower than the quota: the kernel would then kill the process before the quota refuses
-/// writes, because all keys are kept in memory.
+/// writes, because all keys are kept in memory. Only Linux has such limits.
 /// `quota_bytes`: `--quota-backend-bytes`, if there is a quota.
 pub fn warn_of_limit(quota_bytes: Option<u64>) {
     let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

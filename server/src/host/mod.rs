@@ -1,6 +1,12 @@
-//! The machine of the process: its limits, signals and service manager.
+//! The machine of the process: its operating system, limits, signals and service manager.
 
+#[cfg(not(madsim))]
 pub mod huge_pages;
+#[cfg(not(madsim))]
 pub mod memory;
+#[cfg(not(madsim))]
 pub mod open_files;
+#[cfg(not(madsim))]
 pub mod supervisor;
+#[cfg_attr(madsim, allow(dead_code, reason = "a simulated member has no process of its own"))]
+pub(crate) mod system;

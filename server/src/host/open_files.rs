@@ -11,6 +11,9 @@ const RESERVED: u64 = 150;
 /// reached.
 const METRICS_CONNECTIONS_MAX: usize = 16;
 
+/// `OPEN_MAX` of macOS. Its hard limit is often infinite, but it may refuse a soft limit above this one.
+const OPEN_MAX: u64 = 10_240;
+
 /// The connection limits of the ports.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimits {
@@ -22,9 +25,11 @@ pub struct ConnectionLimits {
 /// programs that use `select`.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    // If that fails, the limit is unchanged. `connection_limits` returns an error if it is too low.
-    setrlimit(Resource::Nofile, raised).ok();
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum: limit.maximum });
+    if raise(limit.maximum).is_err() && limit.current.is_some_and(|current| current < OPEN_MAX) {
+        // If that fails too, the limit is unchanged. `connection_limits` returns an error if it is too low.
+        raise(Some(OPEN_MAX)).ok();
+    }
 }
 
 /// Divides the limit of open files among the ports.

@@ -13,13 +13,12 @@ use signal_hook::consts::{
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-/// The number of the signal on Linux. `signal-hook` has no constant for it.
-const SIGPWR: i32 = 30;
+use super::system;
 
 /// Signals that end other programs by default, but neither etcd nor this one. Some are used to make programs reopen
 /// their logs. SIGXFSZ is ignored because a file that exceeds RLIMIT_FSIZE is reported as a failed write.
 /// Source: Go 1.26 src/runtime/sigtab_linux_generic.go.
-const IGNORED: &[i32] = &[SIGALRM, SIGIO, SIGPROF, SIGPWR, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ];
+const IGNORED: &[i32] = &[SIGALRM, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ];
 
 /// Receives SIGTERM and SIGINT.
 pub struct Signals {
@@ -40,7 +39,8 @@ impl Signals {
     /// Starts a thread that catches the signals.
     /// Errors: the system cannot register the signals or start the thread.
     pub fn catch() -> std::io::Result<Signals> {
-        let mut signals = signal_hook::iterator::Signals::new(IGNORED.iter().chain(&[SIGTERM, SIGINT]))?;
+        let caught = [IGNORED, system::IGNORED_SIGNALS, &[SIGTERM, SIGINT]].concat();
+        let mut signals = signal_hook::iterator::Signals::new(caught)?;
         let (sender, received) = mpsc::unbounded_channel();
         let exits_immediately = Arc::new(AtomicBool::new(false));
         let exits = Arc::clone(&exits_immediately);

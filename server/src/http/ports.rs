@@ -22,12 +22,13 @@ use holdfast_net::listen::{Bound, Incoming, Options, PlainHttp, Response, Securi
 use holdfast_net::tls::Acceptor;
 use http::{HeaderName, HeaderValue, header};
 use http_body::Body;
-use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::net::{self, AddressFamily, sockopt};
 use tokio::sync::{oneshot, watch};
 use tower_service::Service;
 
 use crate::config::Url;
 use crate::config::url::Scheme;
+use crate::host::system;
 use crate::http::peer_port::{PeerEndpoints, RequestSender};
 use crate::http::{Endpoints, HttpResponse, Surface};
 use crate::member::worker;
@@ -203,11 +204,10 @@ pub fn is_free(port: u16) -> bool {
     bind_socket(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)), false).is_ok()
 }
 
-/// Returns a socket that is bound, but does not listen yet. Until it does, other sockets can bind the same address.
+/// Returns a socket that is bound, but does not listen yet. Until it does, Linux lets others bind the same address.
 fn bind_socket(address: &SocketAddr, is_shared: bool) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
+    let socket = system::tcp_socket(family)?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
     sockopt::set_socket_reuseport(&socket, is_shared)?;
     if address.is_ipv6() {
@@ -347,6 +347,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn copy_of_the_socket_that_checked_a_port_does_not_occupy_it() {
         let copy = bind_socket(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), false).expect("a port is free");
         let copy = TcpListener::from(copy);

@@ -1,22 +1,11 @@
 //! Reads the clocks of this machine, for the moments in the journal.
 
-use std::fs;
-
 use holdfast_core::past::Clocks;
 use holdfast_net::clock::WallClock;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 use sha2::{Digest, Sha256};
 
-/// The clock that measures the time since the machine started, including suspended time. It cannot be set.
-#[cfg(target_os = "linux")]
-const UPTIME: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const UPTIME: ClockId = ClockId::Monotonic;
-
-/// The id that Linux creates at each start of the machine.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// The differences between the clocks of a container and those of the machine.
-const CLOCK_OFFSETS: &str = "/proc/self/timens_offsets";
+use crate::host::system::{UPTIME, uptime_origin};
 
 /// Reads the wall clock and the uptime of this machine together.
 #[derive(Clone, Copy, Debug)]
@@ -26,14 +15,11 @@ pub struct MachineClocks {
 
 impl MachineClocks {
     pub fn new() -> MachineClocks {
-        let Ok(boot_id) = fs::read_to_string(BOOT_ID) else {
-            // Without the id, the uptimes of different runs cannot be compared. Each run is then treated as a start of
-            // the machine.
+        let Some(origin) = uptime_origin() else {
+            // The uptimes of different runs cannot be compared, so each run is treated as a start of the machine.
             return MachineClocks { boot: rand::random() };
         };
-        // Kernels without this file have no such offsets.
-        let offsets = fs::read_to_string(CLOCK_OFFSETS).unwrap_or_default();
-        let digest = Sha256::new().chain_update(boot_id).chain_update(offsets).finalize();
+        let digest = Sha256::digest(origin);
         let boot = digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         MachineClocks { boot }
     }
@@ -50,6 +36,7 @@ impl MachineClocks {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

@@ -2,16 +2,13 @@
 //!
 //! Source: systemd.io/JOURNAL_NATIVE_PROTOCOL; etcd 3.7.4 client/pkg/logutil/zap_journal.go.
 
-use std::fs::File;
 use std::io::{self, Write};
-use std::mem::MaybeUninit;
-use std::os::fd::AsFd;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+
+use crate::host::system;
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 
@@ -48,24 +45,11 @@ impl Journal {
         entry.extend(text);
         entry.push(b'\n');
         let sent = match self.socket.send(&entry) {
-            Err(error) if is_too_long(&error) => self.send_as_file(&entry),
+            // The journal also accepts an entry in a file.
+            Err(error) if is_too_long(&error) => system::send_as_file(&self.socket, &entry),
             sent => sent.map(drop),
         };
         sent.or_else(|_| io::stderr().write_all(line))
-    }
-
-    /// Sends an entry that is too long for a datagram. It is written to a sealed memory file, whose descriptor is sent.
-    fn send_as_file(&self, entry: &[u8]) -> io::Result<()> {
-        let flags = MemfdFlags::ALLOW_SEALING | MemfdFlags::CLOEXEC;
-        let mut file = File::from(memfd_create("journal-entry", flags)?);
-        file.write_all(entry)?;
-        fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL)?;
-        let files = [file.as_fd()];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        control.push(SendAncillaryMessage::ScmRights(&files));
-        sendmsg(&self.socket, &[], &mut control, SendFlags::NOSIGNAL)?;
-        Ok(())
     }
 }
 
@@ -92,7 +76,10 @@ fn priority(line: &[u8]) -> u8 {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
+    use std::fs::File;
+    use std::mem::MaybeUninit;
     use std::os::unix::fs::FileExt;
 
     use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};

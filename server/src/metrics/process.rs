@@ -5,8 +5,11 @@
 use prometheus::core::{Collector, Desc};
 use prometheus::{Counter, Gauge, proto::MetricFamily};
 use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::process::{Resource, getrlimit};
 
-/// Reads `/proc` at each scrape. On systems without it, the values do not change.
+use crate::host::system::OPEN_FILES;
+
+/// Reads the values at each scrape. Those of processor time, memory and the network need the `/proc` of Linux.
 #[derive(Clone, Debug)]
 pub struct ProcessStats {
     cpu_seconds: Counter,
@@ -54,29 +57,34 @@ impl ProcessStats {
         })
     }
 
-    fn all(&self) -> [&dyn Collector; 11] {
+    /// The metrics that `read_descriptors` sets.
+    fn of_descriptors(&self) -> [&dyn Collector; 4] {
+        [&self.open_fds, &self.max_fds, &self.os_fd_used, &self.os_fd_limit]
+    }
+
+    /// The metrics that `read_proc` sets.
+    fn of_proc(&self) -> [&dyn Collector; 7] {
         [
             &self.cpu_seconds,
-            &self.open_fds,
-            &self.max_fds,
             &self.virtual_bytes,
             &self.virtual_max_bytes,
             &self.resident_bytes,
             &self.start_seconds,
-            &self.os_fd_used,
-            &self.os_fd_limit,
             &self.received_bytes,
             &self.sent_bytes,
         ]
     }
 
-    fn read(&self) -> Option<()> {
-        let (used, limit) = file_descriptors()?;
+    fn read_descriptors(&self) {
+        let Some((used, limit)) = file_descriptors() else { return };
         self.open_fds.set(used as f64);
         self.os_fd_used.set(used as f64);
         self.max_fds.set(limit as f64);
         self.os_fd_limit.set(limit as f64);
-        self.virtual_max_bytes.set(read_limit("Max address space")? as f64);
+    }
+
+    fn read_proc(&self) -> Option<()> {
+        self.virtual_max_bytes.set(limit_of(Resource::As) as f64);
         if let Some((received, sent)) = network_bytes() {
             self.received_bytes.inc_by((received - self.received_bytes.get()).max(0.0));
             self.sent_bytes.inc_by((sent - self.sent_bytes.get()).max(0.0));
@@ -102,27 +110,31 @@ impl ProcessStats {
 
 impl Collector for ProcessStats {
     fn desc(&self) -> Vec<&Desc> {
-        self.all().into_iter().flat_map(Collector::desc).collect()
+        self.of_descriptors().into_iter().chain(self.of_proc()).flat_map(Collector::desc).collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         // Values that cannot be read stay as they are.
-        self.read();
-        self.all().into_iter().flat_map(Collector::collect).collect()
+        self.read_descriptors();
+        self.read_proc();
+        let mut metrics = self.of_descriptors().to_vec();
+        // Values that were never read are left out, because zeros would look like measurements.
+        if self.start_seconds.get() > 0.0 {
+            metrics.extend(self.of_proc());
+        }
+        metrics.into_iter().flat_map(Collector::collect).collect()
     }
 }
 
-/// Reads the number of open file descriptors of this process, and its limit; `None` on systems without `/proc`.
+/// Reads the number of open file descriptors of this process, and its limit; `None` if they cannot be listed.
 pub fn file_descriptors() -> Option<(u64, u64)> {
-    let used = std::fs::read_dir("/proc/self/fd").ok()?.count() as u64;
-    Some((used, read_limit("Max open files")?))
+    let used = std::fs::read_dir(OPEN_FILES).ok()?.count() as u64;
+    Some((used, limit_of(Resource::Nofile)))
 }
 
 /// Reads a limit of this process; `u64::MAX` if it is unlimited.
-fn read_limit(name: &str) -> Option<u64> {
-    let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
-    Some(line.split_whitespace().next()?.parse().unwrap_or(u64::MAX))
+fn limit_of(resource: Resource) -> u64 {
+    getrlimit(resource).current.unwrap_or(u64::MAX)
 }
 
 /// Reads the number of bytes received and sent over IP in this process's network namespace, which Prometheus' own

@@ -46,8 +46,7 @@ impl ResolvConf {
                 text.push_str(&format!("\n{keyword} {value}"));
             }
         }
-        let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        Ok(ResolvConf::parse(&text, host_name.trim()))
+        Ok(ResolvConf::parse(&text, &holdfast_net::dial::host_name()))
     }
 
     /// `host_name`: the name of this machine. Its domain is searched unless `text` contains another one.

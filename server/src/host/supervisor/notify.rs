@@ -4,7 +4,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -15,6 +14,7 @@ use holdfast_net::core_handle::CoreHandle;
 use sd_notify::NotifyState;
 use tracing::{info, warn};
 
+use crate::host::system;
 use crate::member::boot::Progress;
 
 const SOCKET: &str = "NOTIFY_SOCKET";
@@ -118,7 +118,7 @@ fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
 /// Errors: the address is that of a virtual machine's host, which systemd sets only for process 1.
 fn address(name: &OsStr) -> io::Result<SocketAddr> {
     match name.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
+        [b'@', name @ ..] => system::abstract_address(name),
         name if name.starts_with(b"vsock") => {
             let text = format!("{SOCKET} is no Unix socket: {}", String::from_utf8_lossy(name));
             Err(io::Error::new(io::ErrorKind::Unsupported, text))
@@ -138,12 +138,13 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn socket_can_be_a_path_or_an_abstract_name() {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let path = directory.path().join("notify");
         let abstract_name = format!("holdfast-test-{}", std::process::id());
         let on_path = UnixDatagram::bind(&path).expect("the directory is writable");
-        let address = SocketAddr::from_abstract_name(&abstract_name).expect("the name is short enough");
+        let address = system::abstract_address(abstract_name.as_bytes()).expect("the name is short enough");
         let on_name = UnixDatagram::bind_addr(&address).expect("the name is unique");
         for (name, socket) in [(path.into(), on_path), (OsString::from(format!("@{abstract_name}")), on_name)]
         {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use holdfast_ctl::client::keys::prefix_end;
 use holdfast_ctl::client::lease::Session;
 use holdfast_ctl::client::{CallError, Client};
+use holdfast_net::dial::host_name;
 use holdfast_net::proto::etcdserverpb as pb;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
@@ -83,11 +84,6 @@ fn parse_member(value: &[u8]) -> Option<pb::Member> {
 
 fn member(name: String, address: String) -> pb::Member {
     pb::Member { name, client_ur_ls: vec![address], ..Default::default() }
-}
-
-fn host_name() -> String {
-    // If the host name cannot be read, the name is empty, as in etcd.
-    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
 #[tonic::async_trait]
