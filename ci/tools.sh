@@ -1,0 +1,105 @@
+# shellcheck shell=bash
+# Part of the scripts in ci/: installs their tools, and reports the checks that they skip.
+
+# Tools that Debian lacks are kept outside the repository, so that all clones share them.
+tools=${HOLDFAST_TOOLS:-${HOLDFAST_PACKAGE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/holdfast/tools}}
+# Only root has the last two by default, and nginx, haproxy and ip are there.
+export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
+
+# skipped REASON: reports a check that cannot run on this machine. With HOLDFAST_NO_SKIPS, the script fails.
+skipped() {
+    echo "${0##*/}: SKIPPED: $*" >&2
+    [ -n "${HOLDFAST_NO_SKIPS+set}" ] || return 0
+    echo "${0##*/}: that is a failure, because HOLDFAST_NO_SKIPS is set" >&2
+    exit 1
+}
+
+has() { command -v "$1" > /dev/null; }
+
+as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+# debian PACKAGE...: installs the packages that are missing.
+debian() {
+    local package missing=()
+    for package; do
+        [[ $(dpkg-query -W -f '${Status}' "$package" 2> /dev/null) == *'ok installed'* ]] || missing+=("$package")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    if ! has apt-get || { [ "$(id -u)" != 0 ] && ! has sudo; }; then
+        echo "${0##*/}: needs Debian or Ubuntu, and root or sudo, to install: ${missing[*]}" >&2
+        exit 2
+    fi
+    echo "${0##*/}: installing ${missing[*]}"
+    as_root apt-get update -qq
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" > /dev/null
+}
+
+# once FOLDER COMMAND...: runs COMMAND to fill $tools/FOLDER, unless it has succeeded before. FOLDER contains the
+# version of the tool, so that a new version is installed next to the old one.
+once() {
+    local folder=$tools/$1
+    shift
+    [ ! -e "$folder/.complete" ] || return 0
+    echo "${0##*/}: installing $folder"
+    rm -rf "$folder" && mkdir -p "$tools"
+    "$@"
+    touch "$folder/.complete"
+}
+
+# offer FOLDER PROGRAM...: puts programs of $tools/FOLDER into the PATH, without the others that came with them.
+offer() {
+    local program
+    mkdir -p "$tools/bin"
+    for program in "${@:2}"; do ln -sf "../$1/bin/$program" "$tools/bin/$program"; done
+}
+
+# conda NAME VERSION [PACKAGE...]: installs a package of conda-forge, and others with it, in $tools/NAME-VERSION.
+conda() { once "$1-$2" create_conda_environment "$tools/$1-$2" "$1=$2" "${@:3}"; }
+
+create_conda_environment() {
+    if ! has micromamba; then
+        echo "${0##*/}: $2 comes from conda-forge, which needs the program micromamba in the PATH. To get it, see" >&2
+        echo "https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2
+        exit 2
+    fi
+    micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "${@:2}" > /dev/null
+}
+
+# install_zig: Zig, which is a C compiler and a linker for other systems, and the program that makes Cargo use it.
+install_zig() {
+    local zigbuild=0.24.0 zig=0.17.0
+    local folder=cargo-zigbuild-$zigbuild-zig-$zig
+    python3 -c 'import ensurepip' 2> /dev/null || debian python3-venv
+    once $folder create_python_environment "$tools/$folder" cargo-zigbuild==$zigbuild ziglang==$zig
+    offer $folder cargo-zigbuild
+    export CARGO_ZIGBUILD_PYTHON_PATH=$tools/$folder/bin/python3
+}
+
+create_python_environment() {
+    python3 -m venv "$1"
+    "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
+}
+
+# has_rust_target TARGET: whether rustc has the standard library for TARGET.
+has_rust_target() { [ -d "$(rustc --print target-libdir --target "$1")" ]; }
+
+# install_rust_for_macos: sets `macos_rust` to a folder with a Cargo and a rustc that can compile for macOS. The usual
+# ones are taken after `rustup target add aarch64-apple-darwin`, and those of conda-forge otherwise.
+# shellcheck disable=SC2034 # The caller reads the variable.
+install_rust_for_macos() {
+    local version=1.96.0
+    if has_rust_target aarch64-apple-darwin; then
+        macos_rust=$(rustc --print sysroot)/bin
+    else
+        conda rust $version rust-std-aarch64-apple-darwin=$version
+        macos_rust=$tools/rust-$version/bin
+    fi
+}
+
+# cargo_tool NAME VERSION [OPTION...]: builds a tool that neither Debian nor conda-forge has.
+cargo_tool() {
+    # Such a tool runs once, so a quick build is worth more than a fast program.
+    once "$1-$2" env CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_LTO=off \
+        CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo install --quiet --locked --root "$tools/$1-$2" "$1@$2" "${@:3}"
+    offer "$1-$2" "$1"
+}
