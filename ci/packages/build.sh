@@ -1,15 +1,14 @@
+# shellcheck shell=bash
 # Part of ci/package: builds the programs and packs them.
 
-# install_tools: the tools that Debian lacks, below target/package/tools, in fixed versions.
+# install_tools: installs what the build and the packing need for this processor.
 install_tools() {
-    debian "binutils-${gnu//_/-}" jq python3-venv umoci
+    has_rust_target "$rust" || rustup target add "$rust"
+    debian "binutils-${gnu//_/-}" jq umoci xz-utils
     [ -z "$emulator" ] || debian qemu-user-static "libc6-$architecture-cross"
-    export PATH=$tools/bin:$PATH
-    [ -x "$tools/bin/cargo-zigbuild" ] || { python3 -m venv "$tools" && "$tools/bin/pip" install -q cargo-zigbuild==0.24.0 ziglang==0.17.0; }
-    # They run once, so that a quick build is worth more than a fast program.
-    local quick=(env CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16)
-    [ -x "$tools/bin/cargo-about" ] || "${quick[@]}" cargo install -q --locked --root "$tools" --features cli cargo-about@0.9.3
-    [ -x "$tools/bin/cargo-cyclonedx" ] || "${quick[@]}" cargo install -q --locked --root "$tools" cargo-cyclonedx@0.5.10
+    install_zig
+    cargo_tool cargo-about 0.9.3 --features cli
+    cargo_tool cargo-cyclonedx 0.5.10
 }
 
 # build_programs: builds for glibc 2.28 and later (Debian 10, RHEL 8). Zig brings a C compiler and this glibc for every processor, so that
@@ -18,9 +17,8 @@ install_tools() {
 build_programs() {
     local crates=${CARGO_HOME:-$HOME/.cargo}/registry/src path places=()
     for path in "$crates=/crates" "$PWD=/holdfast" "$work/build=/holdfast/target"; do places+=("--remap-path-prefix=$path"); done
-    rustup -q target add "$rust"
     RUSTFLAGS=${places[*]} CFLAGS="${places[*]/#--remap-path-prefix/-ffile-prefix-map} -Wno-builtin-macro-redefined -D__DATE__=\"\" -D__TIME__=\"\"" \
-        cargo zigbuild --locked --profile dist -p holdfast --target "$rust.2.28" --target-dir "$work/build"
+        cargo-zigbuild zigbuild --locked --profile dist -p holdfast --target "$rust.2.28" --target-dir "$work/build"
 }
 
 # stage FOLDER: lays out the tarball in $tree, with the programs in FOLDER. The layout is that of /usr/local.
@@ -29,8 +27,8 @@ stage() {
     rm -rf "$tree" "$tree-debug"
     mkdir -p "$tree"/bin "$tree-debug" "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/holdfast}
     for program in holdfast holdfastctl holdfastutl; do
-        $gnu-objcopy --only-keep-debug --compress-debug-sections "$1/$program" "$tree-debug/$program.debug"
-        $gnu-objcopy --strip-all "$1/$program" "$tree/bin/$program"
+        "$gnu"-objcopy --only-keep-debug --compress-debug-sections "$1/$program" "$tree-debug/$program.debug"
+        "$gnu"-objcopy --strip-all "$1/$program" "$tree/bin/$program"
         $emulator "$tree/bin/$program" completion man "$share/man/man1"
         link=etcd${program#holdfast}
         ln -s "$program" "$tree/bin/$link"
@@ -44,16 +42,20 @@ stage() {
     cp LICENSE docs/install/* "$share/doc/holdfast"
 }
 
-# add_licences: the licences of all packages in the programs, and their list (SBOM).
-add_licences() {
-    local licences=$work/licences-$(cat Cargo.lock ci/packages/licences.* | sha256sum | cut -c 1-16)
-    [ -s "$licences" ] || cargo about generate --offline --locked --fail --config ci/packages/licences.toml \
-        --manifest-path server/Cargo.toml --output-file "$licences" ci/packages/licences.hbs
-    cp "$licences" "$tree/share/doc/holdfast/LICENSES-OF-DEPENDENCIES"
+# write_notices: writes the licences of all packages in the programs, and their list (SBOM).
+write_notices() {
+    local notices=$work/$architecture/notices
+    mkdir -p "$notices"
+    # cargo-about reads the packages of all systems, and a build downloads only those of its own.
+    cargo fetch --quiet --locked
+    sed -n '/^allow = \[/,/^\]/{s/^allow/accepted/;p}' deny.toml | cat - ci/packages/licences.toml > "$work/about.toml"
+    cargo-about generate --offline --locked --fail --config "$work/about.toml" --manifest-path server/Cargo.toml \
+        --output-file "$notices/LICENSES-OF-DEPENDENCIES" ci/packages/licences.hbs
+    cargo-cyclonedx cyclonedx -q --manifest-path server/Cargo.toml --format json --spec-version 1.5 --no-build-deps \
+        --target "$rust" --override-filename sbom.cdx
+    sed "s#file://$PWD/#file:///#g" server/sbom.cdx.json > "$notices/sbom.cdx.json"
     # The tool writes one file into each package of the workspace.
-    cargo cyclonedx -q --manifest-path server/Cargo.toml --format json --spec-version 1.5 --no-build-deps --target "$rust" --override-filename sbom.cdx
-    sed "s#file://$PWD/#file:///#g" server/sbom.cdx.json > "$tree/share/doc/holdfast/sbom.cdx.json"
-    rm -f ./*/sbom.cdx.json
+    find . -path ./target -prune -o -name sbom.cdx.json -exec rm {} +
 }
 
 # archive [OPTION...]: runs tar so that the same files give the same archive.
@@ -90,11 +92,11 @@ pack_deb() {
 pack_image() {
     local root=$work/$architecture/root layout=$work/$architecture/image layer=$work/$architecture/layer.tar date library
     date=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
-    rm -rf "$root" "$layout" && mkdir -p "$root"/{etc,lib,tmp,usr/local,usr/share/doc,"$(dirname $loader)",var/lib/etcd}
+    rm -rf "$root" "$layout" && mkdir -p "$root"/{etc,lib,tmp,usr/local,usr/share/doc,"$(dirname "$loader")",var/lib/etcd}
     cp -r "$tree/bin" "$root/usr/local"
     cp -r "$tree/share/doc/holdfast" "$root/usr/share/doc"
-    cp "$libraries/$(basename $loader)" "$root$loader"
-    for library in $($gnu-objdump -p "$tree"/bin/holdfast* | awk '$1 == "NEEDED" && $2 !~ /^ld-/ { print $2 }' | sort -u); do
+    cp "$libraries/$(basename "$loader")" "$root$loader"
+    for library in $("$gnu"-objdump -p "$tree"/bin/holdfast* | awk '$1 == "NEEDED" && $2 !~ /^ld-/ { print $2 }' | sort -u); do
         cp "$libraries/$library" "$root/lib"
     done
     printf 'root:x:0:0::/:/\nholdfast:x:65532:65532::/var/lib/etcd:/\n' > "$root/etc/passwd"
