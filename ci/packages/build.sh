@@ -44,13 +44,15 @@ stage() {
 
 # write_notices: writes the licences of all packages in the programs, and their list (SBOM).
 write_notices() {
-    local notices=$work/$architecture/notices
+    local notices=$work/$architecture/notices licences
+    licences=$work/licences-$(cat Cargo.lock deny.toml ci/packages/licences.* | sha256sum | cut -c 1-16)
     mkdir -p "$notices"
     # cargo-about reads the packages of all systems, and a build downloads only those of its own.
     cargo fetch --quiet --locked
     sed -n '/^allow = \[/,/^\]/{s/^allow/accepted/;p}' deny.toml | cat - ci/packages/licences.toml > "$work/about.toml"
-    cargo-about generate --offline --locked --fail --config "$work/about.toml" --manifest-path server/Cargo.toml \
-        --output-file "$notices/LICENSES-OF-DEPENDENCIES" ci/packages/licences.hbs
+    [ -s "$licences" ] || cargo-about generate --offline --locked --fail --config "$work/about.toml" \
+        --manifest-path server/Cargo.toml --output-file "$licences" ci/packages/licences.hbs
+    cp "$licences" "$notices/LICENSES-OF-DEPENDENCIES"
     cargo-cyclonedx cyclonedx -q --manifest-path server/Cargo.toml --format json --spec-version 1.5 --no-build-deps \
         --target "$rust" --override-filename sbom.cdx
     sed "s#file://$PWD/#file:///#g" server/sbom.cdx.json > "$notices/sbom.cdx.json"
