@@ -28,9 +28,6 @@ use crate::state::State;
 use crate::status::Status;
 use crate::txn::ReadTxnRun;
 
-/// Ticks after which a round without a response is repeated under a new number.
-const ROUND_RETRY_TICKS: u64 = 3;
-
 /// Work that one read does before the next one continues.
 const JOB_SLICE_WORK: u32 = 2_000;
 
@@ -147,6 +144,18 @@ pub enum ReadResult {
 /// A result with its recipient.
 pub type ReadReply = (Caller, ReadResult);
 
+impl Read {
+    /// The request for a query that only the leader can execute.
+    fn leader_request(&self) -> PeerRequest {
+        let identity = self.identity.clone();
+        match self.query {
+            Query::KeepAlive(id) => PeerRequest::KeepAlive { id, identity },
+            Query::TimeToLive { id, keys } => PeerRequest::TimeToLive { id, keys, identity },
+            _ => unreachable!("this member executes the other queries itself"),
+        }
+    }
+}
+
 impl Query {
     /// Whether only the leader can execute this query.
     fn needs_leader(&self) -> bool {
@@ -188,12 +197,14 @@ impl Reads {
     /// Whether to start a round. Reads that arrive during a round wait for the next, which starts when the current one
     /// is confirmed, but no later than the next tick, since a round may be lost.
     pub fn wants_round(&self) -> bool {
-        !self.queued.is_empty() && !self.questions.has_current_round()
+        (!self.queued.is_empty() || self.questions.has_overdue_round()) && !self.questions.has_current_round()
     }
 
     /// Whether a read waits for a round, or for a request to the leader.
     pub fn wants_requests(&self) -> bool {
-        self.wants_round() || self.queued.iter().any(|read| read.query.needs_leader())
+        self.wants_round()
+            || self.questions.has_overdue_reads()
+            || self.queued.iter().any(|read| read.query.needs_leader())
     }
 
     /// Round `number` has been started. It serves all queued reads.
@@ -221,19 +232,14 @@ impl Reads {
     pub fn take_requests(&mut self) -> Vec<(u64, PeerRequest)> {
         let (for_leader, reads): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.queued).into_iter().partition(|read| read.query.needs_leader());
-        let mut requests = Vec::new();
+        let mut requests = self.questions.take_overdue_reads();
         for read in for_leader {
-            let identity = read.identity.clone();
-            let request = match read.query {
-                Query::KeepAlive(id) => PeerRequest::KeepAlive { id, identity },
-                Query::TimeToLive { id, keys } => PeerRequest::TimeToLive { id, keys, identity },
-                _ => unreachable!("partitioned above"),
-            };
+            let request = read.leader_request();
             requests.push((self.questions.ask(Question::Read(read)), request));
         }
         if self.questions.has_current_round() {
             self.queued = reads;
-        } else if !reads.is_empty() {
+        } else if !reads.is_empty() || self.questions.has_overdue_round() {
             requests.push((self.questions.ask(Question::Round(reads)), PeerRequest::ReadIndex));
         }
         requests
@@ -249,7 +255,7 @@ impl Reads {
     /// them.
     pub fn on_leader_changed(&mut self, results: &mut Vec<ReadReply>) {
         self.queued.append(&mut self.refused);
-        self.queued.extend(self.questions.take_reads(None));
+        self.queued.extend(self.questions.take_reads(|_| true));
         self.queued.retain(|read| {
             let is_own = !matches!(read.caller, Caller::Peer { .. });
             if !is_own {
@@ -270,7 +276,7 @@ impl Reads {
     pub fn on_tick(&mut self, now: Instant, has_leader: bool, results: &mut Vec<ReadReply>) {
         self.questions.tick();
         self.queued.append(&mut self.refused);
-        self.queued.extend(self.questions.take_reads(Some(ROUND_RETRY_TICKS)));
+        self.queued.extend(self.questions.take_reads(|read| read.deadline <= now));
         let mut expire = |reads: &mut Vec<Read>| {
             reads.retain(|read| {
                 let expired = read.deadline <= now;

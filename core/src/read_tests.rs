@@ -64,6 +64,37 @@ fn reads_during_a_round_share_the_next_one() {
 }
 
 #[test]
+fn response_counts_after_its_request_was_repeated() {
+    for answered in [2, 3] {
+        let mut reads = reads();
+        let first = reads.take_requests();
+        for _ in 0..4 {
+            assert!(!reads.wants_requests());
+            reads.on_tick(Instant(10), true, &mut Vec::new());
+        }
+        assert_eq!(reads.take_requests(), [first[0].clone(), (3, PeerRequest::ReadIndex)]);
+        assert!(!reads.wants_requests());
+        reads.on_confirmed(answered, LogIndex(1), &mut Vec::new());
+        assert_eq!(reads.confirmed[0].1.len(), 1);
+        assert!(matches!(reads.questions.take(1)[..], [Question::Read(_)]));
+    }
+}
+
+#[test]
+fn requests_without_a_response_end_with_their_reads() {
+    let mut reads = reads();
+    let mut results = Vec::new();
+    for now in (100..=1_000).step_by(100) {
+        reads.take_requests();
+        assert!(results.is_empty());
+        reads.on_tick(Instant(now), true, &mut results);
+    }
+    assert_eq!(results.len(), 2);
+    assert!(!reads.questions.any(|_| true));
+    assert!(!reads.wants_requests());
+}
+
+#[test]
 fn requests_are_repeated_at_once_with_a_new_leader() {
     let mut reads = reads();
     reads.take_requests();

@@ -4,10 +4,16 @@ use std::collections::BTreeMap;
 
 use super::Read;
 use crate::base::{Instant, MemberId};
-use crate::peer::Caller;
+use crate::peer::{Caller, PeerRequest};
 use crate::request::Identity;
 
+/// Ticks after which a request without a response is repeated.
+const RETRY_TICKS: u64 = 3;
+
 /// Everything that this member waits for from others, by number.
+///
+/// A question stays open when its request is repeated. If only the response to the last request counted, none would
+/// count while round trips take longer than `RETRY_TICKS`.
 #[derive(Default)]
 pub struct Questions {
     /// Number of the last question; unique in this run of the process.
@@ -16,6 +22,10 @@ pub struct Questions {
     /// The round that was started in the current tick, if any.
     current_round: Option<u64>,
     ticks: u64,
+    /// The newest round, if it has waited too long. Another round is needed then, even without new reads.
+    overdue_round: Option<u64>,
+    /// The reads for the leader whose requests have waited too long, and are to be sent again.
+    overdue_reads: Vec<u64>,
 }
 
 struct Asked {
@@ -56,6 +66,7 @@ impl Questions {
     pub fn add(&mut self, number: u64, question: Question) {
         if matches!(question, Question::Round(_)) {
             self.current_round = Some(number);
+            self.overdue_round = None;
         }
         self.open.insert(number, Asked { question, at_tick: self.ticks });
     }
@@ -95,10 +106,39 @@ impl Questions {
         self.current_round.is_some_and(|number| self.is_round(number))
     }
 
+    /// Whether the open rounds may be lost. A new round repeats them, since its response also confirms earlier ones.
+    pub(super) fn has_overdue_round(&self) -> bool {
+        self.overdue_round.is_some_and(|number| self.is_round(number))
+    }
+
+    pub(super) fn has_overdue_reads(&self) -> bool {
+        !self.overdue_reads.is_empty()
+    }
+
+    /// The requests to send again, with their numbers. A response to any copy of a request is valid.
+    pub(super) fn take_overdue_reads(&mut self) -> Vec<(u64, PeerRequest)> {
+        let request = |number| match &self.open.get(&number)?.question {
+            Question::Read(read) => Some((number, read.leader_request())),
+            _ => unreachable!("the number belongs to a read"),
+        };
+        std::mem::take(&mut self.overdue_reads).into_iter().filter_map(request).collect()
+    }
+
     /// One heartbeat interval has passed.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         self.current_round = None;
+        for (number, asked) in &mut self.open {
+            let is_overdue = self.ticks - asked.at_tick > RETRY_TICKS;
+            match asked.question {
+                Question::Round(_) => self.overdue_round = is_overdue.then_some(*number),
+                Question::Read(_) if is_overdue => {
+                    asked.at_tick = self.ticks;
+                    self.overdue_reads.push(*number);
+                }
+                Question::Read(_) | Question::Promotion(_) | Question::DataHash(_) => {}
+            }
+        }
     }
 
     /// Number of reads that wait for a response.
@@ -111,21 +151,27 @@ impl Questions {
         self.open.values().map(reads_of).sum()
     }
 
-    /// Takes the reads that have waited for more than `ticks_max` ticks: first those of rounds, then the others.
-    pub(super) fn take_reads(&mut self, ticks_max: Option<u64>) -> Vec<Read> {
-        let is_lost = |asked: &Asked| ticks_max.is_none_or(|max| self.ticks - asked.at_tick > max);
-        let lost = self.open.extract_if(.., |_, asked| {
-            matches!(asked.question, Question::Round(_) | Question::Read(_)) && is_lost(asked)
-        });
-        let (mut of_rounds, mut others) = (Vec::new(), Vec::new());
-        for (_, asked) in lost {
-            match asked.question {
-                Question::Round(reads) => of_rounds.extend(reads),
-                Question::Read(read) => others.push(read),
-                Question::Promotion(_) | Question::DataHash(_) => unreachable!("excluded above"),
+    /// Takes the reads that satisfy the condition: first those of rounds, then the others. A round is closed when no read
+    /// waits for it or for an earlier one.
+    pub(super) fn take_reads(&mut self, condition: impl Fn(&Read) -> bool) -> Vec<Read> {
+        let mut of_rounds = Vec::new();
+        let mut is_awaited = false;
+        let closed = self.open.extract_if(.., |_, asked| match &mut asked.question {
+            Question::Round(reads) => {
+                of_rounds.extend(reads.extract_if(.., |read| condition(read)));
+                is_awaited |= !reads.is_empty();
+                !is_awaited
             }
-        }
-        of_rounds.append(&mut others);
+            Question::Read(read) => condition(read),
+            Question::Promotion(_) | Question::DataHash(_) => false,
+        });
+        let read_of = |(_, asked): (u64, Asked)| match asked.question {
+            Question::Read(read) => Some(read),
+            _ => None,
+        };
+        let others: Vec<Read> = closed.filter_map(read_of).collect();
+        self.overdue_reads.retain(|number| self.open.contains_key(number));
+        of_rounds.extend(others);
         of_rounds
     }
 }

@@ -123,7 +123,8 @@ impl Requests {
         }
     }
 
-    /// Passes on the leader's response to a read. If that member does not lead, the request is repeated.
+    /// Passes on the leader's response to a read. If that member does not lead or has timed out, the request is
+    /// repeated.
     fn on_read_response(&mut self, turn: &mut Turn<'_>, state: &State, read: Read, response: &PeerResponse) {
         // As in etcd, the header is that of the member that the client is connected to.
         let header = state.header();
@@ -135,7 +136,8 @@ impl Requests {
                 let (ttl, granted_ttl, keys) = (*ttl, *granted_ttl, keys.clone());
                 Ok(Response::LeaseTimeToLive { header, id: *id, ttl, granted_ttl, keys })
             }
-            (PeerResponse::Refused(status), _) => Err(*status),
+            // The leader waits for a shorter time than the client.
+            (PeerResponse::Refused(status), _) if *status != Status::Timeout => Err(*status),
             _ => return self.reads.refuse([read]),
         };
         turn.reply(read.caller, result);
