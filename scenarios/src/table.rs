@@ -156,6 +156,12 @@ impl<'a> Table<'a> {
         }
     }
 
+    /// The keys that have not been taken.
+    pub fn into_rest(mut self) -> Vec<Item<'a>> {
+        self.open();
+        self.items
+    }
+
     /// Refuses the table if it has keys that were not taken.
     pub fn finish(mut self) -> Read<()> {
         self.open();

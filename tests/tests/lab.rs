@@ -415,7 +415,7 @@ fn settings_of_a_scenario_reach_the_members() {
     assert_run(built_in, 3, &["members: 1"]);
     let file = "nodes = 1
         timing = { auto_compaction_retention = '1h', watch_progress = '1s', corrupt_check_time = '1h' }
-        limits = { quota_bytes = 1000000 }
+        limits = { quota_bytes = 1000000, work_max = 1 }
         check = { hits = ['two_leaders'] }
         step = [
           { put = { to = 0, key = 'k' }, expect = { revision = 2 } },
@@ -424,7 +424,7 @@ fn settings_of_a_scenario_reach_the_members() {
           { get = { to = 0, key = 'k', revision = 2 }, expect = 'Compacted' },
           { put = { to = 0, key = 'k', value_bytes = 1100000 }, expect = 'NoSpace' },
         ]";
-    let expected = ["s.toml:4: `check` applies only to runs of the simulator"];
+    let expected = ["s.toml:3: a lab ignores `work_max`", "s.toml:4: a lab ignores `check`"];
     assert_run(run_scenario(file, "--repeat s.toml", "sleep 0.1"), 0, &expected);
 }
 
@@ -434,9 +434,6 @@ fn what_a_lab_cannot_honour_is_refused_with_its_line() {
         ("nodes = 5", "`nodes` conflicts with --members 3"),
         ("profile = 'lagging-members'", "random faults need the simulator"),
         ("fault = [{ kind = 'crash' }]", "random faults need the simulator"),
-        ("network = { tail = 1.0 }", "unknown key `network` in a scenario; remove it"),
-        ("limits = { work_max = 1 }", "unknown key `work_max` in limits"),
-        ("timing = { sync = '1ms' }", "unknown key `sync` in timing"),
         ("timing = { heartbeat = '1m' }", "the election timeout exceeds 50s"),
     ];
     let steps = [
@@ -444,7 +441,6 @@ fn what_a_lab_cannot_honour_is_refused_with_its_line() {
         ("crash = { member = 0 }", "write how long the member is down"),
         ("when = { snapshot_at = 0 }", "only the simulator can wait"),
         ("get = { to = 0 }, by = 'anonymous'", "a lab sends requests only as root"),
-        ("get = { to = 0 }, waits = false", "a lab waits for each request"),
         ("get = { to = 0 }, expect = { ttl = 1 }", "the response to this request has no `ttl`"),
     ];
     let settings = settings.map(|(line, why)| (format!("step = [{{ when = 'leader' }}]\n{line}"), why));

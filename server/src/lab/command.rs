@@ -19,7 +19,8 @@ use crate::logs;
 pub const LAB_VARIABLE: &str = "HOLDFAST_LAB";
 
 /// The subcommands that are not part of the server.
-pub static ROOT: Spec = Spec::holder("holdfast", "A server of the etcd v3 API", &[&LAB]);
+pub static ROOT: Spec =
+    Spec::holder("holdfast", "A distributed key-value store that serves the etcd v3 API", &[&LAB]);
 
 static LAB: Spec = Spec::holder(
     "lab <subcommand>",

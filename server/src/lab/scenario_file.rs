@@ -1,6 +1,6 @@
-//! Reads a scenario file for a lab. Whatever a lab cannot honour is refused with its line, before the cluster starts.
+//! Reads a scenario file for a lab. Faults and checks that a lab cannot perform are refused with their line, before
+//! the cluster starts. Settings of the simulator, such as its latencies, only get a note, so that one file serves both.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub struct Scenario {
     pub steps: Vec<ScenarioStep>,
     /// The number of steps that must be performed. Later ones are repetitions.
     pub required_count: usize,
-    /// A line for each table that is meant for the simulator and does not change the cluster.
+    /// A line for each key that is meant for the simulator and does not change the cluster.
     pub notes: Vec<String>,
 }
 
@@ -91,24 +91,25 @@ impl Source<'_> {
             None => members.unwrap_or(MEMBERS_DEFAULT),
         };
         let mut flags = Vec::new();
+        let mut ignored = Vec::new();
         if let Some(timing) = file.take("timing") {
-            flags = timing_flags(timing.table()?)?;
+            let mut timing = timing.table()?;
+            flags = timing_flags(&mut timing)?;
+            ignored.extend(timing.into_rest());
         }
         if let Some(limits) = file.take("limits") {
             let mut limits = limits.table()?;
             if let Some(quota) = limits.take("quota_bytes") {
                 flags.push(format!("--quota-backend-bytes={}", quota.count_in(1, 1 << 40)?));
             }
-            refuse_rest(limits, "quota_bytes")?;
+            ignored.extend(limits.into_rest());
         }
-        let notes = [
-            ("workload", "the command takes the place of `workload`"),
-            ("check", "`check` applies only to runs of the simulator"),
-        ];
-        let notes =
-            notes.iter().filter_map(|(key, note)| Some(self.message(file.take(key)?.at, note))).collect();
         let tables = file.take("step").map_or(Ok(Vec::new()), Item::tables)?;
-        refuse_rest(file, "about, nodes, seed, step, timing and limits")?;
+        ignored.extend(file.into_rest());
+        let note = |item: &Item| self.message(item.at, &format!("a lab ignores `{}`", item.key()));
+        let mut notes: Vec<String> = ignored.iter().map(note).collect();
+        let waits = tables.iter().filter(|step| step.has("waits"));
+        notes.extend(waits.map(|step| self.message(step.at, "a lab ignores `waits`, and always waits")));
         let mut steps = read_steps(tables, member_count)?;
         let required_count = required_count(&steps);
         steps.iter_mut().for_each(|step| step.line = self.line_of(step.line as usize));
@@ -118,27 +119,14 @@ impl Source<'_> {
 
 /// Reads the steps. The `line` of each is its byte offset, which also distinguishes the steps of one line.
 fn read_steps(tables: Vec<Table<'_>>, member_count: usize) -> Read<Vec<ScenarioStep>> {
-    let with_waits: BTreeSet<usize> =
-        tables.iter().filter(|step| step.has("waits")).map(|step| step.at).collect();
     let steps = known(member_count, &[]).read_steps(tables, &|at| at as u32)?;
     if steps.is_empty() {
         return Err(FileError::new(0, "the scenario has no steps; add `step = [...]`"));
     }
     for step in &steps {
-        let at = step.line as usize;
-        check_step(step).map_err(|why| FileError::new(at, why))?;
-        if matches!(&step.action, Action::Call { call, .. } if !call.waits) && with_waits.contains(&at) {
-            return Err(FileError::new(at, "a lab waits for each request; remove `waits = false`"));
-        }
+        check_step(step).map_err(|why| FileError::new(step.line as usize, why))?;
     }
     Ok(steps)
-}
-
-/// Refuses the first key that has not been taken. `supported`: the keys of this table that a lab honours.
-fn refuse_rest(table: Table<'_>, supported: &str) -> Read<()> {
-    table.finish().map_err(|error| {
-        FileError::new(error.at, format!("{}; remove it, since a lab supports only {supported}", error.what))
-    })
 }
 
 /// The number of members that `nodes` and `--members` agree on. `nodes` may be a range.
@@ -146,7 +134,7 @@ fn member_count(mut nodes: Item<'_>, members: Option<usize>) -> Read<usize> {
     if nodes.is_table() {
         let mut table = nodes.table()?;
         nodes = table.need("voters")?;
-        refuse_rest(table, "voters")?;
+        table.finish()?;
     }
     let (low, high) = nodes.counts()?;
     let is_allowed = |count: &usize| (low..=high).contains(&(*count as u64));
@@ -163,7 +151,7 @@ fn member_count(mut nodes: Item<'_>, members: Option<usize>) -> Read<usize> {
 }
 
 /// The flags that correspond to the table `timing`.
-fn timing_flags(mut timing: Table<'_>) -> Read<Vec<String>> {
+fn timing_flags(timing: &mut Table<'_>) -> Read<Vec<String>> {
     let mut heartbeat_ms = HEARTBEAT_MS;
     if let Some(heartbeat) = timing.take("heartbeat") {
         heartbeat_ms = (heartbeat.time_ns()? / 1_000_000).max(1);
@@ -185,9 +173,7 @@ fn timing_flags(mut timing: Table<'_>) -> Read<Vec<String>> {
             flags.push(format!("--{flag}={}ns", time.time_ns()?));
         }
     }
-    let supported =
-        "heartbeat, election_ticks, watch_progress, auto_compaction_retention and corrupt_check_time";
-    refuse_rest(timing, supported).map(|()| flags)
+    Ok(flags)
 }
 
 /// The names to which a step can refer. `words`: others that may be names; the lab refuses them later if they are not.
