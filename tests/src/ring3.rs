@@ -13,7 +13,9 @@ use holdfast_madsim::clients::client::{Client, Server as Served, Shared};
 use holdfast_madsim::clients::history::{History, Keys};
 use holdfast_madsim::clients::watcher::Watcher;
 use holdfast_madsim::clients::{check_history, read_all, settle};
+use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_sim::rng::Rng;
+use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -279,4 +281,18 @@ impl std::ops::AddAssign for Report {
 fn next_run() -> Arc<AtomicUsize> {
     static RUNS: AtomicUsize = AtomicUsize::new(0);
     Arc::new(AtomicUsize::new(RUNS.fetch_add(1, Ordering::Relaxed)))
+}
+
+/// A request that adds 1 MiB to the log. Its compare always fails, so it makes no revision that the checker cannot explain.
+pub fn filler() -> pb::TxnRequest {
+    let never = pb::Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Version.into(),
+        key: "never".into(),
+        target_union: Some(TargetUnion::Version(1)),
+        ..Default::default()
+    };
+    let put = pb::PutRequest { key: "never".into(), value: vec![b'v'; 1 << 20].into(), ..Default::default() };
+    let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
+    pb::TxnRequest { compare: vec![never], success: vec![put], failure: Vec::new() }
 }

@@ -126,7 +126,8 @@ async fn check(server: &Server, reported: &AckedWrites, round: u32) {
         assert!(mod_revision > revision || found == *value, "{key} at {revision} changed");
     }
     let leases = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await;
-    let found: BTreeSet<i64> = leases.expect("served").into_inner().leases.iter().map(|lease| lease.id).collect();
+    let found: BTreeSet<i64> =
+        leases.expect("served").into_inner().leases.iter().map(|lease| lease.id).collect();
     for id in &reported.leases {
         assert!(found.contains(id), "lease {id:x} is lost");
     }

@@ -6,16 +6,14 @@ mod host;
 use std::path::Path;
 use std::process::Command;
 
-use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_report::{is_installed, is_linux, skip};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::status;
 use holdfast_tests::links::LinkState;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Schemes, Server};
-use holdfast_tests::ring3::{Plan, Run};
+use holdfast_tests::ring3::{Plan, Run, filler};
 use holdfast_tests::wait::until;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 
 /// Number of writes that must be acknowledged after each step.
 const WRITES: u64 = 20;
@@ -120,22 +118,6 @@ fn use_small_disk(member: &mut Server) {
     member.set_launcher(&[&UNSHARE[..], &["/bin/sh", "-ec", script, &directory]].concat());
 }
 
-/// Fills the log of every member without using a revision: the compare of the transaction always fails.
-async fn fill_logs(endpoint: &str) {
-    let never = pb::Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Version.into(),
-        key: "never".into(),
-        target_union: Some(TargetUnion::Version(1)),
-        ..Default::default()
-    };
-    let put = pb::PutRequest { key: "never".into(), value: vec![b'v'; 1 << 20].into(), ..Default::default() };
-    let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
-    let request = pb::TxnRequest { compare: vec![never], success: vec![put], failure: Vec::new() };
-    // A request that fails during an election may have been written as well.
-    Client::new(endpoint).kv.txn(request).await.ok();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disk_blocks_only_its_member() {
     if !can_mount() {
@@ -145,7 +127,8 @@ async fn full_disk_blocks_only_its_member() {
         Run::start_changed(Plan::new(15, 3), |cluster| use_small_disk(&mut cluster.members[1])).await;
     let others = run.cluster.members[0].endpoint();
     until("the disk is full", async || {
-        fill_logs(&others).await;
+        // A request that fails during an election may have been written as well.
+        Client::new(&others).kv.txn(filler()).await.ok();
         run.cluster.members[1].log().contains("the disk has no space for the log")
     })
     .await;

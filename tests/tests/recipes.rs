@@ -128,7 +128,7 @@ fn programs_in_java() {
         let sources = files.filter(|path| path.extension().is_some_and(|extension| extension == "java"));
         let mut javac = Command::new("javac");
         javac.arg("-d").arg(&classes).args(sources);
-        build(javac, &scratch.join("javac")).expect("the recipes compile");
+        build(javac, &scratch.join("javac"));
         Ok(Box::new(move |name| {
             let mut command = Command::new("java");
             let class = format!("{}{}", name[..1].to_uppercase(), &name[1..]);

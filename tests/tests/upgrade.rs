@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{ProcessCluster, status, until};
+use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::process::{Program, Server, built, run_ctl};
-use holdfast_tests::ring3::{Plan, Run};
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_tests::ring3::{Plan, Run, filler};
+use holdfast_tests::wait::until;
 
 /// Number of revisions that clients must write under each leader.
 const REVISIONS: i64 = 30;
@@ -25,7 +25,7 @@ fn earlier() -> Program {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_upgraded_under_load() {
-    let mut run = Run::start(Plan { program: earlier(), ..Plan::new(12, 3) }).await;
+    let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(12, 3) }).await;
     replace_all(&mut run, &Program::holdfast()).await;
     println!("upgrade: {:?}", run.end().await);
 }
@@ -33,7 +33,7 @@ async fn members_are_upgraded_under_load() {
 /// The earlier server opens directories that this one has created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_go_back_under_load() {
-    let mut run = Run::start(Plan::new(13, 3)).await;
+    let mut run = Run::start(Plan::steady(13, 3)).await;
     replace_all(&mut run, &earlier()).await;
     println!("way back: {:?}", run.end().await);
 }
@@ -74,66 +74,34 @@ async fn restart_with_snapshot(run: &mut Run, index: usize, program: &Program) {
     let snapshots = |run: &Run| run.cluster.members[index].log().matches("applied snapshot").count();
     run.cluster.members[index].terminate();
     let before = snapshots(run);
-    fill_log(&run.cluster.endpoints()[0]).await;
+    let mut client = Client::new(&run.cluster.members[run.cluster.leader().await].endpoint());
+    for _ in 0..FILL_MIB {
+        client.kv.txn(filler()).await.expect("two of three serve");
+    }
     restart(run, index, program);
     until("the member has applied a snapshot", async || snapshots(run) > before).await;
 }
 
-/// Fills the log without a revision, which the checker could not explain: the compare of the transaction always fails.
-async fn fill_log(endpoint: &str) {
-    let never = pb::Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Version.into(),
-        key: "never".into(),
-        target_union: Some(TargetUnion::Version(1)),
-        ..Default::default()
-    };
-    let put = pb::PutRequest { key: "never".into(), value: vec![b'v'; 1 << 20].into(), ..Default::default() };
-    let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
-    let request = pb::TxnRequest { compare: vec![never], success: vec![put], failure: Vec::new() };
-    let mut client = Client::new(endpoint);
-    for _ in 0..FILL_MIB {
-        until("the log grows", async || match client.kv.txn(request.clone()).await {
-            Ok(_) => true,
-            // A busy machine causes elections.
-            Err(error) if error.code() == tonic::Code::Unavailable => false,
-            Err(error) => panic!("{error}"),
-        })
-        .await;
-    }
-}
-
-/// Makes a member the leader, and waits until all members have applied `REVISIONS` writes from one of its terms.
+/// Makes a member the leader, and waits until all members have applied `REVISIONS` further writes.
 async fn lead(run: &mut Run, index: usize) {
     run.note(format!("m{index} becomes the leader"));
-    let cluster = &run.cluster;
-    // The term in which the member leads, and the revision when that was first seen.
-    let mut began = (0, 0);
-    until("clients write under the chosen leader", async || {
-        let mut headers = Vec::new();
-        let leader = cluster.leader().await;
-        for member in &cluster.members {
-            let Ok(status) = status(&member.endpoint()).await else { return false };
-            headers.push(status.header.expect("every response has a header"));
-        }
-        let chosen = &headers[index];
-        if leader != index {
-            let request = pb::MoveLeaderRequest { target_id: chosen.member_id };
-            // An election may come first. The next round sees the result in either case.
-            Client::new(&cluster.members[leader].endpoint()).maintenance.move_leader(request).await.ok();
-            return false;
-        }
-        if began.0 != chosen.raft_term {
-            began = (chosen.raft_term, chosen.revision);
-        }
-        headers.iter().all(|header| header.revision >= began.1 + REVISIONS)
-    })
-    .await;
+    let members = &run.cluster.members;
+    let header = async |member: &Server| {
+        status(&member.endpoint()).await.expect("it is ready").header.expect("every response has a header")
+    };
+    let request = pb::MoveLeaderRequest { target_id: header(&members[index]).await.member_id };
+    let mut leader = Client::new(&members[run.cluster.leader().await].endpoint());
+    leader.maintenance.move_leader(request).await.expect("it leads");
+    let goal = header(&members[index]).await.revision + REVISIONS;
+    for member in members {
+        until("clients write under the chosen leader", async || header(member).await.revision >= goal).await;
+    }
+    assert_eq!(run.cluster.leader().await, index);
 }
 
 /// Runs a command as `user`, whose password is its name. Returns whether it succeeded, and its output.
 fn ctl_as(user: &str, member: &Server, command: &str) -> (bool, String) {
-    let line = format!("--user={user}:{user} --dial-timeout=60s --command-timeout=60s {command}");
+    let line = format!("--user={user}:{user} {command}");
     run_ctl(&built("holdfastctl"), member, &line.split(' ').collect::<Vec<_>>())
 }
 
@@ -159,9 +127,7 @@ fn add_user(user: &str, member: &Server) -> String {
 /// The clients of ring 3 have no passwords and only short leases, so this test has a cluster of its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
-    // Leaders hand over before they stop, and the long timeout prevents other elections.
-    let flags = ["--bcrypt-cost=4", "--election-timeout=5000"];
-    let mut cluster = ProcessCluster::start(earlier(), 3, &flags);
+    let mut cluster = ProcessCluster::start(earlier(), 3, &["--bcrypt-cost=4"]);
     let mut ids = Vec::new();
     for member in &cluster.members {
         let status = status(&member.endpoint()).await.expect("the member is ready");
@@ -178,14 +144,9 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
             member.set_program(program.clone());
             member.spawn();
             member.wait_ready();
+            cluster.leader().await;
             let id = format!("{id:x}");
-            cluster.ctl_text(&[
-                "--user=root:root",
-                "--dial-timeout=60s",
-                "--command-timeout=60s",
-                "move-leader",
-                &id,
-            ]);
+            cluster.ctl_text(&["--user=root:root", "move-leader", &id]);
             let user = format!("user{}", users.len());
             let lease = add_user(&user, &cluster.members[index]);
             users.push((user, lease));

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_tests::client::Client;
-use holdfast_tests::wait::{until};
-use holdfast_tests::process::{Schemes};
+use holdfast_tests::process::Schemes;
 use holdfast_tests::proxy_process::ProxyProcess;
+use holdfast_tests::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

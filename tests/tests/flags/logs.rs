@@ -3,7 +3,7 @@
 use std::fs;
 
 use holdfast_tests::client::Client;
-use holdfast_tests::wait::{until};
+use holdfast_tests::wait::until;
 
 use super::setup::{Site, until_logged};
 

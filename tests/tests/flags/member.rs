@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::wait::{until};
 use holdfast_tests::process::{Program, Schemes, Server, free_port, http_get};
+use holdfast_tests::wait::until;
 use holdfast_tests::watch_stream::WatchStream;
 
 use super::holdfast;

@@ -6,9 +6,9 @@ use futures_util::FutureExt;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tls::{Settings, Version};
 use holdfast_tests::client::Client;
-use holdfast_tests::wait::{until};
 use holdfast_tests::process::{Server, free_port, http_get};
 use holdfast_tests::proxy_process::{ProxyProcess, free_address};
+use holdfast_tests::wait::until;
 use holdfast_tests::watch_stream::WatchStream;
 use tonic::Code;
 

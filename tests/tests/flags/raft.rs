@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
-use holdfast_tests::wait::{until};
 use holdfast_tests::process::{Program, Schemes, Server, free_port, http_get};
+use holdfast_tests::wait::until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::setup::{Site, until_logged};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use holdfast_net::tls::certificate::Certificate;
 use holdfast_net::tls::{Connector, Settings, Socket, files};
-use holdfast_tests::wait::{until};
-use holdfast_tests::process::{Program, Schemes, Server};
 use holdfast_tests::dns;
 use holdfast_tests::pki::{Authority, Pair};
+use holdfast_tests::process::{Program, Schemes, Server};
+use holdfast_tests::wait::until;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -23,19 +23,6 @@ fn sole_member(scratch: &Path) -> Server {
     server
 }
 
-/// The socket of a service manager with its value of `NOTIFY_SOCKET`. On Linux, the name is an abstract one.
-fn bind_manager(scratch: &Path) -> (UnixDatagram, String) {
-    let name = scratch.join("notify").to_string_lossy().into_owned();
-    #[cfg(target_os = "linux")]
-    let (address, name) = {
-        use std::os::linux::net::SocketAddrExt;
-        (SocketAddr::from_abstract_name(&name), format!("@{name}"))
-    };
-    #[cfg(not(target_os = "linux"))]
-    let address = SocketAddr::from_pathname(&name);
-    (UnixDatagram::bind_addr(&address.expect("a short name")).expect("the name is unused"), name)
-}
-
 /// Reads messages up to the first that has this line.
 fn read_until(manager: &UnixDatagram, line: &str) {
     let mut message = [0; 4096];
@@ -53,10 +40,11 @@ fn service_manager_is_notified_of_start_health_and_stop() {
         return;
     }
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (manager, name) = bind_manager(scratch.path());
+    let socket = scratch.path().join("notify");
+    let manager = UnixDatagram::bind(&socket).expect("scratch is writable");
     manager.set_read_timeout(Some(WITHIN)).expect("a time above 0");
     let mut server = sole_member(scratch.path());
-    server.set_variable("NOTIFY_SOCKET", &name);
+    server.set_variable("NOTIFY_SOCKET", &socket.to_string_lossy());
     server.set_variable("WATCHDOG_USEC", "200000");
     server.spawn();
     read_until(&manager, "READY=1");
