@@ -302,7 +302,8 @@ impl Server {
 
     fn is_healthy(&self) -> bool {
         if self.schemes.client == "https" {
-            return self.log().matches("ready to serve client requests").count() >= self.runs;
+            // etcd reports that it is ready before it has read its certificates, which a test may be about to replace.
+            return self.log().matches("serving client traffic securely").count() >= self.runs;
         }
         http_get(self.client_port, "/health").is_some_and(|body| body.contains("\"health\":\"true\""))
     }
