@@ -15,7 +15,7 @@ use holdfast_tests::auth_script::{By, Call};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::etcd::all_programs;
-use holdfast_tests::process::{Program, Server};
+use holdfast_tests::process::{Program, Server, http_get};
 use holdfast_tests::script::Request as Keys;
 use holdfast_tests::transcript::{
     Transcript, allow, compact, get, give, grant, login, put, put_leased, role, txn, user,
@@ -245,6 +245,14 @@ async fn provoke_cluster_errors(program: Program, errors: &mut ReceivedErrors) {
     let mut follower = Client::new(&cluster.members[second].endpoint());
     errors.record(follower.maintenance.move_leader(pb::MoveLeaderRequest { target_id: target }).await);
     cluster.members[first].kill();
+    until("the leader has noticed the loss", async || {
+        let page = http_get(cluster.members[leader].client_port, "/metrics").expect("served");
+        page.lines()
+            .filter(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 1"))
+            .count()
+            == 1
+    })
+    .await;
     let mut client = Client::new(&cluster.members[leader].endpoint());
     let text =
         errors.record(client.cluster.member_add(member_add_request("http://127.0.0.1:1", false)).await);
