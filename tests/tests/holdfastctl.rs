@@ -16,7 +16,7 @@ use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::{etcdctl, real_etcd};
 use holdfast_tests::foreign::in_terminal;
 use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, send_signal};
-use holdfast_tests::wait::until;
+use holdfast_tests::wait::{block_until, until};
 
 /// Files whose output depends on etcd's storage, such as the size of its database.
 const ONLY_WITH_ETCD: &[&str] = &["sizes"];
@@ -329,9 +329,14 @@ fn wrong_port_or_scheme_is_reported() {
             "it is no port for clients, but one for members (--listen-peer-urls) or for metrics",
         ),
     ] {
-        let get = holdfastctl(&endpoint, &["get", "k", "--command-timeout=300ms"]).output();
-        let (_, stderr) = describe(&get.expect("it can be started"));
-        assert!(stderr.ends_with(&format!(": {endpoint}: {cause}\n")), "{stderr}");
+        // The command ends only by a timeout. If that comes before the server's first response, no cause is known.
+        block_until(cause, || {
+            let get = holdfastctl(&endpoint, &["get", "k", "--command-timeout=300ms"]).output();
+            let (_, stderr) = describe(&get.expect("it can be started"));
+            let has_cause = stderr.ends_with(&format!(": {endpoint}: {cause}\n"));
+            assert!(has_cause || stderr.contains("Error: context deadline exceeded"), "{stderr}");
+            has_cause
+        });
     }
 }
 

@@ -9,7 +9,7 @@ use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
-use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::process::{Program, Server, built, ctl_command, http_get, run_ctl};
 use holdfast_tests::wait::block_until;
 
 fn describe(ctl: &Path, server: &Server, args: &[&str]) -> String {
@@ -146,7 +146,14 @@ async fn abandoned_action_is_recorded_and_can_be_read_without_a_quorum() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 2, &[]);
     cluster.members[1].kill();
     let survivor = &cluster.members[0];
-    assert!(!run_ctl(&ctl, survivor, &["--command-timeout=3s", "role", "add", "hidden"]).0);
+    let mut client = ctl_command(&ctl, &survivor.endpoint());
+    let mut client = client.args(["role", "add", "hidden"]).spawn().expect("the tool was built");
+    block_until("the request has arrived", || {
+        let metrics = http_get(survivor.client_port, "/metrics").expect("it serves");
+        metrics.contains("\netcd_server_proposals_pending 1\n")
+    });
+    client.kill().expect("it is a child process");
+    client.wait().expect("it is a child process");
     block_until("the request is recorded", || describe(&ctl, survivor, &["journal"]).contains(", RoleAdd, "));
 }
 
