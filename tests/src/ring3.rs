@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use crate::cluster::{ProcessCluster, STEADY, status};
 use crate::links::{LinkState, Links};
 use crate::process::{Program, Schemes};
-use crate::wait::until;
+use crate::wait::{WITHIN, until};
 
 /// Short election timeouts, which make runs fast. The clients of a run expect elections at any time.
 const QUICK: &[&str] = &["--heartbeat-interval", "50", "--election-timeout", "500"];
@@ -134,10 +134,17 @@ impl Run {
         run
     }
 
+    /// The settings of a client that succeeds however slow the machine is. The others time out early, so that they
+    /// send many requests during a fault.
+    fn patient(&self) -> Shared {
+        Shared { timeout: WITHIN / 4, ..self.shared.clone() }
+    }
+
     /// Starts clients and watchers, in random numbers.
     fn start_clients(&mut self) {
         for number in 0..self.rng.between(3, 6) {
-            let client = Client::new(number, self.seed, self.shared.clone(), &self.served);
+            let shared = if number == 0 { self.patient() } else { self.shared.clone() };
+            let client = Client::new(number, self.seed, shared, &self.served);
             let is_over = Arc::clone(&self.is_over);
             self.clients.push(tokio::spawn(client.run(move || !is_over.load(Ordering::Relaxed))));
         }
