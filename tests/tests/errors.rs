@@ -15,7 +15,8 @@ use holdfast_tests::auth_script::{By, Call};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::etcd::all_programs;
-use holdfast_tests::process::{Program, Server, http_get};
+use holdfast_tests::http::send;
+use holdfast_tests::process::{Program, Server};
 use holdfast_tests::script::Request as Keys;
 use holdfast_tests::transcript::{
     Transcript, allow, compact, get, give, grant, login, put, put_leased, role, txn, user,
@@ -246,7 +247,7 @@ async fn provoke_cluster_errors(program: Program, errors: &mut ReceivedErrors) {
     errors.record(follower.maintenance.move_leader(pb::MoveLeaderRequest { target_id: target }).await);
     cluster.members[first].kill();
     until("the leader has noticed the loss", async || {
-        let page = http_get(cluster.members[leader].client_port, "/metrics").expect("served");
+        let page = send(cluster.members[leader].client_port, "GET", "/metrics", &[], "").await.text().await;
         page.lines()
             .filter(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 1"))
             .count()
