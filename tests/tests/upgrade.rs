@@ -144,7 +144,6 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
             member.set_program(program.clone());
             member.spawn();
             member.wait_ready();
-            cluster.leader().await;
             let id = format!("{id:x}");
             cluster.ctl_text(&["--user=root:root", "move-leader", &id]);
             let user = format!("user{}", users.len());
