@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use holdfast_tests::client::Client;
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, built, clear_settings};
 use holdfast_tests::wait::until;
 
 mod discovery;
@@ -100,9 +100,7 @@ async fn memory_is_locked_or_the_start_refused() {
 /// Runs `holdfast` without the environment variables that it reads.
 fn holdfast(directory: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
     let mut command = Command::new(built("holdfast"));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD")) {
-        command.env_remove(name);
-    }
+    clear_settings(&mut command);
     let output = command.args(arguments).current_dir(directory).stdin(Stdio::null()).output();
     let output = output.expect("it can be started");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
