@@ -205,17 +205,19 @@ async fn the_largest_requests_that_etcd_accepts_are_accepted() {
         let puts: Vec<_> = (1..=128).map(|key| format!(r#"{{"request_put":{}}}"#, put(key, value))).collect();
         format!(r#"{{"success":[{}]}}"#, puts.join(","))
     };
-    // With a key of four bytes, a command is 28 bytes longer than its value.
+    // With a key of four bytes, etcd's command is 18 bytes longer than the value and the id of the request together.
+    // That id takes six to ten bytes, depending on the id of the member, and so on its port.
     for (path, body, status) in [
         ("/v3/kv/put", put(4, REQUEST_BYTES_MAX - 28), 200),
         ("/v3/kv/put", put(REQUEST_BYTES_MAX - 28, 4), 200),
         ("/v3/kv/txn", txn(12_200), 200),
-        ("/v3/kv/put", put(4, REQUEST_BYTES_MAX - 26), 400),
+        ("/v3/kv/put", put(4, REQUEST_BYTES_MAX - 23), 400),
         ("/v3/kv/txn", txn(12_288), 400),
     ] {
         for server in &pair.servers {
             let response = send(server.client_port, "POST", path, &[], &body).await;
-            assert_eq!(response.status, status, "{path} with {} bytes of JSON", body.len());
+            let name = server.program().name();
+            assert_eq!(response.status, status, "{name}: {path} with {} bytes of JSON", body.len());
         }
     }
 }
