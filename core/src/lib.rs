@@ -45,3 +45,4 @@ pub mod txn;
 pub mod url;
 pub mod wal;
 pub mod watch;
+mod work;

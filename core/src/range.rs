@@ -1,14 +1,14 @@
 //! Executes a RangeRequest at a fixed revision, in slices of work.
 //!
 //! Cost: a page of N keys takes one descent of the index, N copies of a key and its value, and a count in O(log keys).
-//! To sort a million keys, runs of 4,096 are sorted while they are read, and merged at the end.
+//! Another order than that of the keys reads the whole range, and keeps the best N keys in a heap.
 
 mod filter;
 mod sort;
 
 use std::ops::ControlFlow;
 
-use crate::base::{KeyRange, KeyValue};
+use crate::base::KeyRange;
 use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
 use crate::request::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::status::Status;
@@ -125,6 +125,11 @@ impl RangeRun {
         self.revision
     }
 
+    /// The memory of the keys in the response so far.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.sorter.held_bytes()
+    }
+
     /// Continues for about `work` keys. Returns the response when it is complete; the caller fills in the header.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<RangeResponse> {
         if self.phase == Phase::Fetch {
@@ -151,13 +156,13 @@ impl RangeRun {
                     *matched += 1;
                     sorter.push(projection.of(record));
                 }
-                if *fetched == *fetch_max || sorter.is_run_full() {
+                if *fetched == *fetch_max || sorter.is_slow() {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())
                 }
             });
-            self.sorter.close_full_run(work);
+            self.sorter.spend_comparisons(work);
             if rest.is_none() {
                 self.count = i64::try_from(self.fetched).expect("keys fit into memory");
                 self.phase = Phase::Sort;
@@ -186,10 +191,10 @@ impl RangeRun {
 }
 
 impl Projection {
-    fn of(self, record: RecordRef) -> KeyValue {
+    fn of(self, record: RecordRef) -> RecordRef {
         match self {
-            Projection::Whole | Projection::KeyByValue => record.to_kv(),
-            Projection::Key => RecordRef { value: ValueRef::EMPTY, ..record }.to_kv(),
+            Projection::Whole | Projection::KeyByValue => record,
+            Projection::Key => RecordRef { value: ValueRef::EMPTY, ..record },
         }
     }
 }

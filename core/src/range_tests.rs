@@ -1,6 +1,7 @@
 //! Ranges, with one test for each rule. A name like `q01_...` contains the number of a rule in docs/quirks.md.
 
 use super::*;
+use crate::base::KeyValue;
 use crate::base::LeaseId;
 use crate::kv_fixture::{Kv, bytes, keys, put_of, range_of, text};
 use crate::request::PutRequest;
@@ -303,4 +304,54 @@ fn step_without_work_does_nothing() {
         }
         assert!(run.step(&kv.mvcc, &mut 100).is_some());
     }
+}
+
+/// A store with 64 equal values of 64 KiB.
+fn long_values() -> Kv {
+    let mut kv = Kv::new();
+    let value = "v".repeat(64 << 10);
+    for n in 0..64 {
+        kv.put(&format!("{n:02}"), &value);
+    }
+    kv
+}
+
+/// The number of slices of 128 units until `step` returns true.
+fn slices_of(mut step: impl FnMut(&mut u32) -> bool) -> usize {
+    1 + std::iter::repeat_with(|| step(&mut 128)).take_while(|is_done| !is_done).count()
+}
+
+#[test]
+fn long_values_count_as_work() {
+    let kv = long_values();
+    let slices_of_range = |request| {
+        let mut run = RangeRun::new(&request, kv.mvcc.revision());
+        slices_of(|work| run.step(&kv.mvcc, work).is_some())
+    };
+    let all = range_of("0", "\0");
+    assert_eq!(slices_of_range(all.clone()), 32);
+    assert_eq!(slices_of_range(RangeRequest { count_only: true, ..all.clone() }), 1);
+    let by_value = RangeRequest { sort_order: SortOrder::Ascend, sort_target: SortTarget::Value, ..all };
+    assert!(slices_of_range(by_value) >= 128, "each key enters and leaves the heap in a slice of its own");
+    let mut hash = crate::mvcc::HashRun::new(kv.mvcc.revision(), -1);
+    assert_eq!(slices_of(|work| hash.step(&kv.mvcc, work).is_some()), 32);
+}
+
+#[test]
+fn sort_keeps_no_more_keys_than_its_limit() {
+    let kv = long_values();
+    let newest = RangeRequest {
+        sort_order: SortOrder::Descend,
+        sort_target: SortTarget::Mod,
+        limit: 2,
+        ..range_of("0", "\0")
+    };
+    let mut run = RangeRun::new(&newest, kv.mvcc.revision());
+    let response = loop {
+        assert!(run.held_bytes() < 3 * (64 << 10), "{} bytes", run.held_bytes());
+        if let Some(response) = run.step(&kv.mvcc, &mut 1) {
+            break response;
+        }
+    };
+    assert_eq!(keys(&response), ["63", "62"]);
 }

@@ -40,7 +40,7 @@ impl CompactionHashes {
         self.run.is_some()
     }
 
-    /// Continues, and returns the hash when it is complete. `work`: one unit for each record.
+    /// Continues, and returns the hash when it is complete.
     pub fn step(&mut self, kv: &Mvcc, work: &mut u32) -> Option<CompactionHash> {
         let (mut computed, run) = self.run.as_mut().map(|(computed, run)| (*computed, run))?;
         computed.hash = run.step(kv, work)?;

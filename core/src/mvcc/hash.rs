@@ -2,6 +2,7 @@
 
 use super::Mvcc;
 use super::record::{RecordRef, Rev};
+use crate::work::spend_bytes;
 
 /// Computes the hash of all changes up to a revision, in slices.
 ///
@@ -31,7 +32,7 @@ impl HashRun {
         HashRun { revision: rev, compact_revision: compact, next: Rev::default(), crc: 0 }
     }
 
-    /// Continues, and returns the hash when it is complete. `work`: one unit for each record.
+    /// Continues, and returns the hash when it is complete. `work`: one unit for each record, and more for long ones.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<u32> {
         let is_clean = mvcc.is_compacted_at(self.compact_revision);
         for record in mvcc.history(self.next.main, self.next.sub) {
@@ -44,6 +45,7 @@ impl HashRun {
             }
             *work -= 1;
             if mvcc.is_kept(&record, self.compact_revision, is_clean) {
+                spend_bytes(work, record.bytes());
                 self.crc = crc_of(&record, self.crc);
             }
         }

@@ -35,6 +35,7 @@ mod mvcc_tests;
 use std::ops::ControlFlow;
 
 use crate::base::{Key, KeyRange, LeaseId};
+use crate::work::spend_bytes;
 use changes::Change;
 use compaction::Compaction;
 pub use compaction_hashes::{CompactionHash, CompactionHashes};
@@ -168,8 +169,8 @@ impl Mvcc {
     }
 
     /// Visits the keys of `range` that exist at revision `rev`, in order, from `from` on. Returns `None` at the end of
-    /// the range; `Some` if `visit` has stopped the scan or `work` (one unit for each visited key or subtree) is used
-    /// up.
+    /// the range; `Some` if `visit` has stopped the scan or `work` is used up: one unit for each visited key
+    /// or subtree, and more for long keys and values.
     pub fn scan(
         &self,
         range: &KeyRange,
@@ -187,6 +188,7 @@ impl Mvcc {
                 let WalkItem::Key(changes) = item else { continue };
                 let Some(change) = changes.live_at(rev) else { continue };
                 let record = self.record(change);
+                spend_bytes(work, record.bytes());
                 if visit(record).is_break() {
                     return Some(Resume { key: Key::from(record.key), after: true });
                 }

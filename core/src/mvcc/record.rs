@@ -79,6 +79,11 @@ impl<'a> RecordRef<'a> {
         self.version == 0
     }
 
+    /// The length of its key and its value.
+    pub(crate) fn bytes(&self) -> u64 {
+        (self.key.len() + self.value.len()) as u64
+    }
+
     /// The key as clients see it. A tombstone has only its key and `mod_revision`.
     pub fn to_kv(self) -> KeyValue {
         KeyValue {

@@ -1,14 +1,18 @@
-//! Sorts the result of a range in slices: sorted runs while the keys are read, then one merge.
+//! Collects the keys of a range, and sorts them in slices.
 
-use std::cmp::{Ordering, Reverse};
-use std::collections::BinaryHeap;
-use std::vec::IntoIter;
+use std::cmp::Ordering;
+use std::collections::{BinaryHeap, VecDeque};
 
 use crate::base::{KeyValue, Value};
+use crate::mvcc::{RecordRef, ValueRef};
 use crate::request::{RangeRequest, SortOrder, SortTarget};
+use crate::work::{is_long, spend_bytes};
 
-/// Keys sorted at a time. This is the longest uninterrupted work in the core, about 0.5 ms.
-const RUN_KEYS: usize = 4096;
+/// The memory of a key in a response besides its bytes: a `KeyValue`, and the counters of its shared key.
+const KV_OVERHEAD_BYTES: u64 = size_of::<KeyValue>() as u64 + 16;
+
+/// The work to take a key from the heap. It is mostly waiting for memory.
+const POP_WORK: u32 = 4;
 
 /// The order of a response. Ties are in key order; etcd leaves their order open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,162 +29,145 @@ impl Order {
         (!is_natural).then_some(Order { target: request.sort_target, descends })
     }
 
-    fn compare(self, a: &KeyValue, b: &KeyValue) -> Ordering {
+    fn compare(self, a: &RecordRef, b: &RecordRef) -> Ordering {
         let by_target = match self.target {
-            SortTarget::Key | SortTarget::Unknown(_) => a.key.cmp(&b.key),
+            SortTarget::Key | SortTarget::Unknown(_) => a.key.cmp(b.key),
             SortTarget::Version => a.version.cmp(&b.version),
-            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-            SortTarget::Value => a.value.cmp(&b.value),
+            SortTarget::Create => a.create.cmp(&b.create),
+            SortTarget::Mod => a.main.cmp(&b.main),
+            SortTarget::Value => a.value.as_slice().cmp(b.value.as_slice()),
         };
         let by_target = if self.descends { by_target.reverse() } else { by_target };
-        by_target.then_with(|| a.key.cmp(&b.key))
+        by_target.then_with(|| a.key.cmp(b.key))
+    }
+
+    /// The most bytes of a record that a comparison reads.
+    fn compared_bytes(self, record: &RecordRef) -> u64 {
+        if self.target == SortTarget::Value { record.bytes() } else { record.key.len() as u64 }
     }
 }
 
-/// Takes keys in ascending order, and returns the first `limit` in another order.
-/// Memory: a sorted run keeps at most `limit` keys. If the limit is not larger than a run, there are at most two runs.
+/// Takes keys in ascending order, and returns the first `limit` in another order. It never keeps more than these.
 #[derive(Debug)]
 pub(super) struct Sorter {
     order: Option<Order>,
     limit: usize,
     /// Values are only used for sorting, and removed from the response.
     drops_values: bool,
-    /// The run being filled. Without an order, the response itself.
-    run: Vec<KeyValue>,
-    /// Full runs, sorted.
-    runs: Vec<Vec<KeyValue>>,
-    merge: Option<Merge>,
+    /// The keys that are still to be sorted. The one that comes last in the response is at the top.
+    heap: BinaryHeap<Ranked>,
+    /// The response. Without an order it grows at its end, otherwise at its start.
+    sorted: VecDeque<KeyValue>,
+    /// The memory of the keys in both.
+    held_bytes: u64,
+    /// The most bytes that one comparison reads. Any operation on the heap may compare the longest keys.
+    compared_bytes_max: u64,
 }
 
 impl Sorter {
     /// `drops_values`: values are only used for sorting, and removed from the response.
     pub fn new(order: Option<Order>, limit: u64, drops_values: bool) -> Sorter {
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        Sorter { order, limit, drops_values, run: Vec::new(), runs: Vec::new(), merge: None }
-    }
-
-    pub fn push(&mut self, kv: KeyValue) {
-        // In key order, keys after the limit only matter for the count.
-        if self.order.is_some() || self.run.len() < self.limit {
-            self.run.push(kv);
+        Sorter {
+            order,
+            limit: usize::try_from(limit).unwrap_or(usize::MAX),
+            drops_values,
+            heap: BinaryHeap::new(),
+            sorted: VecDeque::new(),
+            held_bytes: 0,
+            compared_bytes_max: 0,
         }
     }
 
-    /// Whether `close_full_run` has to be called before the next `push`.
-    pub fn is_run_full(&self) -> bool {
-        self.order.is_some() && self.run.len() >= self.carried_max() + RUN_KEYS
-    }
-
-    /// Sorts the current run if it is full.
-    pub fn close_full_run(&mut self, work: &mut u32) {
-        if self.is_run_full() {
-            self.close_run(work);
-            if self.carried_max() == 0 {
-                self.runs.push(std::mem::take(&mut self.run));
+    /// Adds a key, unless `limit` others come before it.
+    pub fn push(&mut self, record: RecordRef) {
+        let Some(order) = self.order else {
+            if self.sorted.len() < self.limit {
+                self.held_bytes += KV_OVERHEAD_BYTES + record.bytes();
+                self.sorted.push_back(record.to_kv());
             }
+            return;
+        };
+        self.compared_bytes_max = self.compared_bytes_max.max(order.compared_bytes(&record));
+        if self.heap.len() < self.limit {
+            self.held_bytes += KV_OVERHEAD_BYTES + record.bytes();
+            return self.heap.push(Ranked { order, kv: record.to_kv() });
         }
+        let mut last = self.heap.peek_mut().expect("a limit is at least 1");
+        if order.compare(&record, &last.record()).is_lt() {
+            self.held_bytes = self.held_bytes - last.record().bytes() + record.bytes();
+            last.kv = record.to_kv();
+        }
+    }
+
+    /// Whether comparisons are so long that each `push` has to be followed by `spend_comparisons`.
+    pub fn is_slow(&self) -> bool {
+        is_long(self.compared_bytes_max)
+    }
+
+    /// Subtracts the comparisons of one operation on the heap from `work`.
+    pub fn spend_comparisons(&self, work: &mut u32) {
+        let height = usize::BITS - self.heap.len().leading_zeros();
+        if self.is_slow() {
+            spend_bytes(work, self.compared_bytes_max * u64::from(height));
+        }
+    }
+
+    pub fn held_bytes(&self) -> u64 {
+        self.held_bytes
     }
 
     /// Continues after the last `push`, until it returns the sorted response.
     pub fn step(&mut self, work: &mut u32) -> Option<Vec<KeyValue>> {
-        let Some(order) = self.order else { return Some(std::mem::take(&mut self.run)) };
-        if self.merge.is_none() {
+        // A deque without spare room ends up starting at its allocation, so it becomes a vector without a copy.
+        self.sorted.reserve_exact(self.heap.len());
+        while !self.heap.is_empty() {
             if *work == 0 {
                 return None;
             }
-            self.close_run(work);
-            if self.runs.is_empty() {
-                let mut run = std::mem::take(&mut self.run);
-                run.iter_mut().filter(|_| self.drops_values).for_each(drop_value);
-                return Some(run);
+            *work = work.saturating_sub(POP_WORK);
+            self.spend_comparisons(work);
+            let mut kv = self.heap.pop()?.kv;
+            if self.drops_values {
+                self.held_bytes -= kv.value.len() as u64;
+                kv.value = Value::new();
             }
-            self.runs.push(std::mem::take(&mut self.run));
-            self.merge = Some(Merge::new(order, std::mem::take(&mut self.runs), self.limit));
+            self.sorted.push_front(kv);
         }
-        self.merge.as_mut()?.step(self.drops_values, work)
-    }
-
-    /// Keys of a sorted run that are kept and sorted again with the next ones. 0: runs are merged instead.
-    fn carried_max(&self) -> usize {
-        if self.limit <= RUN_KEYS { self.limit } else { 0 }
-    }
-
-    fn close_run(&mut self, work: &mut u32) {
-        let Some(order) = self.order else { return };
-        *work = work.saturating_sub(u32::try_from(self.run.len()).unwrap_or(u32::MAX));
-        self.run.sort_unstable_by(|a, b| order.compare(a, b));
-        self.run.truncate(self.limit);
+        Some(std::mem::take(&mut self.sorted).into())
     }
 }
 
-/// Merges sorted runs.
+/// A key that is ordered as in the response.
 #[derive(Debug)]
-struct Merge {
+struct Ranked {
     order: Order,
-    runs: Vec<IntoIter<KeyValue>>,
-    /// The first key of each run that is not empty.
-    heads: BinaryHeap<Reverse<Head>>,
-    merged: Vec<KeyValue>,
-    limit: usize,
-}
-
-impl Merge {
-    fn new(order: Order, runs: Vec<Vec<KeyValue>>, limit: usize) -> Merge {
-        let keys: usize = runs.iter().map(Vec::len).sum();
-        let mut runs: Vec<IntoIter<KeyValue>> = runs.into_iter().map(Vec::into_iter).collect();
-        let first = |(run, kvs): (usize, &mut IntoIter<KeyValue>)| {
-            kvs.next().map(|kv| Reverse(Head { order, run, kv }))
-        };
-        let heads = runs.iter_mut().enumerate().filter_map(first).collect();
-        let limit = limit.min(keys);
-        Merge { order, runs, heads, merged: Vec::with_capacity(limit), limit }
-    }
-
-    fn step(&mut self, drops_values: bool, work: &mut u32) -> Option<Vec<KeyValue>> {
-        while self.merged.len() < self.limit {
-            *work = work.checked_sub(1)?;
-            let Reverse(mut head) = self.heads.pop().expect("there are more keys until the limit is reached");
-            if let Some(kv) = self.runs[head.run].next() {
-                self.heads.push(Reverse(Head { order: self.order, run: head.run, kv }));
-            }
-            if drops_values {
-                drop_value(&mut head.kv);
-            }
-            self.merged.push(head.kv);
-        }
-        Some(std::mem::take(&mut self.merged))
-    }
-}
-
-fn drop_value(kv: &mut KeyValue) {
-    kv.value = Value::new();
-}
-
-/// The next key of a run.
-#[derive(Debug)]
-struct Head {
-    order: Order,
-    run: usize,
     kv: KeyValue,
 }
 
-impl Ord for Head {
-    fn cmp(&self, other: &Head) -> Ordering {
-        self.order.compare(&self.kv, &other.kv)
+impl Ranked {
+    fn record(&self) -> RecordRef<'_> {
+        let KeyValue { key, value, create_revision: create, mod_revision: main, version, lease } = &self.kv;
+        let value = ValueRef::Shared(value);
+        RecordRef { main: *main, sub: 0, key, value, create: *create, version: *version, lease: *lease }
     }
 }
 
-impl PartialOrd for Head {
-    fn partial_cmp(&self, other: &Head) -> Option<Ordering> {
+impl Ord for Ranked {
+    fn cmp(&self, other: &Ranked) -> Ordering {
+        self.order.compare(&self.record(), &other.record())
+    }
+}
+
+impl PartialOrd for Ranked {
+    fn partial_cmp(&self, other: &Ranked) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Head {
-    fn eq(&self, other: &Head) -> bool {
+impl PartialEq for Ranked {
+    fn eq(&self, other: &Ranked) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Head {}
+impl Eq for Ranked {}

@@ -8,6 +8,7 @@ use crate::lease::Leases;
 use crate::mvcc::Mvcc;
 use crate::range::RangeRun;
 use crate::request::{RangeRequest, ResponseOp, TxnResponse};
+use crate::work::spend_bytes;
 
 /// A plan that is being executed in the open revision.
 #[derive(Debug)]
@@ -57,7 +58,12 @@ impl Executor {
             match self.steps.next()? {
                 TxnStep::Enter { succeeded } => self.responses.enter(succeeded),
                 TxnStep::Leave => self.responses.leave(),
-                TxnStep::Put(put) => self.responses.add(ResponseOp::Put(put_key(mvcc, leases, &put))),
+                TxnStep::Put(put) => {
+                    let before_bytes = mvcc.bytes();
+                    self.responses.add(ResponseOp::Put(put_key(mvcc, leases, &put)));
+                    // With `ignore_value`, a put copies more than its request contains.
+                    spend_bytes(work, mvcc.bytes().saturating_sub(before_bytes));
+                }
                 TxnStep::DeleteRange(delete) => {
                     self.current = Some(Current::DeleteRange(DeleteRun::new(delete)));
                 }
