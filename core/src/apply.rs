@@ -21,7 +21,7 @@ use crate::raft::{Committed, Payload};
 use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::status::Status;
-use crate::txn::{GRANT_COST_BYTES, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
+use crate::txn::{GRANT_COST_BYTES, Ranges, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
 
 /// An entry that has been applied completely.
 #[derive(Debug)]
@@ -93,6 +93,8 @@ pub struct Applier {
     /// The size that a quota must allow for the last entry: that of the data before it, plus its cost. 0: it needs no
     /// space.
     needed_bytes: u64,
+    /// The ranges that the response to the last write lacks. `None`: responses are complete.
+    unread: Option<Ranges>,
 }
 
 struct Current {
@@ -111,7 +113,18 @@ enum Run {
 impl Applier {
     /// `version_max`: the newest supported state version.
     pub fn new(version_max: u32) -> Applier {
-        Applier { version_max, current: None, needed_bytes: 0 }
+        Applier { version_max, current: None, needed_bytes: 0, unread: None }
+    }
+
+    /// Like `new`, but responses lack the keys of ranges and the previous keys of deletions. To read them can take any
+    /// amount of time and memory, and does not change the state.
+    pub fn without_ranges(version_max: u32) -> Applier {
+        Applier { unread: Some(Ranges::default()), ..Applier::new(version_max) }
+    }
+
+    /// Takes the ranges that the response to the last entry lacks. It must be called after each entry.
+    pub(crate) fn take_ranges(&mut self) -> Ranges {
+        self.unread.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Drops an unfinished entry, because the state was replaced.
@@ -150,7 +163,7 @@ impl Applier {
         }
         let current = self.current.as_mut().expect("started above");
         let done = match &mut current.run {
-            Run::Write(run) => run.step(&mut state.kv, &mut state.leases, work).map(|r| (r, Change::None)),
+            Run::Write(run) => write(run, state, &mut self.unread, work).map(|result| (result, Change::None)),
             Run::Revoke(lease, run) => {
                 let lease = *lease;
                 run.step(&mut state.kv, &mut state.leases, work).map(|_| {
@@ -223,6 +236,21 @@ impl Applier {
         self.current = Some(Current { index, term, id, run });
         Ok(None)
     }
+}
+
+/// Continues a write. If there is a place for `unread` ranges, they are stored there instead of being read.
+fn write(
+    run: &mut TxnRun,
+    state: &mut State,
+    unread: &mut Option<Ranges>,
+    work: &mut u32,
+) -> Option<Result<Response, Status>> {
+    let Some(unread) = unread else { return run.step(&mut state.kv, &mut state.leases, work) };
+    let written = run.write(&mut state.kv, &mut state.leases, work)?;
+    Some(written.map(|(outline, ranges)| {
+        *unread = ranges;
+        outline
+    }))
 }
 
 /// The cost of an action for the quota, in bytes. 0: it needs no space.

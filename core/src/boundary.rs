@@ -39,6 +39,7 @@ pub enum Input {
     Client { waiter: WaiterId, credentials: Credentials, request: Request },
     /// The client no longer waits for a reply, for instance because it disconnected. A reply may still be returned;
     /// ignore it. A write may still take effect, but the node does not propose it again after a change of leader.
+    /// After the reply, this frees the memory that `Node::limit_response_memory` has counted for it.
     Abandon { waiter: WaiterId },
     /// An operation of a client on its watch stream. The first operation with a new `stream` opens it.
     Stream { stream: StreamId, op: StreamOp },

@@ -3,7 +3,7 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use crate::base::{Instant, LogIndex, MemberId};
+use crate::base::{Instant, LogIndex, MemberId, WaiterId};
 use crate::boundary::{Effect, Effects, Input};
 use crate::peer::PeerMessage;
 use crate::raft::Consensus;
@@ -165,6 +165,9 @@ impl Node {
             Input::Client { waiter, credentials, request } => {
                 self.on_client(turn, waiter, &credentials, request);
             }
+            Input::Abandon { waiter } if self.holds_response(waiter) => {
+                self.requests.reads.jobs.release(waiter)
+            }
             Input::Abandon { waiter } => turn.abandoned.push(waiter),
             Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
             Input::PasswordHashed { job, hash } => {
@@ -303,6 +306,20 @@ impl Node {
     /// This is not an `Input`, because a new variant would break programs that match all of them.
     pub fn report_damaged_checkpoint(&mut self, index: LogIndex) {
         self.checkpoint.on_damaged(index);
+    }
+
+    /// Sets the budget for the memory of large responses. Optional; call it once, before the first turn.
+    ///
+    /// A response for which `holds_response` is true after its turn counts against the budget until the program passes
+    /// `Input::Abandon` for its waiter. Requests without memory wait. If no memory is freed for as long as a request may
+    /// take, they fail with `read::READ_WITHOUT_MEMORY` or `read::WRITE_WITHOUT_MEMORY`.
+    pub fn limit_response_memory(&mut self, budget_bytes: u64) {
+        self.requests.reads.jobs.limit_memory(budget_bytes, self.config.request_timeout_ns());
+    }
+
+    /// Whether the reply to this waiter counts against the budget of `limit_response_memory`.
+    pub fn holds_response(&self, waiter: WaiterId) -> bool {
+        self.requests.reads.jobs.holds_response(waiter)
     }
 
     /// Identifies this run of the process in the ids of its proposals. Rises with each restart.

@@ -9,7 +9,7 @@ mod sort;
 use std::ops::ControlFlow;
 
 use crate::base::KeyRange;
-use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
+use crate::mvcc::{Mvcc, Point, RecordRef, Resume, ValueRef};
 use crate::request::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::status::Status;
 use filter::Filter;
@@ -54,7 +54,7 @@ impl RangeRequest {
 #[derive(Debug)]
 pub struct RangeRun {
     range: KeyRange,
-    revision: i64,
+    point: Point,
     /// Maximum number of keys in the response; `u64::MAX` without a limit.
     limit: u64,
     /// Maximum number of keys read from the store, before filtering and sorting.
@@ -94,6 +94,11 @@ enum Projection {
 impl RangeRun {
     /// Starts a range at `revision`, which `read_revision` has checked.
     pub fn new(request: &RangeRequest, revision: i64) -> RangeRun {
+        RangeRun::at(request, Point::after(revision))
+    }
+
+    /// Starts a range at a point that may be inside a revision.
+    pub(crate) fn at(request: &RangeRequest, point: Point) -> RangeRun {
         let limit = if request.limit <= 0 { u64::MAX } else { request.limit as u64 };
         // One key more than the limit is read, to find out whether there are more. With another order or with filters,
         // all keys have to be read first.
@@ -106,7 +111,7 @@ impl RangeRun {
         };
         RangeRun {
             range: KeyRange::new(request.key.clone(), request.range_end.clone()),
-            revision,
+            point,
             limit,
             fetch_max,
             filter: Filter::new(request),
@@ -122,7 +127,7 @@ impl RangeRun {
 
     /// The revision that is read.
     pub fn revision(&self) -> i64 {
-        self.revision
+        self.point.revision()
     }
 
     /// The memory of the keys in the response so far.
@@ -150,7 +155,7 @@ impl RangeRun {
                 return None;
             }
             let RangeRun { filter, projection, sorter, fetched, matched, fetch_max, .. } = self;
-            let rest = mvcc.scan(&self.range, self.revision, self.from.as_ref(), work, &mut |record| {
+            let rest = mvcc.scan_at(&self.range, self.point, self.from.as_ref(), work, &mut |record| {
                 *fetched += 1;
                 if filter.passes(&record) {
                     *matched += 1;
@@ -181,7 +186,7 @@ impl RangeRun {
         if *work == 0 {
             return None;
         }
-        self.from = mvcc.count(&self.range, self.revision, self.from.as_ref(), work, &mut self.count);
+        self.from = mvcc.count_at(&self.range, self.point, self.from.as_ref(), work, &mut self.count);
         if self.from.is_some() {
             return None;
         }

@@ -3,6 +3,7 @@
 //! Every write takes the same steps: decide which branches are executed (`plan`), check that all of their operations
 //! are possible (`precheck`), and execute them (`execute`). Compares and checks see the state before the write; each
 //! operation sees the results of earlier ones. After the checks nothing can fail, so a refused write changes nothing.
+//! Ranges are read afterwards, from the history (`response`).
 //!
 //! Source: etcd 3.7.4 server/etcdserver/txn/txn.go, put.go, delete.go.
 //! Cost of a plain put: two allocations here (plan and value), one look-up for the put itself, and another one only if
@@ -14,6 +15,7 @@ mod execute;
 mod plan;
 mod precheck;
 mod read;
+mod response;
 mod write;
 
 pub use class::{
@@ -21,11 +23,12 @@ pub use class::{
     txn_cost_bytes,
 };
 pub use read::ReadTxnRun;
+pub(crate) use response::Ranges;
 pub use write::{RevokeRun, complete_deletion};
 
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;
-use crate::request::{DeleteRangeRequest, PutRequest, Response, ResponseOp, TxnRequest};
+use crate::request::{DeleteRangeRequest, PutRequest, Response, TxnRequest};
 use crate::status::Status;
 use execute::Executor;
 use plan::{Planner, TxnStep};
@@ -45,6 +48,7 @@ enum Phase {
     Plan(Planner),
     Check(PlanChecker),
     Execute(Executor),
+    Respond(Response, Ranges),
     Done,
 }
 
@@ -71,6 +75,30 @@ impl TxnRun {
         leases: &mut Leases,
         work: &mut u32,
     ) -> Option<Result<Response, Status>> {
+        if !matches!(self.phase, Phase::Respond(..)) {
+            match self.write(mvcc, leases, work)? {
+                Ok((outline, ranges)) => self.phase = Phase::Respond(outline, ranges),
+                Err(status) => return Some(Err(status)),
+            }
+        }
+        let Phase::Respond(mut response, mut ranges) = std::mem::replace(&mut self.phase, Phase::Done) else {
+            unreachable!("the write is complete")
+        };
+        if ranges.step(mvcc, work) {
+            ranges.fill(&mut response);
+            return Some(Ok(response));
+        }
+        self.phase = Phase::Respond(response, ranges);
+        None
+    }
+
+    /// Like `step`, but reads no range: returns the outline of the response, and the ranges that complete it.
+    pub(crate) fn write(
+        &mut self,
+        mvcc: &mut Mvcc,
+        leases: &mut Leases,
+        work: &mut u32,
+    ) -> Option<Result<(Response, Ranges), Status>> {
         loop {
             match &mut self.phase {
                 Phase::Plan(planner) => {
@@ -88,26 +116,14 @@ impl TxnRun {
                     }
                 },
                 Phase::Execute(executor) => {
-                    let outermost = executor.step(mvcc, leases, work)?;
+                    executor.step(mvcc, leases, work)?;
                     mvcc.end();
+                    let written = executor.outline.take(mvcc.revision());
                     self.phase = Phase::Done;
-                    return Some(Ok(response(outermost, mvcc.revision())));
+                    return Some(Ok(written));
                 }
-                Phase::Done => panic!("`step` was called after the response"),
+                Phase::Respond(..) | Phase::Done => panic!("the write is complete"),
             }
-        }
-    }
-}
-
-/// The response to the whole write. As in etcd, the revision after a txn is only in the outermost header.
-fn response(outermost: ResponseOp, revision: i64) -> Response {
-    match outermost {
-        ResponseOp::Put(put) => Response::Put(put),
-        ResponseOp::DeleteRange(delete) => Response::DeleteRange(delete),
-        ResponseOp::Range(range) => Response::Range(range),
-        ResponseOp::Txn(mut txn) => {
-            txn.header.revision = revision;
-            Response::Txn(txn)
         }
     }
 }

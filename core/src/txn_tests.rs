@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::kv_fixture::*;
+use crate::request::ResponseOp;
 use crate::request::{
     Compare, CompareResult, CompareTarget, CompareUnion, Header, RangeRequest, RequestOp, TxnResponse,
 };

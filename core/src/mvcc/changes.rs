@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::record::Rev;
+use super::record::{Point, Rev};
 
 /// One change: its revision, and whether the key existed afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,20 +39,20 @@ impl Changes {
         }
     }
 
-    /// The newest change at or before main revision `main`.
-    pub fn at(&self, main: i64) -> Option<Change> {
+    /// The newest change before `point`.
+    pub fn at(&self, point: Point) -> Option<Change> {
         let newest = self.newest();
-        if newest.main <= main {
+        if newest.rev() < point.next {
             return Some(newest);
         }
         let Changes::Many(list) = self else { return None };
-        let count = list.partition_point(|change| change.main <= main);
+        let count = list.partition_point(|change| change.rev() < point.next);
         count.checked_sub(1).map(|position| list[position])
     }
 
-    /// The newest change at or before main revision `main`, if the key existed after it.
-    pub fn live_at(&self, main: i64) -> Option<Change> {
-        self.at(main).filter(|change| change.live)
+    /// The newest change before `point`, if the key existed after it.
+    pub fn live_at(&self, point: Point) -> Option<Change> {
+        self.at(point).filter(|change| change.live)
     }
 
     /// Adds the newest change.
@@ -135,16 +135,18 @@ mod tests {
     }
 
     #[test]
-    fn at_returns_the_last_change_of_a_revision() {
+    fn at_returns_the_last_change_before_a_point() {
         let mut changes = Changes::One(change(3, 0, true));
         changes.push(change(5, 0, true));
         changes.push(change(5, 4, false));
         changes.push(change(9, 1, true));
-        assert_eq!(changes.at(2), None);
-        assert_eq!(changes.at(4), Some(change(3, 0, true)));
-        assert_eq!(changes.at(5), Some(change(5, 4, false)));
-        assert_eq!(changes.live_at(8), None);
-        assert_eq!(changes.live_at(9), Some(change(9, 1, true)));
+        assert_eq!(changes.at(Point::after(2)), None);
+        assert_eq!(changes.at(Point::after(4)), Some(change(3, 0, true)));
+        assert_eq!(changes.at(Point::after(5)), Some(change(5, 4, false)));
+        assert_eq!(changes.live_at(Point::after(8)), None);
+        assert_eq!(changes.live_at(Point::after(9)), Some(change(9, 1, true)));
+        let inside = Point { next: Rev { main: 5, sub: 4 } };
+        assert_eq!(changes.at(inside), Some(change(5, 0, true)));
     }
 
     #[test]

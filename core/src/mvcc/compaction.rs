@@ -6,7 +6,7 @@
 
 use super::index::IndexPosition;
 use super::node::NODE_MAX;
-use super::record::{RecordRef, Rev};
+use super::record::{Point, RecordRef, Rev};
 use super::walk::WalkItem;
 use super::{Mvcc, Resume};
 use crate::base::{Key, KeyRange};
@@ -90,10 +90,11 @@ impl Mvcc {
         if record.main > compact_revision {
             return true;
         }
-        if record.is_tombstone() || self.is_hidden(record.key, compact_revision) {
+        let point = Point::after(compact_revision);
+        if record.is_tombstone() || self.is_hidden(record.key, point) {
             return false;
         }
-        let newest = || self.index.get(record.key, &self.history)?.at(compact_revision);
+        let newest = || self.index.get(record.key, &self.history)?.at(point);
         is_clean || newest().is_some_and(|newest| newest.rev() == record.rev())
     }
 

@@ -5,7 +5,7 @@
 //! No reader can observe how many are written. Only compactions, and puts of a key in the range, have to wait.
 
 use super::Mvcc;
-use super::record::{RecordRef, Rev};
+use super::record::{Point, RecordRef, Rev};
 use super::walk::WalkItem;
 use crate::base::{Key, KeyRange};
 
@@ -48,7 +48,7 @@ impl Mvcc {
 
     /// Whether `key` may be put: it is not in a range with missing tombstones.
     pub fn is_writable(&self, key: &[u8]) -> bool {
-        !self.is_hidden(key, i64::MAX)
+        !self.is_hidden(key, Point::after(i64::MAX))
     }
 
     /// Writes missing tombstones, one for each unit of `work`, and passes the previous record of each key to `visit`.
@@ -70,13 +70,13 @@ impl Mvcc {
         }
     }
 
-    /// The range that is empty at revision `rev`, although the index still has live keys in it.
-    pub(super) fn hidden_range(&self, rev: i64) -> Option<&KeyRange> {
-        self.deletion.as_ref().filter(|deletion| deletion.next.main <= rev).map(|deletion| &deletion.range)
+    /// The range that is empty at `point`, although the index still has live keys in it. No point is inside a deletion.
+    pub(super) fn hidden_range(&self, point: Point) -> Option<&KeyRange> {
+        self.deletion.as_ref().filter(|deletion| deletion.next < point.next).map(|deletion| &deletion.range)
     }
 
-    pub(super) fn is_hidden(&self, key: &[u8], rev: i64) -> bool {
-        self.hidden_range(rev).is_some_and(|range| range.contains(key))
+    pub(super) fn is_hidden(&self, key: &[u8], point: Point) -> bool {
+        self.hidden_range(point).is_some_and(|range| range.contains(key))
     }
 }
 

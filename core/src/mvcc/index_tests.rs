@@ -158,7 +158,7 @@ impl Indexed {
             steps += 1;
             live += match item {
                 WalkItem::Subtree(child) => child.live,
-                WalkItem::Key(changes) => u64::from(changes.live_at(rev).is_some()),
+                WalkItem::Key(changes) => u64::from(changes.live_at(super::Point::after(rev)).is_some()),
             };
         }
         (live, steps)

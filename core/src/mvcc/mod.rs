@@ -43,6 +43,7 @@ use deletion::Deletion;
 pub use hash::HashRun;
 use history::History;
 use index::{Index, IndexPosition};
+pub(crate) use record::Point;
 use record::Rev;
 pub use record::{Record, RecordRef, ValueRef};
 use walk::{Walk, WalkItem};
@@ -133,6 +134,11 @@ impl Mvcc {
         self.open.expect("a revision is open")
     }
 
+    /// The point after the changes that the open revision has so far.
+    pub(crate) fn point(&self) -> Point {
+        Point { next: Rev { main: self.revision + 1, sub: self.changes() } }
+    }
+
     /// Closes the open revision. Returns true if it contains changes. Otherwise it is not used, and the next one gets
     /// its number.
     pub fn end(&mut self) -> bool {
@@ -164,8 +170,9 @@ impl Mvcc {
 
     /// The record of `key` at revision `rev`, if the key existed then.
     pub fn get(&self, key: &[u8], rev: i64) -> Option<RecordRef<'_>> {
-        let change = self.index.get(key, &self.history)?.live_at(rev)?;
-        (!self.is_hidden(key, rev)).then(|| self.record(change))
+        let point = Point::after(rev);
+        let change = self.index.get(key, &self.history)?.live_at(point)?;
+        (!self.is_hidden(key, point)).then(|| self.record(change))
     }
 
     /// Visits the keys of `range` that exist at revision `rev`, in order, from `from` on. Returns `None` at the end of
@@ -179,14 +186,27 @@ impl Mvcc {
         work: &mut u32,
         visit: &mut dyn FnMut(RecordRef) -> ControlFlow<()>,
     ) -> Option<Resume> {
-        self.walk_visible(range, rev, from, |mut walk| {
+        self.scan_at(range, Point::after(rev), from, work, visit)
+    }
+
+    /// Like `scan`, at a point that may be inside a revision.
+    pub(crate) fn scan_at(
+        &self,
+        range: &KeyRange,
+        point: Point,
+        from: Option<&Resume>,
+        work: &mut u32,
+        visit: &mut dyn FnMut(RecordRef) -> ControlFlow<()>,
+    ) -> Option<Resume> {
+        let rev = point.revision();
+        self.walk_visible(range, point, from, |mut walk| {
             while let Some(item) = walk.next(|child| child.live == 0 && child.main_max <= rev) {
                 if *work == 0 {
                     return Some(Resume { key: item.bound(&self.history), after: false });
                 }
                 *work -= 1;
                 let WalkItem::Key(changes) = item else { continue };
-                let Some(change) = changes.live_at(rev) else { continue };
+                let Some(change) = changes.live_at(point) else { continue };
                 let record = self.record(change);
                 spend_bytes(work, record.bytes());
                 if visit(record).is_break() {
@@ -208,7 +228,20 @@ impl Mvcc {
         work: &mut u32,
         total: &mut i64,
     ) -> Option<Resume> {
-        self.walk_visible(range, rev, from, |mut walk| {
+        self.count_at(range, Point::after(rev), from, work, total)
+    }
+
+    /// Like `count`, at a point that may be inside a revision.
+    pub(crate) fn count_at(
+        &self,
+        range: &KeyRange,
+        point: Point,
+        from: Option<&Resume>,
+        work: &mut u32,
+        total: &mut i64,
+    ) -> Option<Resume> {
+        let rev = point.revision();
+        self.walk_visible(range, point, from, |mut walk| {
             while let Some(item) = walk.next(|child| child.main_max <= rev) {
                 if *work == 0 {
                     return Some(Resume { key: item.bound(&self.history), after: false });
@@ -216,19 +249,18 @@ impl Mvcc {
                 *work -= 1;
                 *total += match item {
                     WalkItem::Subtree(child) => child.live as i64,
-                    WalkItem::Key(changes) => i64::from(changes.live_at(rev).is_some()),
+                    WalkItem::Key(changes) => i64::from(changes.live_at(point).is_some()),
                 };
             }
             None
         })
     }
 
-    /// Passes `read` a walk over each part of `range` that is not hidden at revision `rev`, until it returns where to
-    /// continue.
+    /// Passes `read` a walk over each part of `range` that is not hidden at `point`, until it returns where to continue.
     fn walk_visible(
         &self,
         range: &KeyRange,
-        rev: i64,
+        point: Point,
         from: Option<&Resume>,
         mut read: impl FnMut(Walk) -> Option<Resume>,
     ) -> Option<Resume> {
@@ -236,7 +268,7 @@ impl Mvcc {
         let mut read_part = |part: &KeyRange| {
             read(self.index.walk(part, bound, after && *bound >= *part.start, &self.history))
         };
-        match self.hidden_range(rev) {
+        match self.hidden_range(point) {
             None => read_part(range),
             Some(hidden) => range.without(hidden).iter().flatten().find_map(read_part),
         }

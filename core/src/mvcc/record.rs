@@ -11,6 +11,25 @@ pub(super) struct Rev {
     pub sub: u32,
 }
 
+/// A position in the history, from which a reader sees all earlier changes. It may be inside a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Point {
+    /// The first change that is not seen.
+    pub(super) next: Rev,
+}
+
+impl Point {
+    /// The end of a main revision.
+    pub fn after(revision: i64) -> Point {
+        Point { next: Rev { main: revision.saturating_add(1), sub: 0 } }
+    }
+
+    /// The last revision whose changes are all seen. A reader needs the history from there on.
+    pub fn revision(self) -> i64 {
+        self.next.main - 1
+    }
+}
+
 /// One change of a key: a put or a tombstone. In a tombstone, `version`, `create` and `lease` are 0, and `value` is
 /// empty.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use crate::apply::{Applied, Change};
 use crate::base::{Instant, LogIndex};
 use crate::boundary::Note;
 use crate::conf::{ConfChangeKind, ConfCommand};
+use crate::txn::Ranges;
 
 /// How long a removed member continues to send messages, from which the others learn that its removal is committed.
 const LEAVE_NS: u64 = 1_000_000_000;
@@ -36,7 +37,7 @@ impl Node {
             }
             let committed = &mut self.consensus.output.committed;
             match self.machine.apply_next(&self.config, committed, &mut work) {
-                Ok(Some(applied)) => self.on_applied(turn, applied),
+                Ok(Some((applied, ranges))) => self.on_applied(turn, applied, ranges),
                 Ok(None) => break,
                 Err(unreadable) => {
                     let (index, why) = (unreadable.index, unreadable.why);
@@ -47,7 +48,7 @@ impl Node {
     }
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
-    fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied) {
+    fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
         let Applied { index, term, id, result, change } = applied;
         self.consensus.on_applied(index, term, self.config.keep());
         if let Some(leadership) = &mut self.leadership {
@@ -78,7 +79,7 @@ impl Node {
         if id.epoch != self.requests.epoch() {
             return self.detect_newer_run(turn);
         }
-        self.requests.on_applied(turn, &self.machine.state, id.counter, result);
+        self.requests.on_applied(turn, &self.machine.state, id.counter, result, ranges);
     }
 
     /// If this member is the leader and has applied the first entry of its term, every lease gets a new deadline: its

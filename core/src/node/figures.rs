@@ -6,6 +6,7 @@ use raft::StateRole;
 use super::{Node, PastSize};
 use crate::base::{Instant, MemberId, StreamId};
 use crate::cluster_version::ClusterVersion;
+use crate::read::MemoryUse;
 use crate::request::StatusResponse;
 use crate::status::Status;
 
@@ -162,6 +163,11 @@ impl Node {
             messages: self.consensus.held_messages() as u64,
             tail_bytes: self.consensus.tail_bytes(self.machine.state.applied),
         }
+    }
+
+    /// The memory of large responses. It is counted only after `limit_response_memory`.
+    pub fn response_memory(&self) -> MemoryUse {
+        self.requests.reads.jobs.memory_use()
     }
 
     /// Numbers of watch streams, of watchers, and of lagging watchers.

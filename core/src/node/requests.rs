@@ -20,6 +20,7 @@ use crate::read::{ReadResult, Reads};
 use crate::request::{Alarm, Credentials, Identity, Request, Response};
 use crate::state::State;
 use crate::status::Status;
+use crate::txn::Ranges;
 
 mod membership;
 mod remote;
@@ -136,20 +137,24 @@ impl Requests {
         }
     }
 
-    /// Responds to the caller of this member's proposal number `counter`, which was applied.
+    /// Responds to the caller of this member's proposal number `counter`, which was applied. If there is a caller, the
+    /// `ranges` of the response are read first.
     pub fn on_applied(
         &mut self,
         turn: &mut Turn<'_>,
         state: &State,
         counter: u64,
         result: Option<Result<Response, Status>>,
+        ranges: Ranges,
     ) {
         let Some(waiting) = self.proposals.take_waiting(counter) else { return };
         let (Some(caller), Some(result)) = (waiting.caller, result) else { return };
         if waiting.physical && state.kv.is_compacting() {
-            self.pending.wait(caller, Event::Compacted, result, None);
-        } else {
-            self.reply(turn, state, caller, result);
+            return self.pending.wait(caller, Event::Compacted, result, None);
+        }
+        match result {
+            Ok(outline) if !ranges.is_empty() => self.reads.jobs.complete_write(caller, outline, ranges),
+            result => self.reply(turn, state, caller, result),
         }
     }
 

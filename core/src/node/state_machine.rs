@@ -12,7 +12,7 @@ use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
 use crate::state::State;
-use crate::txn::complete_deletion;
+use crate::txn::{Ranges, complete_deletion};
 
 /// The replicated state, and what this member derives from its changes.
 pub(super) struct StateMachine {
@@ -28,7 +28,7 @@ pub(super) struct StateMachine {
 impl StateMachine {
     pub fn new(state: State, replay: Replay, config: &Config) -> StateMachine {
         StateMachine {
-            applier: Applier::new(config.state_version_max),
+            applier: Applier::without_ranges(config.state_version_max),
             hashes: CompactionHashes::default(),
             replay,
             quota: Quota::new(state.kv.bytes()),
@@ -36,14 +36,14 @@ impl StateMachine {
         }
     }
 
-    /// Continues with the partly applied entry, or with the next one of `committed`. Returns `None` when `work` is used
-    /// up or there are no more entries.
+    /// Continues with the partly applied entry, or with the next one of `committed`. Returns it with the ranges that its
+    /// response lacks; `None` when `work` is used up or there are no more entries.
     pub fn apply_next(
         &mut self,
         config: &Config,
         committed: &mut VecDeque<Committed>,
         work: &mut u32,
-    ) -> Result<Option<Applied>, Unreadable> {
+    ) -> Result<Option<(Applied, Ranges)>, Unreadable> {
         let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
         if let Change::Compacted { revision, before, is_clean: true } = applied.change {
             self.hashes.begin(revision, before);
@@ -56,7 +56,7 @@ impl StateMachine {
                 self.state.kv.bytes(),
             );
         }
-        Ok(Some(applied))
+        Ok(Some((applied, self.applier.take_ranges())))
     }
 
     /// Whether an entry is partly applied.

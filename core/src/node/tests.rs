@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 mod auth;
 mod damaged_checkpoints;
+mod greedy_readers;
 mod leases;
 mod quirks;
 mod replay;
@@ -203,6 +204,17 @@ impl World {
         }
     }
 
+    /// Attaches 100 keys to a lease. Returns the request that revokes it, whose entry takes several turns.
+    fn long_revocation(&mut self) -> Request {
+        let lease = LeaseId(100);
+        self.call(Request::LeaseGrant(LeaseGrantRequest { id: lease, ttl: 60 })).expect("the id is new");
+        for i in 0..100 {
+            let put = PutRequest { key: format!("key-{i:02}").into(), lease, ..PutRequest::default() };
+            self.call(Request::Put(put)).expect("the lease exists");
+        }
+        Request::LeaseRevoke { id: lease }
+    }
+
     /// Restarts the process on the same disk.
     fn restart(self, limits: Limits) -> World {
         let mut world = World::open(self.disk, self.now, limits);
@@ -354,27 +366,21 @@ fn response_waits_until_its_frame_is_durable() {
 }
 
 #[test]
-fn reads_do_not_wait_for_a_long_delete() {
+fn reads_do_not_wait_for_a_long_revocation() {
     let limits = Limits { work_max: 10, ..Limits::default() };
     let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
     world.serve();
-    for i in 0..100 {
-        world.put(&format!("key-{i:02}"), b"v");
-    }
     let all = || Bytes::from_static(b"\0");
-    let delete = DeleteRangeRequest { key: all(), range_end: all(), prev_kv: true };
-    let mut inputs = vec![Input::Client {
-        waiter: WaiterId(1000),
-        credentials: Credentials::None,
-        request: Request::DeleteRange(delete),
-    }];
+    let request = world.long_revocation();
+    let mut inputs = vec![Input::Client { waiter: WaiterId(1000), credentials: Credentials::None, request }];
     for _ in 0..3 {
         world.node.step(world.now, &mut inputs, &mut world.effects);
         world.perform(&mut inputs);
     }
     assert!(world.node.is_applying());
-    // The read is linearizable, but the deletion has not been acknowledged yet.
-    let request = Request::Range(RangeRequest { key: all(), range_end: all(), ..Default::default() });
+    // The read is linearizable, but the revocation has not been acknowledged yet.
+    let request =
+        Request::Range(RangeRequest { key: all(), range_end: all(), limit: 10, ..Default::default() });
     inputs.push(Input::Client {
         waiter: WaiterId(1001),
         credentials: Credentials::None,
@@ -390,7 +396,7 @@ fn reads_do_not_wait_for_a_long_delete() {
     let Some(Ok(Response::Range(found))) = world.replies.remove(&WaiterId(1001)) else {
         panic!("expected a range")
     };
-    assert_eq!((found.header.revision, found.kvs.len()), (101, 100));
+    assert_eq!((found.header.revision, found.count), (101, 100));
     assert!(!world.replies.contains_key(&WaiterId(1000)));
     world.run(inputs);
     assert!(world.replies.contains_key(&WaiterId(1000)));

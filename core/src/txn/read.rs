@@ -2,12 +2,11 @@
 
 use std::vec::IntoIter;
 
-use super::execute::{TxnResponses, range_revision};
 use super::plan::{Planner, TxnStep};
 use super::precheck::check_range_revision;
-use crate::mvcc::Mvcc;
-use crate::range::RangeRun;
-use crate::request::{RequestOp, ResponseOp, TxnRequest, TxnResponse};
+use super::response::{Outline, Ranges};
+use crate::mvcc::{Mvcc, Point};
+use crate::request::{RequestOp, Response, TxnRequest, TxnResponse};
 use crate::status::Status;
 
 /// A read-only txn (`is_read_only`) that is being executed at a fixed revision. Meanwhile the history from
@@ -19,13 +18,14 @@ pub struct ReadTxnRun {
     compact_revision: i64,
     oldest_revision: i64,
     phase: Phase,
+    ranges: Ranges,
 }
 
 #[derive(Debug)]
 enum Phase {
     Plan(Planner),
-    Check { steps: Vec<TxnStep>, next: usize },
-    Execute { steps: IntoIter<TxnStep>, current: Option<Box<RangeRun>>, responses: TxnResponses },
+    Check(IntoIter<TxnStep>, Outline),
+    Respond(Response),
     Done,
 }
 
@@ -39,7 +39,7 @@ impl ReadTxnRun {
         });
         let oldest_revision = revisions.fold(revision, i64::min);
         let phase = Phase::Plan(Planner::new(request));
-        ReadTxnRun { revision, compact_revision, oldest_revision, phase }
+        ReadTxnRun { revision, compact_revision, oldest_revision, phase, ranges: Ranges::default() }
     }
 
     /// The revision at which the txn is executed.
@@ -52,6 +52,11 @@ impl ReadTxnRun {
         self.oldest_revision
     }
 
+    /// The ranges of the chosen branch, once they are checked.
+    pub(crate) fn ranges(&self) -> &Ranges {
+        &self.ranges
+    }
+
     /// Continues for about `work` keys. Returns the response when it is complete; the caller fills in the term. Errors:
     /// `FutureRev`, `Compacted`; the client's fault.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<Result<TxnResponse, Status>> {
@@ -59,65 +64,45 @@ impl ReadTxnRun {
             match &mut self.phase {
                 Phase::Plan(planner) => {
                     let steps = planner.step(mvcc, self.revision, work)?;
-                    self.phase = Phase::Check { steps, next: 0 };
+                    self.phase = Phase::Check(steps.into_iter(), Outline::default());
                 }
-                Phase::Check { steps, next } => {
-                    while let Some(step) = steps.get(*next) {
+                Phase::Check(steps, outline) => {
+                    while !steps.as_slice().is_empty() {
                         *work = work.checked_sub(1)?;
-                        let TxnStep::Range(range) = step else {
-                            *next += 1;
-                            continue;
-                        };
-                        if let Err(status) = check_range_revision(range, self.revision, self.compact_revision)
-                        {
-                            self.phase = Phase::Done;
-                            return Some(Err(status));
+                        match steps.next()? {
+                            TxnStep::Enter { succeeded } => outline.enter(succeeded),
+                            TxnStep::Leave => outline.leave(),
+                            TxnStep::Range(range) => {
+                                let checked =
+                                    check_range_revision(&range, self.revision, self.compact_revision);
+                                if let Err(status) = checked {
+                                    self.phase = Phase::Done;
+                                    return Some(Err(status));
+                                }
+                                outline.add_range(range, Point::after(self.revision), self.revision);
+                            }
+                            TxnStep::Put(_) | TxnStep::DeleteRange(_) => {
+                                panic!("a read-only txn has no writes")
+                            }
                         }
-                        *next += 1;
                     }
-                    let steps = std::mem::take(steps).into_iter();
-                    self.phase = Phase::Execute { steps, current: None, responses: TxnResponses::default() };
+                    let (response, ranges) = outline.take(self.revision);
+                    self.phase = Phase::Respond(response);
+                    self.ranges = ranges;
                 }
-                Phase::Execute { .. } => {
-                    let response = self.execute(mvcc, work)?;
-                    self.phase = Phase::Done;
-                    return Some(Ok(response));
+                Phase::Respond(response) => {
+                    if !self.ranges.step(mvcc, work) {
+                        return None;
+                    }
+                    self.ranges.fill(response);
+                    let Phase::Respond(Response::Txn(txn)) = std::mem::replace(&mut self.phase, Phase::Done)
+                    else {
+                        unreachable!("the outermost step of a txn is a txn")
+                    };
+                    return Some(Ok(txn));
                 }
                 Phase::Done => panic!("`step` was called after the response"),
             }
         }
-    }
-
-    /// Executes the ranges of the plan.
-    fn execute(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<TxnResponse> {
-        let Phase::Execute { steps, current, responses } = &mut self.phase else {
-            panic!("the plan has been checked");
-        };
-        loop {
-            if let Some(run) = current {
-                let mut response = run.step(mvcc, work)?;
-                response.header.revision = self.revision;
-                responses.add(ResponseOp::Range(response));
-                *current = None;
-            }
-            if steps.as_slice().is_empty() {
-                break;
-            }
-            *work = work.checked_sub(1)?;
-            match steps.next()? {
-                TxnStep::Enter { succeeded } => responses.enter(succeeded),
-                TxnStep::Leave => responses.leave(),
-                TxnStep::Range(range) => {
-                    let revision = range_revision(&range, self.revision);
-                    *current = Some(Box::new(RangeRun::new(&range, revision)));
-                }
-                TxnStep::Put(_) | TxnStep::DeleteRange(_) => panic!("a read-only txn has no writes"),
-            }
-        }
-        let ResponseOp::Txn(mut txn) = responses.take_root() else {
-            panic!("the outermost step of a txn is a txn");
-        };
-        txn.header.revision = self.revision;
-        Some(txn)
     }
 }

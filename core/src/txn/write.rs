@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 use std::vec::IntoIter;
 
 use super::execute::visible_revision;
-use crate::base::{Key, KeyRange, KeyValue, LeaseId};
+use crate::base::{Key, KeyRange, LeaseId};
 use crate::lease::Leases;
 use crate::mvcc::{Mvcc, RecordRef, Resume};
 use crate::request::{DeleteRangeRequest, DeleteRangeResponse, Header, PutRequest, PutResponse};
 
-/// Keys that are found before they are deleted. Limits the memory of a slice besides the response.
+/// Keys that are found before they are deleted. Limits the memory of a slice.
 const DELETE_BATCH_KEYS: u32 = 1024;
 
 /// Puts a key, after all checks. The key is attached to the lease of its newest revision only.
@@ -61,32 +61,28 @@ pub fn complete_deletion(mvcc: &mut Mvcc, leases: &mut Leases, work: &mut u32) -
 }
 
 /// A DeleteRange that is being executed: finds a batch of keys, deletes them, and finds the next batch. If that would
-/// take more than one turn and the response needs only their number, the work is left to `complete_deletion`.
+/// take more than one turn, the work is left to `complete_deletion`.
 #[derive(Debug)]
 pub(super) struct DeleteRun {
     range: KeyRange,
-    prev_kv: bool,
     from: Option<Resume>,
     is_all_found: bool,
     batch: IntoIter<Key>,
     deleted: i64,
-    prev_kvs: Vec<KeyValue>,
 }
 
 impl DeleteRun {
     pub fn new(request: DeleteRangeRequest) -> DeleteRun {
         DeleteRun {
             range: KeyRange::new(request.key, request.range_end),
-            prev_kv: request.prev_kv,
             from: None,
             is_all_found: false,
             batch: Vec::new().into_iter(),
             deleted: 0,
-            prev_kvs: Vec::new(),
         }
     }
 
-    /// Continues, and returns the response when all keys are deleted.
+    /// Continues, and returns the response, without previous keys, when all keys are deleted.
     pub fn step(
         &mut self,
         mvcc: &mut Mvcc,
@@ -94,10 +90,7 @@ impl DeleteRun {
         work: &mut u32,
     ) -> Option<DeleteRangeResponse> {
         let has_begun = self.from.is_some() || self.is_all_found;
-        if !has_begun
-            && !self.prev_kv
-            && let Some(count) = mvcc.delete_large_range(&self.range, *work)
-        {
+        if !has_begun && let Some(count) = mvcc.delete_large_range(&self.range, *work) {
             leases.set_hidden(Some(self.range.clone()));
             (self.deleted, self.is_all_found) = (count.into(), true);
         }
@@ -105,17 +98,12 @@ impl DeleteRun {
             while !self.batch.as_slice().is_empty() {
                 *work = work.checked_sub(1)?;
                 let key = self.batch.next()?;
-                let before =
-                    delete_key(mvcc, leases, &key).expect("nothing else deletes keys in the meantime");
+                delete_key(mvcc, leases, &key).expect("nothing else deletes keys in the meantime");
                 self.deleted += 1;
-                if self.prev_kv {
-                    self.prev_kvs.push(before.to_kv());
-                }
             }
             if self.is_all_found {
                 let header = Header { revision: visible_revision(mvcc), ..Default::default() };
-                let prev_kvs = std::mem::take(&mut self.prev_kvs);
-                return Some(DeleteRangeResponse { header, deleted: self.deleted, prev_kvs });
+                return Some(DeleteRangeResponse { header, deleted: self.deleted, prev_kvs: Vec::new() });
             }
             self.find(mvcc, work)?;
         }

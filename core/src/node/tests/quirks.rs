@@ -231,13 +231,8 @@ fn overloaded(revokes_max: usize) -> World {
     let limits = Limits { work_max: 10, proposals_max: 0, revokes_max, ..Limits::default() };
     let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
     world.serve();
-    for i in 0..100 {
-        world.put(&format!("k{i:02}"), b"");
-    }
-    let (key, range_end) = (Bytes::from_static(b"k"), Bytes::from_static(b"l"));
-    let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
-    let (waiter, credentials) = (WaiterId(0), Credentials::None);
-    let mut inputs = vec![Input::Client { waiter, credentials, request: Request::DeleteRange(delete) }];
+    let request = world.long_revocation();
+    let mut inputs = vec![Input::Client { waiter: WaiterId(0), credentials: Credentials::None, request }];
     while world.node.consensus.committed() == world.node.state().applied {
         world.node.step(world.now, &mut inputs, &mut world.effects);
         world.perform(&mut inputs);
@@ -250,7 +245,7 @@ fn q53_requests_are_refused_while_too_many_entries_wait_to_be_applied() {
     let mut world = overloaded(0);
     let put = Request::Put(PutRequest { key: Bytes::from_static(b"a"), ..PutRequest::default() });
     assert_eq!(world.call(put.clone()), Err(Status::TooManyRequests));
-    assert!(world.replies.remove(&WaiterId(0)).expect("the deletion has finished").is_ok());
+    assert!(world.replies.remove(&WaiterId(0)).expect("the revocation has finished").is_ok());
     assert!(world.call(put.clone()).is_ok());
     assert_eq!(overloaded(1).call(put), Err(Status::TooManyRequests));
 }

@@ -49,7 +49,7 @@ impl History {
         History {
             identity,
             state,
-            applier: Applier::new(STATE_VERSION),
+            applier: Applier::without_ranges(STATE_VERSION),
             pending: VecDeque::new(),
             link: Link::Whole,
             commit: LogIndex(0),
