@@ -102,8 +102,9 @@ impl Auth {
         if role != ROOT && !self.roles.contains_key(&role) {
             return Err(Status::RoleNotFound);
         }
+        let permissions = self.roles.get(&role);
         if user.roles.insert(role) {
-            user.refresh_rights(&self.roles);
+            permissions.into_iter().flatten().for_each(|permission| user.rights.add(permission));
             self.revision += 1;
         }
         Ok(())

@@ -3,8 +3,9 @@
 //! The keys that a user may read and write are stored as a union of intervals, so that a check is one look-up. This
 //! union is derived from the user's roles whenever they change, and is not part of checkpoints.
 //!
-//! Cost: a new permission takes one insertion for each user with the role. When permissions are revoked, the unions of
-//! these users are rebuilt (in etcd, those of all users), which takes a few milliseconds for 10,000 permissions.
+//! Cost: a new permission takes one insertion for each user with the role, and a new role of a user one for each of its
+//! permissions. After a revocation, the unions of these users are rebuilt (in etcd, those of all users), which takes a few
+//! milliseconds for 10,000 permissions.
 //!
 //! Source: etcd 3.7.4 `server/auth/store.go`, `range_perm_cache.go`.
 
