@@ -162,6 +162,16 @@ impl Deadlines {
         Renewal::Ok(deadline.ttl_s)
     }
 
+    /// Gives a lease its full TTL from `now`, because a renewal has arrived that `renew` will confirm later. The renewal
+    /// may have arrived at any time after `since`, which must not be before the last call of `expired`.
+    pub(crate) fn on_renewal_arrived(&mut self, id: LeaseId, since: Instant, now: Instant, leases: &Leases) {
+        if let Some(Deadline { ttl_s, expires, .. }) = self.find(id, leases)
+            && since < expires
+        {
+            self.leadership.as_mut().expect("`find` requires it").set(id, ttl_s, after_s(now, ttl_s));
+        }
+    }
+
     /// Whether a renewal that was `Expiring` or `Resetting` has to wait longer.
     pub fn is_held(&self, id: LeaseId, now: Instant) -> bool {
         let Some(leadership) = &self.leadership else { return false };

@@ -29,7 +29,7 @@ impl Node {
         match admitted {
             Admitted::Local(query) => requests.reads.local(Read { caller, query, identity, deadline }),
             Admitted::Linearizable(query) => {
-                requests.reads.linearizable(Read { caller, query, identity, deadline });
+                requests.read_linearizable(Read { caller, query, identity, deadline });
             }
             Admitted::Propose { action, physical } => {
                 requests.propose(turn, view, caller, ClientCommand { action, identity, physical });

@@ -3,7 +3,7 @@
 use super::pending::Event;
 use super::transfer::SnapshotSenders;
 use super::{Config, Node, Turn, View};
-use crate::base::MemberId;
+use crate::base::{Instant, MemberId};
 use crate::boundary::Note;
 use crate::lease::Deadlines;
 use crate::peer::Caller;
@@ -14,6 +14,8 @@ use crate::status::Status;
 pub(super) struct Leadership {
     /// Empty until the first entry of the term is applied.
     pub deadlines: Deadlines,
+    /// The time of the previous turn. The renewals of this one have arrived since.
+    pub renewed_at: Instant,
     pub snapshots: SnapshotSenders,
 }
 
@@ -22,6 +24,7 @@ impl Leadership {
         let deadlines = Deadlines::new(config.admit.lease_ttl_min_s);
         Leadership {
             deadlines: deadlines.with_checkpoints(config.lease_checkpoint_ns),
+            renewed_at: Instant::default(),
             snapshots: SnapshotSenders::default(),
         }
     }
@@ -102,6 +105,7 @@ impl Node {
             if self.machine.state.applied_term < term {
                 leadership.deadlines.demote();
             }
+            leadership.on_renewals(&self.requests.renewals, &self.machine.read_context(turn.now));
             // A revocation that is dropped is proposed again only after seconds.
             if !self.consensus.is_transferring() {
                 let work = self.config.limits.work_max;
@@ -114,6 +118,7 @@ impl Node {
                 );
             }
         }
+        self.requests.renewals.clear();
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         if !self.integrity.is_unchecked() {
             self.phase.publish(turn, view, &mut self.requests.proposals);

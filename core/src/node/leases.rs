@@ -3,10 +3,12 @@
 use super::lead::Leadership;
 use super::{Proposals, Turn};
 use crate::apply::Change;
-use crate::base::{Instant, Term};
+use crate::base::{Instant, LeaseId, Term};
 use crate::boundary::Note;
 use crate::command::Action;
 use crate::lease::Leases;
+use crate::read::{ReadContext, may_renew};
+use crate::request::Identity;
 
 /// Expired leases revoked in one turn. `Deadlines` also limits the revocations in flight.
 const REVOKES_IN_A_TURN_MAX: usize = 16;
@@ -22,6 +24,15 @@ impl Leadership {
             Change::Revoked { id } => self.deadlines.on_revoke(*id),
             Change::Checkpointed { items } => self.deadlines.on_checkpoint(counter, items, now),
             _ => {}
+        }
+    }
+
+    /// Moves the deadlines for the renewals that have arrived since the previous turn. Their responses wait for a quorum,
+    /// but neither that wait nor a long turn may cost a client its lease.
+    pub fn on_renewals(&mut self, renewals: &[(LeaseId, Option<Identity>)], ctx: &ReadContext<'_>) {
+        let since = std::mem::replace(&mut self.renewed_at, ctx.now);
+        for (id, _) in renewals.iter().filter(|(id, identity)| may_renew(*id, identity.as_ref(), ctx)) {
+            self.deadlines.on_renewal_arrived(*id, since, ctx.now, &ctx.state.leases);
         }
     }
 

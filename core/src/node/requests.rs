@@ -10,13 +10,13 @@ use super::quota::is_full;
 use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, raise_alarm};
-use crate::base::{LogIndex, MemberId, WaiterId};
+use crate::base::{LeaseId, LogIndex, MemberId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::command::Action;
 use crate::lease::Deadlines;
 use crate::peer::{Caller, DataHash};
 use crate::raft::Consensus;
-use crate::read::{ReadResult, Reads};
+use crate::read::{Query, Read, ReadResult, Reads};
 use crate::request::{Alarm, Credentials, Identity, Request, Response};
 use crate::state::State;
 use crate::status::Status;
@@ -37,6 +37,8 @@ pub(super) struct Requests {
     pub authentication: Authentication,
     /// Results for the corruption checks, which take them on the next tick.
     pub hash_results: Vec<HashResult>,
+    /// The renewals that have arrived in this turn, with their users.
+    pub renewals: Vec<(LeaseId, Option<Identity>)>,
     /// Chooses the ids of new leases.
     rng: ChaCha8Rng,
 }
@@ -63,6 +65,7 @@ impl Requests {
             pending: Pending::default(),
             authentication: Authentication::new(config.auth_token_ttl_ns, last_index),
             hash_results: Vec::new(),
+            renewals: Vec::new(),
             rng: ChaCha8Rng::seed_from_u64(seed),
         }
     }
@@ -110,6 +113,14 @@ impl Requests {
             return Err(Status::DiskStalled);
         }
         Ok((admitted, authenticated.unwrap_or_default()))
+    }
+
+    /// Queues a read of a client or of another member that has to see everything acknowledged before it.
+    pub fn read_linearizable(&mut self, read: Read) {
+        if let Query::KeepAlive(id) = read.query {
+            self.renewals.push((id, read.identity.clone()));
+        }
+        self.reads.linearizable(read);
     }
 
     /// Refuses a request that needs more space than this member has, as soon as its alarm is in the state. A client that

@@ -2,6 +2,7 @@
 
 use super::{Query, ReadContext};
 use crate::auth::{Principal, Right};
+use crate::base::LeaseId;
 use crate::permit;
 use crate::request::{AuthResponse, Header, Identity, Response};
 use crate::state::State;
@@ -64,6 +65,11 @@ pub(super) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContex
         }
         Query::Backup | Query::BackupHistory(_) => auth.check_admin(principal.user),
     }
+}
+
+/// Whether this user may renew the lease.
+pub(crate) fn may_renew(id: LeaseId, identity: Option<&Identity>, ctx: &ReadContext<'_>) -> bool {
+    check(&Query::KeepAlive(id), identity, ctx).is_ok()
 }
 
 /// Executes a query about users and roles.

@@ -12,8 +12,9 @@ use crate::request::{Identity, Response};
 use crate::state::State;
 use crate::status::Status;
 
-/// Ticks after which a request of another member expires. The member has repeated it by then.
-const REQUEST_TICKS_MAX: u64 = 10;
+/// A request of another member expires after an election timeout, which no round can outlast, but not before this many
+/// ticks. The member has repeated it by then.
+const REQUEST_TICKS_MIN: u32 = 10;
 
 impl Requests {
     /// Handles a request of another member. Only the leader serves them, except for hashes.
@@ -39,8 +40,9 @@ impl Requests {
                 return self.change_membership(turn, view, cluster, caller, identity, change);
             }
         };
-        let deadline = turn.now.plus_ns(REQUEST_TICKS_MAX * view.config.heartbeat_ns);
-        self.reads.linearizable(Read { caller, query, identity, deadline });
+        let ticks = REQUEST_TICKS_MIN.max(view.config.election_ticks);
+        let deadline = turn.now.plus_ns(u64::from(ticks) * view.config.heartbeat_ns);
+        self.read_linearizable(Read { caller, query, identity, deadline });
     }
 
     /// Computes the hash of the data at a revision, or at the newest one if it is 0. This needs no permission.

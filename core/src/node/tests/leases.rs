@@ -181,3 +181,14 @@ fn lease_checkpoint_by_a_deposed_leader_is_ignored() {
     assert_eq!(world.node.state().leases.remaining_at_checkpoint(LeaseId(7)), Some(5));
     assert!(!world.has_lease(8));
 }
+
+#[test]
+fn renewal_that_arrives_during_a_long_turn_comes_before_the_expiry() {
+    let mut world = World::new();
+    world.grant(7, 60);
+    world.grant(8, 60);
+    world.advance(59 * SECOND);
+    world.now = world.now.plus_ns(2 * SECOND);
+    assert!(matches!(world.call(keep_alive(7)), Ok(Response::LeaseKeepAlive { ttl: 60, .. })));
+    assert_eq!((world.has_lease(7), world.has_lease(8)), (true, false));
+}
