@@ -370,7 +370,6 @@ fn reads_do_not_wait_for_a_long_revocation() {
     let limits = Limits { work_max: 10, ..Limits::default() };
     let mut world = World::open(MemoryDisk::default(), Instant(0), limits);
     world.serve();
-    let all = || Bytes::from_static(b"\0");
     let request = world.long_revocation();
     let mut inputs = vec![Input::Client { waiter: WaiterId(1000), credentials: Credentials::None, request }];
     for _ in 0..3 {
@@ -379,8 +378,7 @@ fn reads_do_not_wait_for_a_long_revocation() {
     }
     assert!(world.node.is_applying());
     // The read is linearizable, but the revocation has not been acknowledged yet.
-    let request =
-        Request::Range(RangeRequest { key: all(), range_end: all(), limit: 10, ..Default::default() });
+    let request = Request::Range(crate::kv_fixture::range_of("key-0", "key-1"));
     inputs.push(Input::Client {
         waiter: WaiterId(1001),
         credentials: Credentials::None,
@@ -396,7 +394,7 @@ fn reads_do_not_wait_for_a_long_revocation() {
     let Some(Ok(Response::Range(found))) = world.replies.remove(&WaiterId(1001)) else {
         panic!("expected a range")
     };
-    assert_eq!((found.header.revision, found.count), (101, 100));
+    assert_eq!((found.header.revision, found.kvs.len()), (101, 10));
     assert!(!world.replies.contains_key(&WaiterId(1000)));
     world.run(inputs);
     assert!(world.replies.contains_key(&WaiterId(1000)));

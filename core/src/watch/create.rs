@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::lagging::Lag;
 use super::{GroupKey, WatchHub, Watcher, WatcherState};
 use crate::base::{Instant, KeyRange, StreamId, WatchId};
 use crate::boundary::{WatchCreate, WatchResponse};
@@ -114,7 +113,7 @@ impl WatchHub {
     fn start_watcher(&mut self, id: u64, next: i64, store: &Mvcc) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher was added above");
         if next <= store.revision() {
-            watcher.set_state(WatcherState::Lagging(Lag::new(next)), &mut self.lagging);
+            watcher.set_state(WatcherState::Lagging(next), &mut self.lagging);
             let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
             match stream.credit_bytes > 0 {
                 true => self.runnable.push_back(id),

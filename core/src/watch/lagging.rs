@@ -1,161 +1,184 @@
-//! Lagging watchers: each reads the history from its own position, in slices, in turn.
+//! Lagging watchers share one pass over the history.
+//!
+//! The pass moves towards the hub. It picks up each watcher at its next revision, and drops one whose stream has no credit
+//! left. Without watchers, it jumps to the next one ahead, or else back to the oldest.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::groups::{Delivery, Groups};
 use super::{WatchHub, WatcherState};
-use crate::boundary::{Event, WatchResponse};
+use crate::boundary::WatchResponse;
 use crate::mvcc::Mvcc;
 
-/// Work for one watcher before the next one continues.
-const SLICE_WORK: u32 = 2_000;
-
-/// Bytes of events after which a batch ends, at the end of a revision.
-const BATCH_BYTES: u64 = 1 << 20;
-
-/// The position of a lagging watcher.
-pub(super) struct Lag {
-    /// First revision of which no event has been delivered.
-    next: i64,
-    /// First change that has not been checked; at or after `next`.
-    cursor: (i64, u32),
-    /// Events from `next` to `cursor`.
-    events: Vec<Event>,
-    bytes: u64,
-    /// Number of revisions in `events`.
-    revisions: u32,
+/// The lagging watchers whose streams have credit.
+#[derive(Default)]
+pub(super) struct Pass {
+    /// The watchers that have been picked up.
+    pub groups: Groups,
+    /// The next change that has to be matched with them.
+    position: (i64, u32),
+    /// The other watchers, by their next revision.
+    pub waiting: BTreeSet<(i64, u64)>,
+    /// No watcher has a next revision before this one.
+    compact_revision: i64,
 }
 
-impl Lag {
-    pub fn new(next: i64) -> Lag {
-        Lag { next, cursor: (next, 0), events: Vec::new(), bytes: 0, revisions: 0 }
+impl Pass {
+    pub fn is_idle(&self) -> bool {
+        self.groups.is_empty() && self.waiting.is_empty()
     }
-}
 
-/// The result of reading a slice of history.
-enum Slice {
-    /// The work limit was reached.
-    Unfinished,
-    /// There is a full batch to send.
-    Full,
-    /// The batch contains everything that the hub has already matched. It may be empty.
-    CaughtUp,
+    /// The first watcher that waits at or after a revision.
+    fn waiting_from(&self, revision: i64) -> Option<(i64, u64)> {
+        self.waiting.range((revision, 0)..).next().copied()
+    }
 }
 
 impl WatchHub {
-    /// Continues the lagging watchers whose streams have credit, in turn, within the limit of `work`.
+    /// Continues the lagging watchers whose streams have credit, within the limit of `work`.
     pub(super) fn catch_up(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
-        // Each watcher continues at most once in a call, since one that waits for the hub would repeat endlessly.
-        for _ in 0..self.runnable.len() {
+        self.cancel_compacted_in_pass(store, raft_term);
+        // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half of
+        // the work is left for the pass.
+        for _ in 0..self.runnable.len().min(work.div_ceil(2) as usize) {
+            *work -= 1;
+            let id = self.runnable.pop_front().expect("it was counted above");
+            self.place(id, store, raft_term);
+        }
+        while *work > 0 && !self.pass.is_idle() {
+            if self.pass.groups.is_empty() {
+                let ahead = self.pass.waiting_from(self.pass.position.0);
+                let (next, _) = ahead.or(self.pass.waiting_from(0)).expect("the pass is not idle");
+                self.pass.position = (next, 0);
+            }
+            let (main, sub) = self.pass.position;
+            match self.pass.waiting_from(main) {
+                Some((next, id)) if (next, 0) == (main, sub) => self.pick_up(id, store, raft_term, work),
+                _ if main == self.position.0 => self.end_pass(store, raft_term, work),
+                _ => self.scan(store, raft_term, work),
+            }
+        }
+    }
+
+    /// Decides how a runnable watcher continues.
+    fn place(&mut self, id: u64, store: &Mvcc, raft_term: u64) {
+        let Some(watcher) = self.watchers.get(&id) else { return };
+        let next = watcher.lagging_at();
+        let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
+        if next < store.compact_revision() {
+            self.cancel_compacted(id, store, raft_term);
+        } else if next >= self.position.0 {
+            self.try_sync(id, next);
+        } else if stream.credit_bytes <= 0 {
+            stream.blocked.insert(id);
+        } else {
+            self.pass.waiting.insert((next, id));
+        }
+    }
+
+    /// Adds a watcher whose next revision the pass has reached. It shares the later batches of its group.
+    fn pick_up(&mut self, id: u64, store: &Mvcc, raft_term: u64, work: &mut u32) {
+        *work -= 1;
+        self.pass.waiting.remove(&(self.pass.position.0, id));
+        if let Some(delivery) = self.pass.groups.take_of(&self.watchers[&id].key) {
+            self.send_batch(&delivery, store, raft_term, work);
+        }
+        let watcher = &self.watchers[&id];
+        let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
+        if stream.credit_bytes > 0 {
+            self.pass.groups.join(id, &watcher.key);
+        } else {
+            stream.blocked.insert(id);
+        }
+    }
+
+    /// Matches changes until a batch is full, a watcher has to be picked up, or the pass reaches the hub.
+    fn scan(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+        let (main, sub) = self.pass.position;
+        let end = self.pass.waiting_from(main + 1).map_or(self.position.0, |(next, _)| next);
+        let limits = self.batch_limits(self.config.revisions_max);
+        let mut stop = end;
+        for record in store.history(main, sub).take_while(|record| record.main < end) {
+            // A batch must contain whole revisions.
+            if record.main > self.pass.position.0 && self.pass.groups.has_full(limits) {
+                stop = record.main;
+                break;
+            }
             if *work == 0 {
                 return;
             }
-            let Some(id) = self.runnable.pop_front() else { return };
             *work -= 1;
-            let Some(watcher) = self.watchers.get(&id) else { continue };
-            let stream_id = watcher.stream;
-            let WatcherState::Lagging(lag) = &watcher.state else {
-                unreachable!("only lagging watchers are runnable")
-            };
-            if lag.next < store.compact_revision() {
-                self.cancel_compacted(id, store, raft_term);
-                continue;
+            self.pass.position = (record.main, record.sub + 1);
+            for (id, next) in self.pass.groups.collect(record, store, limits, work) {
+                self.drop_from_pass(id, next);
+                self.runnable.push_back(id);
             }
-            let stream = self.streams.get_mut(&stream_id).expect("each watcher has a stream");
-            if stream.credit_bytes <= 0 {
-                stream.blocked.insert(id);
-                continue;
-            }
-            let mut slice = (*work).min(SLICE_WORK);
-            *work -= slice;
-            let ended = self.scan(id, store, &mut slice);
-            *work += slice;
-            match ended {
-                Slice::Unfinished => self.runnable.push_back(id),
-                Slice::Full => {
-                    self.send_batch(id, store, raft_term);
-                    self.runnable.push_back(id);
-                }
-                Slice::CaughtUp => {
-                    self.send_batch(id, store, raft_term);
-                    self.try_sync(id);
-                }
+        }
+        self.pass.position = (stop, 0);
+        for delivery in self.pass.groups.take_full(limits) {
+            self.send_batch(&delivery, store, raft_term, work);
+        }
+    }
+
+    /// Sends one of the last batches, or else passes one watcher to the hub.
+    fn end_pass(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+        if let Some(delivery) = self.pass.groups.take_any() {
+            return self.send_batch(&delivery, store, raft_term, work);
+        }
+        *work -= 1;
+        let id = self.pass.groups.watchers().next().expect("a pass without watchers jumps to one");
+        self.drop_from_pass(id, self.position.0);
+        self.try_sync(id, self.position.0);
+    }
+
+    /// Sends all events before the position of the pass to those watchers of a group whose streams have credit.
+    fn send_batch(&mut self, delivery: &Delivery, store: &Mvcc, raft_term: u64, work: &mut u32) {
+        for &id in &delivery.watchers {
+            let is_sent = self.send_events(id, delivery, store.revision(), raft_term, work);
+            let next = if is_sent { self.pass.position.0 } else { delivery.events[0].kv.mod_revision };
+            let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
+            watcher.state = WatcherState::Lagging(next);
+            if self.streams[&watcher.stream].credit_bytes <= 0 {
+                self.drop_from_pass(id, next);
+                self.runnable.push_back(id);
             }
         }
     }
 
-    /// Checks the changes from the watcher's position to that of the hub.
-    fn scan(&mut self, id: u64, store: &Mvcc, work: &mut u32) -> Slice {
-        let end = self.position.0;
-        let revisions_max = self.config.revisions_max;
+    /// Removes a watcher from its group. It has received all events before revision `next`.
+    fn drop_from_pass(&mut self, id: u64, next: i64) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        let WatcherState::Lagging(lag) = &mut watcher.state else {
-            unreachable!("only lagging watchers are runnable")
-        };
-        let range = watcher.key.range();
-        let mut last_event = lag.events.last().map(|event| event.kv.mod_revision);
-        for record in store.history(lag.cursor.0, lag.cursor.1) {
-            if record.main >= end {
-                break;
-            }
-            // A batch must contain whole revisions.
-            let is_full = lag.revisions >= revisions_max || lag.bytes >= BATCH_BYTES;
-            if is_full && last_event != Some(record.main) {
-                lag.cursor = (record.main, 0);
-                return Slice::Full;
-            }
-            if *work == 0 {
-                return Slice::Unfinished;
-            }
-            *work -= 1;
-            lag.cursor = (record.main, record.sub + 1);
-            if range.contains(record.key)
-                && let Some(event) = watcher.key.event(record, store)
-            {
-                if last_event != Some(record.main) {
-                    lag.revisions += 1;
-                    last_event = Some(record.main);
-                }
-                lag.bytes += event.credit_bytes();
-                lag.events.push(event);
-            }
-        }
-        lag.cursor = (lag.cursor.0.max(end), 0);
-        Slice::CaughtUp
+        assert!(watcher.lagging_at() <= next, "a watcher never goes back");
+        watcher.state = WatcherState::Lagging(next);
+        self.pass.groups.leave(id, &watcher.key);
     }
 
-    /// Sends the collected events, if there are any, and sets the watcher's next revision.
-    fn send_batch(&mut self, id: u64, store: &Mvcc, raft_term: u64) {
-        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        let WatcherState::Lagging(lag) = &mut watcher.state else {
-            unreachable!("only lagging watchers are runnable")
-        };
-        assert_eq!(lag.cursor.1, 0, "a batch ends between revisions");
-        let next = lag.cursor.0;
-        let events = std::mem::replace(lag, Lag::new(next)).events;
-        if events.is_empty() {
-            return;
-        }
-        watcher.was_active = true;
-        let response = watcher.response(store.revision(), raft_term, Arc::new(events));
-        let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-        stream.charge(&response);
-        self.outgoing.push((watcher.stream, response));
-    }
-
-    /// Makes a watcher synced if it has reached the hub's position, unless the hub is in the middle of a revision.
-    fn try_sync(&mut self, id: u64) {
-        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        let WatcherState::Lagging(lag) = &watcher.state else {
-            unreachable!("only lagging watchers are runnable")
-        };
-        if self.position.1 == 0 && lag.next == self.position.0 {
+    /// Makes a watcher synced that has reached the hub's position, unless the hub is in the middle of that revision.
+    fn try_sync(&mut self, id: u64, next: i64) {
+        if (next, 0) == self.position {
             self.make_synced(id);
-        } else if lag.next > self.position.0 {
-            let next = lag.next;
+        } else if next > self.position.0 {
+            let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
             watcher.set_state(WatcherState::Future(next), &mut self.lagging);
             self.future.insert((next, id));
         } else {
             self.runnable.push_back(id);
+        }
+    }
+
+    /// After a compaction, cancels the watchers in the pass whose next revision it has removed.
+    fn cancel_compacted_in_pass(&mut self, store: &Mvcc, raft_term: u64) {
+        let compact_revision = store.compact_revision();
+        if std::mem::replace(&mut self.pass.compact_revision, compact_revision) == compact_revision {
+            return;
+        }
+        let waiting = self.pass.waiting.extract_if(..(compact_revision, 0), |_| true).map(|(_, id)| id);
+        let picked_up =
+            self.pass.groups.watchers().filter(|id| self.watchers[id].lagging_at() < compact_revision);
+        for id in waiting.chain(picked_up).collect::<Vec<_>>() {
+            self.pass.groups.leave(id, &self.watchers[&id].key);
+            self.cancel_compacted(id, store, raft_term);
         }
     }
 

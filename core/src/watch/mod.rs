@@ -3,16 +3,18 @@
 //! A watcher consists of a range, a filter and a position. It has no queue. After entries are applied, the hub reads
 //! the new history once and finds the watchers of each changed key (`Intervals`). Watchers with the same range and
 //! options form a group and share one batch of events. These watchers are *synced*: their position is that of the hub.
-//! A watcher that starts in the past is *lagging*, and so is one whose stream has no credit when events arrive. It
-//! reads the history itself, in slices, and joins the hub when it has caught up. A watcher with a future start revision
-//! waits.
+//! A watcher that starts in the past is *lagging*, and so is one whose stream has no credit when events arrive. Such
+//! watchers share a second pass over the history, and join the hub when they have caught up. A watcher with a future start
+//! revision waits.
 //!
 //! Cost: a put without a watcher on its key takes one look-up in O(log groups). With n watchers of one group, it takes
-//! one batch, and n deliveries of an `Arc`.
+//! one batch, and n deliveries of an `Arc`. If a revision has too many events for all groups together, some of their
+//! watchers become lagging, and receive it one after the other.
 //!
 //! Source: etcd 3.7.4 `server/storage/mvcc/watchable_store.go`, `server/etcdserver/api/v3rpc/watch.go`.
 
 mod create;
+mod groups;
 mod interval;
 mod lagging;
 mod progress;
@@ -23,10 +25,23 @@ use std::sync::Arc;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use crate::base::{Instant, KeyRange, StreamId, WatchId};
-use crate::boundary::{Event, EventKind, StreamOp, WatchResponse};
-use crate::mvcc::{Mvcc, RecordRef};
-use interval::Intervals;
+use crate::base::{Instant, StreamId, WatchId};
+use crate::boundary::{Event, StreamOp, WatchResponse};
+use crate::mvcc::Mvcc;
+use groups::{BatchLimits, Delivery, GroupKey, Groups};
+use lagging::Pass;
+
+/// Bytes of events after which a batch for lagging watchers ends, at the end of a revision.
+const BATCH_BYTES_MAX: u64 = 1 << 20;
+
+/// The batches that are being collected may together be as large as the credit of so many streams.
+const COLLECTED_CREDITS_MAX: u64 = 16;
+
+/// They may always contain so many events, however small the credit is.
+const COLLECTED_EVENTS_MIN: u64 = 8;
+
+/// Passing so many events of a batch to a stream takes a unit of work.
+const SENT_EVENTS_PER_WORK: usize = 64;
 
 /// Settings of a member for watches.
 #[derive(Clone, Copy, Debug)]
@@ -46,19 +61,16 @@ pub struct WatchHub {
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<u64, Watcher>,
     next_watcher: u64,
-    groups: BTreeMap<u64, Group>,
-    group_ids: BTreeMap<GroupKey, u64>,
-    next_group: u64,
-    intervals: Intervals,
+    /// The synced watchers, and the events of the revision at `position` that have been found so far.
+    groups: Groups,
     /// The next change that has to be matched with the synced watchers.
     position: (i64, u32),
-    /// Events of the revision at `position` that have been found so far, by group.
-    collected: BTreeMap<u64, Vec<Event>>,
     /// Watchers with a start revision in the future.
     future: BTreeSet<(i64, u64)>,
-    /// Lagging watchers whose stream has credit, in the order of their turns. Some may have been removed; `catch_up`
+    /// Lagging watchers that are neither in the pass nor known to wait for credit. Some may have been removed; `catch_up`
     /// skips them.
     runnable: VecDeque<u64>,
+    pass: Pass,
     /// Number of lagging watchers.
     lagging: u64,
     /// Responses that the next step returns, in order.
@@ -67,7 +79,6 @@ pub struct WatchHub {
     progress_requested: Vec<StreamId>,
     /// Streams with periodic progress notifications, by their time.
     next_progress: BTreeSet<(Instant, StreamId)>,
-    hits: Vec<u64>,
 }
 
 struct Stream {
@@ -99,50 +110,11 @@ enum WatcherState {
     Synced,
     /// Starts at this revision, which does not exist yet.
     Future(i64),
-    Lagging(lagging::Lag),
+    /// Has received all events before this revision, and no later one.
+    Lagging(i64),
     /// Canceled because its next revision was compacted. As in etcd, its id stays in use, and the stream gets no
     /// manual progress responses, until the client cancels the watcher too.
     Compacted,
-}
-
-/// What watchers must have in common to share batches of events.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct GroupKey {
-    start: bytes::Bytes,
-    range_end: bytes::Bytes,
-    no_put: bool,
-    no_delete: bool,
-    prev_kv: bool,
-}
-
-/// Synced watchers that share batches of events.
-struct Group {
-    key: GroupKey,
-    watchers: BTreeSet<u64>,
-}
-
-impl GroupKey {
-    fn range(&self) -> KeyRange {
-        KeyRange::new(self.start.clone(), self.range_end.clone())
-    }
-
-    /// The event for a change, if it passes the filters, with the previous value if requested.
-    fn event(&self, record: RecordRef, store: &Mvcc) -> Option<Event> {
-        let kind = if record.is_tombstone() { EventKind::Delete } else { EventKind::Put };
-        let is_filtered = match kind {
-            EventKind::Put => self.no_put,
-            EventKind::Delete => self.no_delete,
-        };
-        if is_filtered {
-            return None;
-        }
-        let is_create = kind == EventKind::Put && record.create == record.main;
-        let before = record.main - 1;
-        let prev_kv = (self.prev_kv && !is_create && before >= store.compact_revision())
-            .then(|| store.get(record.key, before).map(RecordRef::to_kv))
-            .flatten();
-        Some(Event { kind, kv: record.to_kv(), prev_kv })
-    }
 }
 
 impl WatchHub {
@@ -154,19 +126,15 @@ impl WatchHub {
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
             next_watcher: 0,
-            groups: BTreeMap::new(),
-            group_ids: BTreeMap::new(),
-            next_group: 0,
-            intervals: Intervals::default(),
+            groups: Groups::default(),
             position: (0, 0),
-            collected: BTreeMap::new(),
             future: BTreeSet::new(),
             runnable: VecDeque::new(),
+            pass: Pass::default(),
             lagging: 0,
             outgoing: Vec::new(),
             progress_requested: Vec::new(),
             next_progress: BTreeSet::new(),
-            hits: Vec::new(),
         }
     }
 
@@ -224,10 +192,8 @@ impl WatchHub {
     /// watchers received. Each watcher continues from its own next revision, and is canceled if that is compacted.
     /// Source: etcd #15271, where watchers continued from a much older revision.
     pub fn on_store_replaced(&mut self, store: &Mvcc) {
-        self.collected.clear();
         let next = self.position.0;
-        let synced: Vec<u64> =
-            self.groups.values().flat_map(|group| group.watchers.iter().copied()).collect();
+        let synced: Vec<u64> = self.groups.watchers().collect();
         for id in synced {
             self.make_lagging(id, next);
             self.runnable.push_back(id);
@@ -238,7 +204,7 @@ impl WatchHub {
                 break;
             }
             let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-            watcher.set_state(WatcherState::Lagging(lagging::Lag::new(start)), &mut self.lagging);
+            watcher.set_state(WatcherState::Lagging(start), &mut self.lagging);
             self.runnable.push_back(id);
         }
         self.skip_unwatched(store);
@@ -248,6 +214,7 @@ impl WatchHub {
     pub fn has_work(&self, store: &Mvcc) -> bool {
         !self.outgoing.is_empty()
             || !self.runnable.is_empty()
+            || !self.pass.is_idle()
             || (!self.groups.is_empty() && self.position.0 <= store.revision())
             || self.future.first().is_some_and(|(start, _)| *start <= store.revision())
     }
@@ -273,13 +240,13 @@ impl WatchHub {
             let end = store.revision() + 1;
             let next = self.future.first().map_or(end, |(start, _)| end.min(*start));
             self.position = (next.max(self.position.0), 0);
-            self.collected.clear();
             self.start_future_watchers();
         }
     }
 
     /// Matches changes from `position` on with the synced watchers, revision by revision.
     fn match_changes(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+        let limits = self.batch_limits(u32::MAX);
         while self.position.0 <= store.revision() && *work > 0 && !self.groups.is_empty() {
             let (main, sub) = self.position;
             let mut is_complete = true;
@@ -291,18 +258,15 @@ impl WatchHub {
                 }
                 *work -= 1;
                 next_sub = record.sub + 1;
-                self.hits.clear();
-                self.intervals.find_containing(record.key, &mut self.hits);
-                for group in &self.hits {
-                    if let Some(event) = self.groups[group].key.event(record, store) {
-                        self.collected.entry(*group).or_default().push(event);
-                    }
+                for (id, _) in self.groups.collect(record, store, limits, work) {
+                    self.make_lagging(id, main);
+                    self.runnable.push_back(id);
                 }
             }
             self.position = (main, next_sub);
             if is_complete {
                 *work = work.saturating_sub(1);
-                self.deliver(main, raft_term);
+                self.deliver(main, raft_term, work);
                 self.position = (main + 1, 0);
                 self.start_future_watchers();
             }
@@ -311,27 +275,43 @@ impl WatchHub {
     }
 
     /// Delivers the events of revision `main`, in one response for each watcher.
-    fn deliver(&mut self, main: i64, raft_term: u64) {
-        for (group, events) in std::mem::take(&mut self.collected) {
-            let events = Arc::new(events);
-            let watchers: Vec<u64> = match self.groups.get(&group) {
-                Some(group) => group.watchers.iter().copied().collect(),
-                None => continue,
-            };
-            for id in watchers {
-                let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-                let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-                if stream.credit_bytes <= 0 {
-                    stream.blocked.insert(id);
+    fn deliver(&mut self, main: i64, raft_term: u64, work: &mut u32) {
+        while let Some(delivery) = self.groups.take_any() {
+            for &id in &delivery.watchers {
+                if !self.send_events(id, &delivery, main, raft_term, work) {
                     self.make_lagging(id, main);
-                    continue;
+                    self.runnable.push_back(id);
                 }
-                watcher.was_active = true;
-                let response = watcher.response(main, raft_term, Arc::clone(&events));
-                stream.charge(&response);
-                self.outgoing.push((watcher.stream, response));
             }
         }
+    }
+
+    /// Sends a batch to a watcher, with `revision` in its header. Returns false if the stream has no credit.
+    fn send_events(
+        &mut self,
+        id: u64,
+        delivery: &Delivery,
+        revision: i64,
+        raft_term: u64,
+        work: &mut u32,
+    ) -> bool {
+        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
+        let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
+        if stream.credit_bytes <= 0 {
+            return false;
+        }
+        stream.credit_bytes = stream.credit_bytes.saturating_sub_unsigned(delivery.credit_bytes);
+        watcher.was_active = true;
+        self.outgoing
+            .push((watcher.stream, watcher.response(revision, raft_term, Arc::clone(&delivery.events))));
+        *work = work.saturating_sub(1 + (delivery.events.len() / SENT_EVENTS_PER_WORK) as u32);
+        true
+    }
+
+    fn batch_limits(&self, revisions_max: u32) -> BatchLimits {
+        let total_bytes_max = self.config.credit_bytes.saturating_mul(COLLECTED_CREDITS_MAX);
+        let total_events_max = COLLECTED_EVENTS_MIN.max(total_bytes_max / size_of::<Event>() as u64);
+        BatchLimits { revisions_max, bytes_max: BATCH_BYTES_MAX, total_events_max, total_bytes_max }
     }
 
     /// Makes watchers synced whose start revision the hub has reached.
@@ -349,60 +329,34 @@ impl WatchHub {
         assert_eq!(self.position.1, 0, "watchers join between two revisions");
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         watcher.set_state(WatcherState::Synced, &mut self.lagging);
-        let key = watcher.key.clone();
-        let group = *self.group_ids.entry(key.clone()).or_insert_with(|| {
-            self.next_group += 1;
-            self.intervals.insert(&key.range(), self.next_group);
-            self.groups.insert(self.next_group, Group { key, watchers: BTreeSet::new() });
-            self.next_group
-        });
-        self.groups.get_mut(&group).expect("the group was added above").watchers.insert(id);
-    }
-
-    /// Removes a synced watcher from its group, and the group after its last watcher.
-    fn leave_group(&mut self, id: u64) {
-        let key = &self.watchers[&id].key;
-        let group_id = self.group_ids[key];
-        let group = self.groups.get_mut(&group_id).expect("the group exists");
-        group.watchers.remove(&id);
-        if group.watchers.is_empty() {
-            let group = self.groups.remove(&group_id).expect("the group exists");
-            self.group_ids.remove(&group.key);
-            self.intervals.remove(&group.key.range(), group_id);
-        }
+        self.groups.join(id, &watcher.key);
     }
 
     /// Makes a synced watcher lagging, because it could not receive revision `next`.
     fn make_lagging(&mut self, id: u64, next: i64) {
-        self.leave_group(id);
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        watcher.set_state(WatcherState::Lagging(lagging::Lag::new(next)), &mut self.lagging);
+        self.groups.leave(id, &watcher.key);
+        watcher.set_state(WatcherState::Lagging(next), &mut self.lagging);
     }
 
     /// Removes a watcher everywhere.
     fn forget(&mut self, id: u64) {
-        match self.watchers[&id].state {
-            WatcherState::Synced => self.leave_group(id),
+        let watcher = self.watchers.remove(&id).expect("the watcher exists");
+        match watcher.state {
+            WatcherState::Synced => self.groups.leave(id, &watcher.key),
             WatcherState::Compacted => {}
             WatcherState::Future(start) => {
                 self.future.remove(&(start, id));
             }
-            WatcherState::Lagging(_) => {
+            WatcherState::Lagging(next) => {
                 self.lagging -= 1;
-                let stream = self.watchers[&id].stream;
-                if let Some(stream) = self.streams.get_mut(&stream) {
+                self.pass.waiting.remove(&(next, id));
+                self.pass.groups.leave(id, &watcher.key);
+                if let Some(stream) = self.streams.get_mut(&watcher.stream) {
                     stream.blocked.remove(&id);
                 }
             }
         }
-        self.watchers.remove(&id);
-    }
-}
-
-impl Stream {
-    /// Subtracts a response from the credit.
-    fn charge(&mut self, response: &WatchResponse) {
-        self.credit_bytes = self.credit_bytes.saturating_sub_unsigned(response.credit_bytes());
     }
 }
 
@@ -412,6 +366,12 @@ impl Watcher {
         *lagging += u64::from(matches!(state, WatcherState::Lagging(_)));
         *lagging -= u64::from(matches!(self.state, WatcherState::Lagging(_)));
         self.state = state;
+    }
+
+    /// The next revision of a lagging watcher.
+    fn lagging_at(&self) -> i64 {
+        let WatcherState::Lagging(next) = self.state else { unreachable!("the watcher is lagging") };
+        next
     }
 
     fn response(&self, revision: i64, raft_term: u64, events: Arc<Vec<Event>>) -> WatchResponse {

@@ -6,8 +6,8 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::base::LeaseId;
-use crate::boundary::WatchCreate;
+use crate::base::{KeyRange, LeaseId};
+use crate::boundary::{EventKind, WatchCreate};
 
 /// What a watcher has to receive.
 struct Expected {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::base::LeaseId;
-use crate::boundary::WatchCreate;
+use crate::boundary::{EventKind, WatchCreate};
 
 const STREAM: StreamId = StreamId(1);
 
@@ -325,4 +325,60 @@ fn stream_with_many_lagging_watchers_is_closed_quickly() {
     }
     world.op(StreamOp::Close);
     assert_eq!((world.take(), world.hub.counts()), (Vec::new(), (0, 0, 0)));
+}
+
+#[test]
+fn resumed_watchers_share_one_pass_over_the_history() {
+    let mut world = World::new();
+    for n in 0..5_000 {
+        world.put(&[&format!("k{n}")]);
+    }
+    for n in 0..500 {
+        let key = format!("k{}", 10 * n).into();
+        world.create(WatchCreate { key, start_revision: 1 + n, ..WatchCreate::default() });
+    }
+    let (mut out, mut work) = (Vec::new(), 8_000);
+    world.hub.step(world.now, &world.store, 1, &mut work, &mut out);
+    assert_eq!(world.hub.counts(), (1, 500, 0), "separate passes would take 2.4 million units of work");
+    let responses: Vec<_> = out.into_iter().map(|(_, response)| response).collect();
+    assert_eq!(revisions(&responses), (0..500).map(|n| 2 + 10 * n).collect::<Vec<_>>());
+}
+
+#[test]
+fn lagging_watchers_share_their_events_from_the_later_start_on() {
+    let mut world = World::new();
+    for _ in 0..100 {
+        world.put(&["a"]);
+    }
+    world.create(WatchCreate { start_revision: 2, ..watch_key("a") });
+    world.create(WatchCreate { start_revision: 52, ..watch_key("a") });
+    let responses = world.take();
+    let [_, _, early, first, second] = &responses[..] else { panic!("{responses:?}") };
+    assert_eq!([early, first, second].map(|r| (r.watch_id.0, r.events.len())), [(0, 50), (0, 50), (1, 50)]);
+    assert!(Arc::ptr_eq(&first.events, &second.events));
+}
+
+#[test]
+fn large_revision_is_not_collected_for_all_overlapping_watchers_at_once() {
+    let mut world = World::new();
+    world.hub.config.credit_bytes = 10_000;
+    let keys: Vec<String> = (0..1_000).map(|n| format!("k{n:03}")).collect();
+    for key in &keys[..50] {
+        world.create(WatchCreate {
+            key: key.clone().into(),
+            range_end: "l".into(),
+            ..WatchCreate::default()
+        });
+    }
+    world.take();
+    world.put(&keys.iter().map(String::as_str).collect::<Vec<_>>());
+    world.hub.step(world.now, &world.store, 1, &mut 900, &mut Vec::new());
+    assert!(world.hub.counts().2 > 25, "most watchers have given up their events");
+    let mut lengths = Vec::new();
+    while let [response] = &world.take()[..] {
+        lengths.push(response.events.len());
+        world.op(StreamOp::Credit { bytes: response.credit_bytes() });
+    }
+    lengths.sort_unstable();
+    assert_eq!(lengths, (951..=1_000).collect::<Vec<_>>());
 }
