@@ -109,8 +109,12 @@ fn check_strict(
     change: &ConfChangeKind,
 ) -> Result<(), Status> {
     let others = view.state.members.iter().map(|member| member.id);
+    // A member whose connection has broken may be down or not. So it counts as connected, but not for long enough.
+    let connected_since = |id| {
+        cluster.connected_since(id, now).map(|since| if cluster.is_unreachable(id) { now } else { since })
+    };
     let since: BTreeMap<MemberId, Instant> =
-        others.filter_map(|id| Some((id, cluster.connected_since(id, now)?))).collect();
+        others.filter_map(|id| Some((id, connected_since(id)?))).collect();
     strict::check(change, &view.state.members, &Activity { me: view.config.id(), now, since: &since })
 }
 
