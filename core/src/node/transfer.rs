@@ -27,7 +27,8 @@ const TRANSFERS_MAX: usize = 2;
 /// Chunks in flight.
 const WINDOW: usize = 4;
 /// Ticks without an acknowledgement after which chunks are sent again, and after which the transfer is canceled.
-const RESEND_TICKS: u32 = 5;
+const RESEND_TICKS_MIN: u32 = 5;
+const RESEND_TICKS_MAX: u32 = 20;
 const CANCEL_TICKS: u32 = 50;
 
 /// Acknowledgement of a receiver that has already applied everything that the snapshot contains.
@@ -44,6 +45,34 @@ struct Transfer {
     /// `None` while an entry is partly applied: the snapshot starts after it.
     sender: Option<SnapshotSender>,
     silent_ticks: u32,
+    resend: ResendTimer,
+}
+
+/// Decides when chunks are sent again. The delay doubles with each repetition, and shrinks slowly: on a slow link, repeated
+/// chunks delay the new ones, which would then be repeated too.
+struct ResendTimer {
+    delay_ticks: u32,
+    waited_ticks: u32,
+}
+
+impl ResendTimer {
+    fn new() -> ResendTimer {
+        ResendTimer { delay_ticks: RESEND_TICKS_MIN, waited_ticks: 0 }
+    }
+
+    /// Returns true if the chunks are to be sent again.
+    fn tick(&mut self) -> bool {
+        self.waited_ticks += 1;
+        if self.waited_ticks < self.delay_ticks {
+            return false;
+        }
+        *self = ResendTimer { delay_ticks: RESEND_TICKS_MAX.min(2 * self.delay_ticks), waited_ticks: 0 };
+        true
+    }
+
+    fn on_progress(&mut self) {
+        *self = ResendTimer { delay_ticks: RESEND_TICKS_MIN.max(self.delay_ticks - 1), waited_ticks: 0 };
+    }
 }
 
 struct SnapshotSender {
@@ -80,7 +109,8 @@ impl SnapshotSenders {
         // A term has only one leader, so the id is unique among all transfers to this member.
         *started_count += 1;
         let id = consensus.term().0 << 24 | *started_count & 0xff_ffff;
-        self.by_member.insert(member, Transfer { id, sender: None, silent_ticks: 0 });
+        self.by_member
+            .insert(member, Transfer { id, sender: None, silent_ticks: 0, resend: ResendTimer::new() });
         true
     }
 
@@ -121,6 +151,7 @@ impl SnapshotSenders {
         } else {
             if next > sender.acknowledged {
                 transfer.silent_ticks = 0;
+                transfer.resend.on_progress();
             }
             if !sender.acknowledge(next) {
                 return;
@@ -135,8 +166,8 @@ impl SnapshotSenders {
     pub fn tick(&mut self, consensus: &mut Consensus) {
         for transfer in self.by_member.values_mut() {
             transfer.silent_ticks += 1;
-            if transfer.silent_ticks.is_multiple_of(RESEND_TICKS)
-                && let Some(sender) = &mut transfer.sender
+            if let Some(sender) = &mut transfer.sender
+                && transfer.resend.tick()
             {
                 sender.unsent = sender.window.len();
             }
@@ -219,6 +250,16 @@ impl SnapshotSender {
 mod tests {
     use super::*;
     use crate::base::Instant;
+
+    #[test]
+    fn chunks_that_take_a_second_are_seldom_repeated() {
+        let (mut timer, mut repeated) = (ResendTimer::new(), 0);
+        for _ in 0..100 {
+            repeated += (0..10).filter(|_| timer.tick()).count();
+            timer.on_progress();
+        }
+        assert!(repeated <= 12, "{repeated} times");
+    }
 
     #[test]
     fn chunk_can_be_acknowledged_before_it_is_sent_again() {

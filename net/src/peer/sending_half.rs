@@ -27,7 +27,7 @@ use crate::proto::holdfast::{PeerFrame, Unreachable};
 /// its own within this time, and then the messages never change to another connection.
 const ATTACH_AFTER: Duration = Duration::from_millis(200);
 
-/// Interval between two checks of a connection that is used for messages.
+/// Interval between two checks of a connection.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The sending half of a connection that another member opened.
@@ -50,9 +50,12 @@ impl SendingHalf {
         let mut attached: Option<AttachedOutbox> = None;
         let mut next = PeerFrame::default();
         let mut check_at = Instant::now() + CHECK_EVERY;
+        // Probes can wait behind long messages for longer than the other member's read timeout. So a check sends an empty
+        // frame if any has arrived since the last one that was sent.
+        let (mut sent_at, mut owes_frame) = (Instant::now(), false);
         loop {
             let ready = async {
-                if next.probe == 0 && next.unreachable.is_none() {
+                if next.probe == 0 && next.unreachable.is_none() && !owes_frame {
                     match &attached {
                         Some(attached) => attached.outbox.filled_for_accepted(attached.number).await,
                         None => pending().await,
@@ -70,12 +73,14 @@ impl SendingHalf {
                     // The receiving half has ended, and returns the reason.
                     Err(_) => return pending().await,
                 },
-                () = sleep_until(check_at), if attached.is_some() => {
+                () = sleep_until(check_at) => {
                     check_at = Instant::now() + CHECK_EVERY;
                     let received_at = last_received.borrow().at;
-                    let attached = attached.as_mut().expect("this branch runs only with an attached outbox");
-                    attached.check(received_at).map_err(Status::unavailable)?;
-                    next.unreachable = next.unreachable.take().or_else(|| attached.due_report());
+                    owes_frame = received_at > sent_at;
+                    if let Some(attached) = &mut attached {
+                        attached.check(received_at).map_err(Status::unavailable)?;
+                        next.unreachable = next.unreachable.take().or_else(|| attached.due_report());
+                    }
                 }
                 permit = ready => {
                     // The other side has closed the connection.
@@ -85,6 +90,7 @@ impl SendingHalf {
                         frame.messages = attached.take();
                     }
                     permit.send(Ok(frame));
+                    (sent_at, owes_frame) = (Instant::now(), false);
                 }
             }
         }

@@ -255,6 +255,20 @@ async fn responses_to_an_earlier_release_contain_no_messages() {
     assert_eq!(second, PeerFrame { probe: 5, ..PeerFrame::default() });
 }
 
+/// On a slow link, the sender's probes wait behind the chunks of a snapshot.
+#[tokio::test]
+async fn sender_gets_a_response_even_if_no_probe_arrives() {
+    let one = Peer::new(1, CLUSTER);
+    let (url, _served, _close) = one.serve().await;
+    let mut client = PeerClient::connect(url).await.expect("the peer port is open");
+    let message = PeerFrame { messages: vec![forward(7).encode()], ..PeerFrame::default() };
+    let frames = stream::iter([earlier_hello(2, 1), message]).chain(stream::pending());
+    let responses = client.carry(frames).await.expect("the hello is valid").into_inner();
+    let after_hello =
+        tokio::time::timeout(TIMEOUT, responses.skip(1).next()).await.expect("there is a response");
+    assert_eq!(after_hello.and_then(Result::ok), Some(PeerFrame::default()));
+}
+
 #[tokio::test]
 async fn connection_is_restored_when_a_member_restarts_at_another_url() {
     let (mut one, two) = (Peer::new(1, CLUSTER), Peer::new(2, CLUSTER));
