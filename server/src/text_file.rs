@@ -2,11 +2,16 @@
 //!
 //! Source: YAML 1.2 §5.2, which recognizes UTF-16 by a byte order mark, or by the zero byte of a first ASCII character.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 use thiserror::Error;
 
 use crate::logs::io_text;
+
+/// Longer files are refused. They are a mistake, such as the path of a backup or of a device.
+const FILE_MIB_MAX: u64 = 16;
 
 /// Why a file cannot be read as text.
 #[derive(Debug, Error)]
@@ -15,12 +20,18 @@ pub enum ReadError {
     Open { path: String, error: std::io::Error },
     #[error("{path}:{line}: the file is not UTF-8 or UTF-16; save it as UTF-8")]
     Encoding { path: String, line: usize },
+    #[error("{path}: the file is longer than {FILE_MIB_MAX} MiB")]
+    TooLong { path: String },
 }
 
 /// Returns the text of a file in UTF-8 or UTF-16, without a byte order mark.
 pub fn read(file: &Path) -> Result<String, ReadError> {
     let path = || file.display().to_string();
-    let bytes = std::fs::read(file).map_err(|error| ReadError::Open { path: path(), error })?;
+    let (bytes_max, mut bytes) = (FILE_MIB_MAX << 20, Vec::new());
+    let length = File::open(file).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
+    if length.map_err(|error| ReadError::Open { path: path(), error })? as u64 > bytes_max {
+        return Err(ReadError::TooLong { path: path() });
+    }
     decode(&bytes).map_err(|line| ReadError::Encoding { path: path(), line })
 }
 
@@ -70,6 +81,12 @@ mod tests {
             }
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn endless_file_is_refused() {
+        let error = read(Path::new("/dev/zero")).expect_err("it has no end");
+        assert_eq!(error.to_string(), "/dev/zero: the file is longer than 16 MiB");
     }
 
     #[test]

@@ -13,6 +13,9 @@ const DEPTH_MAX: usize = 16;
 /// normal config file has at most a few hundred nodes.
 const COPIED_NODES_MAX: usize = 10_000;
 
+/// Limit of the text that aliases copy. A single node can be as long as the file.
+const COPIED_BYTES_MAX: usize = 4 << 20;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
     /// `plain`: the text has no quotes. Only then do `null` and an empty text mean that there is no value.
@@ -79,6 +82,17 @@ impl Node {
             Node::Scalar { .. } => 0,
             Node::List(items) => items.iter().map(Node::count).sum(),
             Node::Map(entries) => entries.iter().map(|entry| entry.value.count()).sum(),
+        }
+    }
+
+    /// The length of the keys and scalars in this subtree.
+    fn text_bytes(&self) -> usize {
+        match self {
+            Node::Scalar { text, .. } => text.len(),
+            Node::List(items) => items.iter().map(Node::text_bytes).sum(),
+            Node::Map(entries) => {
+                entries.iter().map(|entry| entry.key.len() + entry.value.text_bytes()).sum()
+            }
         }
     }
 }
@@ -148,8 +162,9 @@ struct TreeBuilder {
     /// The incomplete lists and maps, each with the number of its anchor, or 0.
     open: Vec<(usize, Incomplete)>,
     anchors: HashMap<usize, Node>,
-    /// The number of nodes that aliases have copied.
+    /// What aliases have copied.
     copied_nodes: usize,
+    copied_bytes: usize,
 }
 
 impl TreeBuilder {
@@ -191,7 +206,8 @@ impl TreeBuilder {
         let node =
             self.anchors.get(&anchor).ok_or("the value of an anchor contains an alias of that anchor")?;
         self.copied_nodes += node.count();
-        if self.copied_nodes > COPIED_NODES_MAX {
+        self.copied_bytes += node.text_bytes();
+        if self.copied_nodes > COPIED_NODES_MAX || self.copied_bytes > COPIED_BYTES_MAX {
             return Err("document contains excessive aliasing".to_owned());
         }
         Ok(node.clone())
@@ -314,6 +330,13 @@ mod tests {
             assert_eq!(at(&root, path), scalar(value, true), "{path}");
         }
         assert!(at(&root, "quoted/<<").is_some());
+    }
+
+    #[test]
+    fn aliases_of_a_long_text_are_limited() {
+        let text = |aliases| format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a,".repeat(aliases));
+        assert!(parse(&text(40)).is_ok());
+        assert_eq!(parse(&text(50)), Err("yaml: line 2: document contains excessive aliasing".to_owned()));
     }
 
     #[test]
