@@ -11,10 +11,12 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions, ServiceDescriptor,
 };
 use serde::de::DeserializeSeed;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::read;
 use super::routes::ROUTES;
+use super::write::PART_BYTES;
 
 /// The messages and services of the API. A process with many members decodes them only once.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -76,16 +78,37 @@ impl Method {
 
     /// Converts a response message to JSON.
     pub fn response_json(&self, reply: Bytes) -> Result<Vec<u8>, Status> {
-        let failed = |why: String| Status::internal(format!("{}: {why}", self.output.full_name()));
-        let message = DynamicMessage::decode(self.output.clone(), reply);
-        let message = message.map_err(|error| failed(error.to_string()))?;
-        let mut json = Vec::with_capacity(message.encoded_len() * 2);
-        let options = SerializeOptions::new().use_proto_field_name(true);
-        message
-            .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
-            .map_err(|error| failed(error.to_string()))?;
-        Ok(json)
+        to_json(&self.output, reply).map_err(Status::internal)
     }
+
+    /// Like `request_frame`, but converts a long text on another thread, so that other clients need not wait.
+    pub(super) async fn read_request(&self, json: Bytes) -> Result<Bytes, Status> {
+        /// A long request takes many times its size in memory while it is converted.
+        static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+        if json.len() < PART_BYTES {
+            return self.request_frame(&json);
+        }
+        let permit = ONE_AT_A_TIME.acquire().await;
+        let method = self.clone();
+        let conversion = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            method.request_frame(&json)
+        });
+        conversion.await.map_err(|error| Status::internal(error.to_string()))?
+    }
+}
+
+/// Converts an encoded message to JSON. Errors: it is no such message.
+pub(super) fn to_json(descriptor: &MessageDescriptor, encoded: Bytes) -> Result<Vec<u8>, String> {
+    let failed = |why: String| format!("{}: {why}", descriptor.full_name());
+    let mut json = Vec::with_capacity(encoded.len() * 2);
+    let message =
+        DynamicMessage::decode(descriptor.clone(), encoded).map_err(|error| failed(error.to_string()))?;
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    message
+        .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
+        .map_err(|error| failed(error.to_string()))?;
+    Ok(json)
 }
 
 /// Encodes a gRPC frame.

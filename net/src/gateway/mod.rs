@@ -16,6 +16,7 @@ mod read;
 mod routes;
 mod stream;
 mod websocket;
+mod write;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -248,13 +249,9 @@ where
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
         let caller = Caller::of(&request)?;
-        let frame = method.request_frame(&self.read_all(request.into_body()).await?)?;
-        let mut replies = call::call(self.services.clone(), &method.path, caller, whole_body(frame)).await;
-        let reply =
-            replies.next().await?.ok_or_else(|| Status::internal("the call ended without a reply"))?;
-        // The status follows the reply.
-        replies.next().await?;
-        Ok(reply_response(StatusCode::OK, whole_body(method.response_json(reply)?.into())))
+        let frame = method.read_request(self.read_all(request.into_body()).await?).await?;
+        let replies = call::call(self.services.clone(), method, caller, whole_body(frame)).await;
+        Ok(reply_response(StatusCode::OK, replies.into_body().await?))
     }
 
     async fn respond_with_stream(
@@ -266,12 +263,12 @@ where
         let (frames, request_error) = match method.is_client_streaming {
             true => stream::requests(method.clone(), request.into_body(), self.bytes_max()),
             false => {
-                let frame = method.request_frame(&self.read_all(request.into_body()).await?)?;
+                let frame = method.read_request(self.read_all(request.into_body()).await?).await?;
                 (whole_body(frame), stream::no_request_error())
             }
         };
-        let replies = call::call(self.services.clone(), &method.path, caller, frames).await;
-        let mut lines = stream::Lines::new(method.clone(), replies, request_error);
+        let replies = call::call(self.services.clone(), method, caller, frames).await;
+        let mut lines = stream::Lines::new(replies, request_error);
         // The first reply or error determines the status code of the response.
         let (code, first) = lines.first().await;
         let respond = if code == StatusCode::OK && first.is_some() { reply_response } else { json_response };

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::call::Replies;
+use super::call::{JsonPart, Replies};
 use super::json::{Method, error_json, first_value_bytes};
 use super::{http_code, too_long};
 
@@ -58,7 +58,7 @@ async fn read(
     loop {
         while scanner.may_end(&bytes) {
             let Some(length) = first_value_bytes(&bytes)? else { continue };
-            let frame = method.request_frame(&bytes.split_to(length))?;
+            let frame = method.read_request(bytes.split_to(length).freeze()).await?;
             scanner = ValueScanner::default();
             if frames.send(frame).await.is_err() {
                 return Ok(());
@@ -113,18 +113,17 @@ impl ValueScanner {
 
 /// Responses as lines `{"result":...}`, possibly followed by one line `{"error":...}`.
 pub struct Lines {
-    method: Method,
     replies: Replies,
     request_error: RequestError,
     has_ended: bool,
 }
 
 impl Lines {
-    pub fn new(method: Method, replies: Replies, request_error: RequestError) -> Lines {
-        Lines { method, replies, request_error, has_ended: false }
+    pub fn new(replies: Replies, request_error: RequestError) -> Lines {
+        Lines { replies, request_error, has_ended: false }
     }
 
-    /// Returns the first line, if there is any, and the status code of the HTTP response.
+    /// Returns the first line or its first part, if there is any, and the status code of the HTTP response.
     pub async fn first(&mut self) -> (StatusCode, Option<Bytes>) {
         match self.next().await {
             None => (StatusCode::OK, None),
@@ -152,20 +151,19 @@ impl Lines {
         }
         let reply = tokio::select! {
             biased;
-            Ok(status) = &mut self.request_error => Err(status),
+            Ok(status) = &mut self.request_error, if !self.replies.is_inside_message() => Err(status),
             reply = self.replies.next() => reply,
         };
-        let line = match reply {
-            Ok(reply) => reply.map(|reply| self.method.response_json(reply)).transpose(),
-            Err(status) => Err(status),
-        };
-        self.has_ended = !matches!(line, Ok(Some(_)));
-        line.map(|json| json.map(|json| result_line(&json))).transpose()
+        self.has_ended = !matches!(reply, Ok(Some(_)));
+        reply.map(|part| part.map(|part| result_line(&part))).transpose()
     }
 }
 
-fn result_line(json: &[u8]) -> Bytes {
-    [br#"{"result":"#, json, b"}\n"].concat().into()
+/// The line with a message, or a part of that line.
+fn result_line(part: &JsonPart) -> Bytes {
+    let start = if part.is_first { r#"{"result":"# } else { "" };
+    let end = if part.is_last { "}\n" } else { "" };
+    [start.as_bytes(), &part.json, end.as_bytes()].concat().into()
 }
 
 fn error_line(status: &Status) -> Bytes {

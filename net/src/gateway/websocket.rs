@@ -127,9 +127,9 @@ async fn receive(mut messages: SplitStream<Socket>, chunks: mpsc::Sender<Bytes>,
 async fn send_response(mut response: Body, sink: &mut SplitSink<Socket, Message>) {
     let mut bytes = BytesMut::new();
     while let Some(Ok(frame)) = response.frame().await {
-        bytes.extend(frame.into_data().unwrap_or_default());
-        while let Some(end) = bytes.iter().position(|byte| *byte == b'\n') {
-            if !send_line(bytes.split_to(end + 1), sink).await {
+        for part in frame.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n') {
+            bytes.extend_from_slice(part);
+            if part.ends_with(b"\n") && !send_line(bytes.split(), sink).await {
                 return;
             }
         }
