@@ -13,9 +13,12 @@ use holdfast_core::request::Response;
 use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::core_handle::Inbound;
+use crate::core_handle::{HeldMemory, Inbound};
 
 type CallResult = Result<Response, Status>;
+
+/// What a caller receives: its result, and the memory that the node counts for it, if any.
+pub(crate) type Received = (CallResult, Option<HeldMemory>);
 
 /// Queues for the calls and the responses of one runtime. Its tasks start with the first call, on the runtime that
 /// makes the call.
@@ -24,7 +27,7 @@ pub(crate) struct CallBatcher {
     started: Once,
     calls: Mutex<Vec<Inbound>>,
     called: Notify,
-    replies: Mutex<Vec<(oneshot::Sender<CallResult>, CallResult)>>,
+    replies: Mutex<Vec<(oneshot::Sender<Received>, Received)>>,
     replied: Notify,
 }
 
@@ -87,18 +90,18 @@ fn lock<T>(queue: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Returns the response of one call to its caller.
 #[derive(Debug)]
 pub struct Reply {
-    caller: oneshot::Sender<CallResult>,
+    caller: oneshot::Sender<Received>,
     batcher: Option<Arc<CallBatcher>>,
 }
 
 impl Reply {
-    pub(crate) fn new(caller: oneshot::Sender<CallResult>, batcher: Option<Arc<CallBatcher>>) -> Reply {
+    pub(crate) fn new(caller: oneshot::Sender<Received>, batcher: Option<Arc<CallBatcher>>) -> Reply {
         Reply { caller, batcher }
     }
 
     /// Sends a response at once, without a batch. Errors: the caller is gone; contains the response.
     pub fn send(self, response: CallResult) -> Result<(), CallResult> {
-        self.caller.send(response)
+        self.caller.send((response, None)).map_err(|(response, _)| response)
     }
 }
 
@@ -112,7 +115,13 @@ pub struct ReplyBatch {
 impl ReplyBatch {
     /// Queues a response on the `CallBatcher` of its caller. A caller without one receives it at once.
     pub fn push(&mut self, reply: Reply, response: CallResult) {
+        self.push_holding(reply, response, None);
+    }
+
+    /// Like `push`. The caller keeps `held` for as long as it keeps the response.
+    pub fn push_holding(&mut self, reply: Reply, response: CallResult, held: Option<HeldMemory>) {
         let Reply { caller, batcher } = reply;
+        let response = (response, held);
         match batcher {
             Some(batcher) => {
                 if push(&batcher.replies, (caller, response)) {

@@ -1,8 +1,8 @@
 //! The interface between the services and the core loop: one queue for inputs, and one response channel for each call.
 //!
 //! Cost of a call: one queue push, one oneshot channel (one allocation), two relaxed atomic additions. Callers with a
-//! `CallBatcher` share wake-ups in both directions. The queue needs no limit of its own: each caller has at most one
-//! `Call` in it, the transport limits the number of streams and so of callers, and the core refuses proposals above
+//! `CallBatcher` share wake-ups in both directions. The queue needs no limit of its own: each caller has a limited number
+//! of calls in it, the transport limits the number of streams and so of callers, and the core refuses proposals above
 //! `Limits::proposals_max`.
 
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::batcher::CallBatcher;
+use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::clock::WallClock;
 use crate::proto::holdfast::v1::ClientsResponse;
@@ -29,7 +29,7 @@ use crate::tokens::SignedTokens;
 pub enum Inbound {
     /// Becomes `Input::Client`. The matching `Effect::Reply` is sent to `reply`.
     Call { waiter: WaiterId, credentials: Credentials, request: Request, reply: Reply, origin: Origin },
-    /// Becomes `Input::Abandon`. It is sent only if the waiter has not received its reply.
+    /// Becomes `Input::Abandon`. It is sent if the waiter has not received its reply, and for a `HeldMemory`.
     Abandon { waiter: WaiterId },
     /// Registers `out`, to which each `Effect::Deliver` of `stream` is sent. The core opens the stream only with the
     /// first `StreamOp`. If a send to `out` fails, the `Close` of the stream is already in the queue.
@@ -167,16 +167,47 @@ impl CoreHandle {
         credentials: Credentials,
         request: Request,
     ) -> Result<Response, Status> {
+        self.call_holding(origin, credentials, request).await.0
+    }
+
+    /// Like `call_from`, but also returns the memory that the node counts for a large response.
+    pub(crate) async fn call_holding(
+        &self,
+        origin: Origin,
+        credentials: Credentials,
+        request: Request,
+    ) -> Received {
+        let (waiter, response) = self.begin_call(origin, credentials, request);
+        let mut abandon = AbandonOnDrop { core_handle: self, waiter, armed: true };
+        let result = response.await;
+        abandon.armed = false;
+        result.unwrap_or((Err(Status::Stopped), None))
+    }
+
+    /// Sends a request. The caller has to wait for the response, or to call `abandon`. If the core loop is gone, the channel
+    /// is closed.
+    pub(crate) fn begin_call(
+        &self,
+        origin: Origin,
+        credentials: Credentials,
+        request: Request,
+    ) -> (WaiterId, oneshot::Receiver<Received>) {
         let waiter = WaiterId(self.next_id());
         let (reply, response) = oneshot::channel();
         let reply = Reply::new(reply, self.batcher.clone());
         let credentials = self.verify_token(credentials);
-        let call = Inbound::Call { waiter, credentials, request, reply, origin };
-        self.send(call).map_err(|LoopEnded| Status::Stopped)?;
-        let mut abandon = AbandonOnDrop { core_handle: self, waiter, armed: true };
-        let result = response.await;
-        abandon.armed = false;
-        result.unwrap_or(Err(Status::Stopped))
+        self.send(Inbound::Call { waiter, credentials, request, reply, origin }).ok();
+        (waiter, response)
+    }
+
+    pub(crate) fn abandon(&self, waiter: WaiterId) {
+        // If the core loop is gone, there is nothing to abandon.
+        self.send(Inbound::Abandon { waiter }).ok();
+    }
+
+    /// Creates the value that stands for the memory of the response to `waiter`.
+    pub fn hold(&self, waiter: WaiterId) -> HeldMemory {
+        HeldMemory { _release: Arc::new(Release { inbound: self.shared.inbound.clone(), waiter }) }
     }
 
     /// Sends a request without waiting for its response. If the request fails, the caller does not notice.
@@ -314,9 +345,27 @@ struct AbandonOnDrop<'a> {
 impl Drop for AbandonOnDrop<'_> {
     fn drop(&mut self) {
         if self.armed {
-            // If the core loop is gone, there is nothing to abandon.
-            self.core_handle.send(Inbound::Abandon { waiter: self.waiter }).ok();
+            self.core_handle.abandon(self.waiter);
         }
+    }
+}
+
+/// The memory of a large response. It counts against the node's budget until the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct HeldMemory {
+    _release: Arc<Release>,
+}
+
+#[derive(Debug)]
+struct Release {
+    inbound: mpsc::UnboundedSender<Inbound>,
+    waiter: WaiterId,
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        // If the core loop is gone, so is its budget.
+        self.inbound.send(Inbound::Abandon { waiter: self.waiter }).ok();
     }
 }
 

@@ -11,6 +11,7 @@ mod credentials;
 mod election;
 mod health;
 mod journal;
+mod keep_alive;
 mod kv;
 mod lease;
 mod lock;
@@ -41,7 +42,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
 use crate::convert;
-use crate::core_handle::{CoreHandle, Origin};
+use crate::core_handle::{CoreHandle, HeldMemory, Origin};
 use crate::proto::etcdserverpb::ResponseHeader;
 use call_options::CallOptions;
 #[cfg(not(madsim))]
@@ -63,18 +64,30 @@ async fn call_core(
     extensions: &Extensions,
     request: core::Request,
 ) -> Result<core::Response, Status> {
+    let (response, _) = call_core_holding(core_handle, metadata, extensions, request).await?;
+    Ok(response)
+}
+
+/// Like `call_core`, but also returns the memory that the node counts for a large response.
+async fn call_core_holding(
+    core_handle: &CoreHandle,
+    metadata: &MetadataMap,
+    extensions: &Extensions,
+    request: core::Request,
+) -> Result<(core::Response, Option<HeldMemory>), Status> {
     let options = match request.is_served_by_learner() {
         true => CallOptions::check_on_learner(core_handle, metadata)?,
         false => CallOptions::check(core_handle, metadata)?,
     };
-    let call = core_handle.call_from(origin(extensions), credentials(metadata, extensions), request);
-    let response = match options.deadline {
+    let refusal = refusal::for_request(&request);
+    let call = core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request);
+    let (response, held) = match options.deadline {
         None => call.await,
         Some(deadline) => tokio::time::timeout(deadline, call)
             .await
-            .unwrap_or(Err(holdfast_core::status::Status::ContextDeadlineExceeded)),
+            .unwrap_or((Err(holdfast_core::status::Status::ContextDeadlineExceeded), None)),
     };
-    response.map_err(refusal)
+    Ok((response.map_err(refusal)?, held))
 }
 
 /// Checks that the caller is a user, as for a Status request, and returns the header for a response. The methods that

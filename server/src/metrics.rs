@@ -10,6 +10,7 @@ pub(crate) mod requests;
 
 mod calls;
 mod idle;
+mod memory;
 mod old_names;
 mod work;
 
@@ -27,6 +28,7 @@ use crate::member::streams::WatchMetrics;
 use crate::metrics::process::ProcessStats;
 use calls::ScrapeMetrics;
 pub use calls::{GrpcMetrics, HealthMetrics};
+pub use memory::MemoryMetrics;
 pub use work::{Share, WorkMetrics, WorkTimes, success};
 
 /// Handles of all metrics of a member. Clones share them.
@@ -44,6 +46,7 @@ pub struct Metrics {
     pub grpc: GrpcMetrics,
     pub health: HealthMetrics,
     pub work: WorkMetrics,
+    pub memory: MemoryMetrics,
     scrapes: ScrapeMetrics,
 }
 
@@ -231,6 +234,7 @@ impl Metrics {
         #[cfg(not(madsim))]
         registrar.register(crate::tls::ports::expiry::metric());
         let work = WorkMetrics::new(&registrar);
+        let memory = MemoryMetrics::new(&registrar);
         let scrapes = ScrapeMetrics::new(&registrar);
         idle::register(&registrar);
         old_names::register(&registrar, &store);
@@ -245,6 +249,7 @@ impl Metrics {
             grpc,
             health,
             work,
+            memory,
             scrapes,
         }
     }

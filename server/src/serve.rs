@@ -56,14 +56,14 @@ const SYSCALL_LOG: &str = "HOLDFAST_DISK_TAPE";
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the member until it receives a signal or fails. After a signal, the process ends here.
-pub fn run(config: ServerConfig) -> ExitCode {
+pub fn run(mut config: ServerConfig) -> ExitCode {
     if let Err(why) = logs::init(&config.logs) {
         // If standard error is closed, the process must still exit with its code instead of a panic.
         writeln!(io::stderr(), "{why}").ok();
         return ExitCode::FAILURE;
     }
     announce::remarks(&config);
-    memory::warn_of_limit(config.quota_backend_bytes);
+    memory::apply_limit(&mut config);
     supervisor::warn_of_passed_sockets();
     if config.machine.is_memory_locked
         && let Err(why) = memory::lock()
@@ -184,7 +184,7 @@ async fn start_member(
     secured: &mut Secured,
     peer_ports: Vec<Port>,
 ) -> Result<Option<(Member, Journal)>, String> {
-    let (_, limits) = sizes(&host.disk);
+    let limits = config.memory.fit_log(sizes(&host.disk).1);
     let log = config.machine.wal_dir.clone().unwrap_or_else(|| log_directory(&config.data_dir));
     let stored = match boot::read(config, &host, &limits, journal::read_size(&directory.member)) {
         Err(StartError::Boot(removed @ BootError::Removed { .. })) => {

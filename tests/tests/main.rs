@@ -20,6 +20,7 @@ mod flags;
 mod fuzz;
 mod gateway;
 mod gateway_websocket;
+mod greedy_clients;
 mod grpc_proxy;
 mod holdfastctl;
 mod journal;

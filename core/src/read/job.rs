@@ -20,6 +20,10 @@ use crate::txn::{Ranges, ReadTxnRun};
 use crate::work::spend_bytes;
 
 /// A response that is being read from the state.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most jobs are queries, and a box would cost each an allocation"
+)]
 pub(super) enum Job {
     Query(QueryJob),
     Write(Box<WriteJob>),

@@ -16,7 +16,7 @@ use futures_util::future::{Either, ready};
 use futures_util::stream::{self, Empty};
 use http::HeaderMap;
 use http_body::Frame;
-use http_body_util::StreamBody;
+use http_body_util::{BodyExt, StreamBody};
 use prost::Message;
 use prost::encoding::{self, WireType, encode_key, encode_varint};
 use tonic::body::Body;
@@ -24,6 +24,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
 use super::http_router;
+use crate::core_handle::HeldMemory;
 use crate::proto::etcdserverpb::response_op::Response as Op;
 use crate::proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
 use crate::wire::{self, Events, KeyValue, WatchResponse};
@@ -60,19 +61,23 @@ fn is_compressed(request: &MetadataMap) -> bool {
 }
 
 /// Creates a response with `message`. If the message is large, it is stored as an extension, from which
-/// `with_large_body` creates the body. `request`: the metadata of the request.
+/// `with_large_body` creates the body. `held`: the memory of the message. `request`: the metadata of the request.
 /// Errors: the message is longer than gRPC allows.
 pub(crate) fn respond_in_chunks<T: EncodeInChunks>(
     message: T,
+    held: Option<HeldMemory>,
     request: &MetadataMap,
 ) -> Result<Response<T>, Status> {
     let bytes = message.encoded_len();
     check_length(bytes)?;
-    if bytes < LARGE_BYTES || is_compressed(request) {
-        return Ok(Response::new(message));
+    let mut response = Response::new(message);
+    if bytes >= LARGE_BYTES && !is_compressed(request) {
+        let message = std::mem::take(response.get_mut());
+        response.extensions_mut().insert(LargeResponse::new(stream::once(ready(Ok(message)))));
     }
-    let mut response = Response::new(T::default());
-    response.extensions_mut().insert(LargeResponse::new(stream::once(ready(Ok(message)))));
+    if let Some(held) = held {
+        response.extensions_mut().insert(held);
+    }
     Ok(response)
 }
 
@@ -93,14 +98,30 @@ where
 }
 
 /// Replaces the empty body of a response that `respond_in_chunks` or `respond_with_stream` has created with its
-/// messages. Other responses are returned unchanged.
+/// messages, and makes the body keep their memory.
 pub(super) fn with_large_body(mut response: http_router::Response) -> http_router::Response {
     let large = response.extensions_mut().remove::<LargeResponse>();
     let frames =
         large.and_then(|large| large.0.lock().expect("no thread panics while it holds the lock").take());
-    match frames {
-        Some(frames) => response.map(|_| Body::new(StreamBody::new(frames))),
-        None => response,
+    if let Some(frames) = frames {
+        *response.body_mut() = Body::new(StreamBody::new(frames));
+    }
+    let Some(held) = response.extensions_mut().remove::<HeldMemory>() else { return response };
+    let hold = move |frame: Frame<Bytes>| {
+        frame.map_data(|bytes| Bytes::from_owner(HeldChunk { bytes, _held: held.clone() }))
+    };
+    response.map(|body| Body::new(body.map_frame(hold)))
+}
+
+/// A part of a body. The connection may keep it long after it has dropped the body, if its client does not read.
+struct HeldChunk {
+    bytes: Bytes,
+    _held: HeldMemory,
+}
+
+impl AsRef<[u8]> for HeldChunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -102,7 +102,8 @@ fn tonic_encodes_small_and_compressed_responses() {
     for (bytes, request, is_chunked) in
         [(100, &plain, false), (LARGE_BYTES, &plain, true), (LARGE_BYTES, &compressing, false)]
     {
-        let response = respond_in_chunks(range(&[bytes]), request).expect("the message is short enough");
+        let response =
+            respond_in_chunks(range(&[bytes]), None, request).expect("the message is short enough");
         assert_eq!(response.extensions().get::<LargeResponse>().is_some(), is_chunked);
         assert_eq!(response.get_ref().kvs.is_empty(), is_chunked);
     }

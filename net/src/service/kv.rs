@@ -6,16 +6,22 @@ use tonic::{Request, Response, Status};
 use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::range_stream::{self, RangeStream};
-use super::{call_core, mismatched, origin};
+use super::{call_core, call_core_holding, mismatched, origin};
 use crate::convert;
 use crate::core_handle::CoreHandle;
+#[cfg(madsim)]
+use crate::core_handle::HeldMemory;
 #[cfg(not(madsim))]
 use crate::listen::respond_in_chunks;
 use crate::proto::etcdserverpb as pb;
 
 /// The simulated transport does not encode messages, so it has no chunks.
 #[cfg(madsim)]
-fn respond_in_chunks<T>(message: T, _: &tonic::metadata::MetadataMap) -> Result<Response<T>, Status> {
+fn respond_in_chunks<T>(
+    message: T,
+    _: Option<HeldMemory>,
+    _: &tonic::metadata::MetadataMap,
+) -> Result<Response<T>, Status> {
     Ok(Response::new(message))
 }
 
@@ -42,10 +48,11 @@ impl pb::kv_server::Kv for KvService {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let request = core::Request::Range(convert::range_request(message));
-        match call_core(&self.core_handle, &metadata, &extensions, request).await? {
+        let (response, held) = call_core_holding(&self.core_handle, &metadata, &extensions, request).await?;
+        match response {
             core::Response::Range(range) => {
                 let header = self.header(range.header);
-                respond_in_chunks(convert::range_response(range, header), &metadata)
+                respond_in_chunks(convert::range_response(range, header), held, &metadata)
             }
             other => mismatched("Range", &other),
         }
@@ -81,10 +88,11 @@ impl pb::kv_server::Kv for KvService {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let request = core::Request::DeleteRange(convert::delete_range_request(message));
-        match call_core(&self.core_handle, &metadata, &extensions, request).await? {
+        let (response, held) = call_core_holding(&self.core_handle, &metadata, &extensions, request).await?;
+        match response {
             core::Response::DeleteRange(delete) => {
                 let header = self.header(delete.header);
-                respond_in_chunks(convert::delete_range_response(delete, header), &metadata)
+                respond_in_chunks(convert::delete_range_response(delete, header), held, &metadata)
             }
             other => mismatched("DeleteRange", &other),
         }
@@ -93,10 +101,11 @@ impl pb::kv_server::Kv for KvService {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let request = core::Request::Txn(convert::txn_request(message)?);
-        match call_core(&self.core_handle, &metadata, &extensions, request).await? {
+        let (response, held) = call_core_holding(&self.core_handle, &metadata, &extensions, request).await?;
+        match response {
             core::Response::Txn(txn) => {
                 let header = self.header(txn.header);
-                respond_in_chunks(convert::txn_response(txn, header), &metadata)
+                respond_in_chunks(convert::txn_response(txn, header), held, &metadata)
             }
             other => mismatched("Txn", &other),
         }

@@ -1,15 +1,17 @@
 //! Leases: grant, revoke, keep alive.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
-use futures_util::{Stream, stream};
+use futures_util::Stream;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request as core;
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
-use super::refusal::{refusal, with_grpc_go_text};
+use super::keep_alive::{KeepAliveStream, SHARED_RENEWALS_MAX};
 use super::{call_core, mismatched, origin};
 use crate::convert;
 use crate::core_handle::CoreHandle;
@@ -19,6 +21,8 @@ use crate::proto::etcdserverpb as pb;
 #[derive(Clone, Debug)]
 pub struct LeaseService {
     core_handle: CoreHandle,
+    /// Limits the renewals that all streams together have in progress.
+    renewals: Arc<Semaphore>,
 }
 
 /// The responses of one keep-alive stream.
@@ -26,7 +30,7 @@ pub type KeepAlives = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveRespons
 
 impl LeaseService {
     pub fn new(core_handle: CoreHandle) -> LeaseService {
-        LeaseService { core_handle }
+        LeaseService { core_handle, renewals: Arc::new(Semaphore::new(SHARED_RENEWALS_MAX)) }
     }
 
     fn header(&self, header: core::Header) -> Option<pb::ResponseHeader> {
@@ -75,8 +79,10 @@ impl pb::lease_server::Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, extensions, requests) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata)?;
-        let core_handle = self.core_handle.with_origin(origin(&extensions));
-        let responses = keep_alives(core_handle, credentials(&metadata, &extensions), requests);
+        let caller = (origin(&extensions), credentials(&metadata, &extensions));
+        let responses =
+            KeepAliveStream::new(self.core_handle.clone(), caller, requests, Arc::clone(&self.renewals));
+        let responses: KeepAlives = Box::pin(responses);
         Ok(Response::new(options.limit_endless(&self.core_handle, responses)))
     }
 
@@ -119,27 +125,4 @@ impl pb::lease_server::Lease for LeaseService {
             other => mismatched("LeaseLeases", &other),
         }
     }
-}
-
-/// Responds to each request, in order. The stream ends when the client closes its side.
-fn keep_alives(
-    core_handle: CoreHandle,
-    credentials: core::Credentials,
-    requests: Streaming<pb::LeaseKeepAliveRequest>,
-) -> KeepAlives {
-    Box::pin(stream::try_unfold(
-        (core_handle, credentials, requests),
-        |(core_handle, credentials, mut requests)| async move {
-            let Some(request) = requests.message().await.map_err(with_grpc_go_text)? else { return Ok(None) };
-            let renew = core::Request::LeaseKeepAlive { id: LeaseId(request.id) };
-            match core_handle.call(credentials.clone(), renew).await.map_err(refusal)? {
-                core::Response::LeaseKeepAlive { header, id, ttl } => {
-                    let header = Some(convert::header(core_handle.identity(), header));
-                    let response = pb::LeaseKeepAliveResponse { header, id: id.0, ttl };
-                    Ok(Some((response, (core_handle, credentials, requests))))
-                }
-                other => mismatched("LeaseKeepAlive", &other),
-            }
-        },
-    ))
 }

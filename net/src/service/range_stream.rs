@@ -17,7 +17,7 @@ use prost::Message;
 use tonic::Status;
 
 use super::mismatched;
-use super::refusal::refusal;
+use super::refusal::{read_refusal, refusal};
 use crate::convert;
 use crate::core_handle::CoreHandle;
 use crate::proto::etcdserverpb as pb;
@@ -113,7 +113,7 @@ impl Chunks {
             self.remaining.limit = self.chunk_keys.min(self.keys_left);
         }
         let call = self.core_handle.call(self.credentials.clone(), Request::Range(self.remaining.clone()));
-        let range = match call.await.map_err(refusal)? {
+        let range = match call.await.map_err(read_refusal)? {
             Response::Range(range) => range,
             other => mismatched("RangeStream", &other),
         };

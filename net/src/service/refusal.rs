@@ -1,6 +1,8 @@
 //! Converts errors of the node to gRPC statuses, and errors of tonic to those of grpc-go.
 
-use holdfast_core::status;
+use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
+use holdfast_core::request::Request;
+use holdfast_core::{status, txn};
 use tonic::{Code, Status};
 
 use crate::convert::{NESTED_TXNS_MAX, TooDeep};
@@ -8,6 +10,36 @@ use crate::convert::{NESTED_TXNS_MAX, TooDeep};
 /// Converts an error of the node to a gRPC status with etcd's code and text.
 pub fn refusal(status: status::Status) -> Status {
     Status::new(Code::from_i32(status.code() as i32), status.text())
+}
+
+/// Returns the conversion for the errors of a request. etcd has no errors for a lack of memory, so the node uses two
+/// that these requests have for no other cause.
+pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
+    match request {
+        Request::Range(_) => read_refusal,
+        Request::Txn(request) if txn::is_read_only(request) => read_refusal,
+        Request::Txn(_) | Request::DeleteRange(_) => write_refusal,
+        _ => refusal,
+    }
+}
+
+pub fn read_refusal(status: status::Status) -> Status {
+    match status {
+        READ_WITHOUT_MEMORY => Status::resource_exhausted(
+            "holdfast: the member has no memory for this response (--client-memory-bytes); request fewer keys, or try \
+             again later",
+        ),
+        other => refusal(other),
+    }
+}
+
+fn write_refusal(status: status::Status) -> Status {
+    match status {
+        WRITE_WITHOUT_MEMORY => Status::resource_exhausted(
+            "holdfast: the request was applied, but the member has no memory for its response (--client-memory-bytes)",
+        ),
+        other => refusal(other),
+    }
 }
 
 /// All errors of the node as gRPC statuses.

@@ -117,6 +117,7 @@ pub fn resolve(settings: &Settings, default_host: DefaultHost<'_>, report: &mut 
         extensive_metrics: settings.text("metrics") == "extensive",
         auto_compaction: report.take(check_auto_compaction(settings), None),
         quota_backend_bytes: quota_bytes(settings),
+        memory: super::memory::MemorySettings::read(settings),
         max_txn_ops: settings.uint("max-txn-ops"),
         max_request_bytes: report.take(check_max_request_bytes(settings), 1),
         max_concurrent_streams: u32::try_from(settings.uint("max-concurrent-streams")).unwrap_or(u32::MAX),

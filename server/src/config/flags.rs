@@ -98,6 +98,12 @@ pub const FLAGS: &[Flag] = flags! {
         "quota-backend-bytes" Bytes, "0", Supported;
             "Storage quota in bytes, or with a unit such as 8GiB. When the database exceeds it, the member raises \
              the NOSPACE alarm and the cluster refuses puts. 0 means 2 GiB, and a negative value means no quota."
+        "memory-limit-bytes" Bytes, "0", Supported;
+            "Memory that the server may use, in bytes or with a unit. It lowers the quota to two thirds of this. 0 \
+             means the limit of the control group, and a negative value means no limit. etcd does not have this flag."
+        "client-memory-bytes" UnsignedBytes, "0", Supported;
+            "Memory for large responses that are being read or sent, in bytes or with a unit. Further ones wait. 0 \
+             means 512 MiB, or an eighth of the memory limit if that is less. etcd does not have this flag."
         "backend-bbolt-freelist-type" Text, "map", NoEffect(NO_BBOLT);
             "Type of the freelist in etcd's bbolt database: map or array."
         "backend-batch-interval" Duration, "0s", NoEffect(NO_BBOLT);

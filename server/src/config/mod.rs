@@ -25,6 +25,7 @@ mod gates;
 pub mod help;
 mod hint;
 mod machine;
+mod memory;
 mod misspelt_keys;
 mod number;
 mod report;

@@ -5,6 +5,7 @@ use holdfast_core::node::{AutoCompaction, IntegrityChecks};
 use super::auth_token::JwtOptions;
 use super::discovery::Discovery;
 use super::machine::Machine;
+use super::memory::MemorySettings;
 use super::security::Security;
 use super::url::{Url, join};
 use super::value::Settings;
@@ -93,6 +94,8 @@ pub struct ServerConfig {
 
     /// `--quota-backend-bytes`: 2 GiB if it was 0, `None` (no quota) if it was negative.
     pub quota_backend_bytes: Option<u64>,
+    /// `--memory-limit-bytes`, `--client-memory-bytes`
+    pub memory: MemorySettings,
     /// `--max-txn-ops`
     pub max_txn_ops: u64,
     /// `--max-request-bytes`

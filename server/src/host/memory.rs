@@ -13,6 +13,8 @@ use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
 use rustix::io::Errno;
 use tokio::runtime::Runtime;
 
+use crate::config::ServerConfig;
+
 /// Interval at which freed memory is returned.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,18 +37,17 @@ pub fn lock() -> Result<(), String> {
     })
 }
 
-/// Warns if the memory limit is lower than the quota: the kernel would then kill the process before the quota refuses
-/// writes, because all keys are kept in memory. Only Linux has such limits.
-/// `quota_bytes`: `--quota-backend-bytes`, if there is a quota.
-pub fn warn_of_limit(quota_bytes: Option<u64>) {
+/// Applies the memory limit of this process, which only Linux has, and warns if it lowers the quota.
+pub fn apply_limit(config: &mut ServerConfig) {
     let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let Some(limit_bytes) = limit_bytes(&group, Path::new("/sys/fs/cgroup")) else { return };
-    if quota_bytes.is_none_or(|quota_bytes| quota_bytes > limit_bytes) {
+    config.memory.set_system_limit(limit_bytes(&group, Path::new("/sys/fs/cgroup")));
+    let quota_bytes = config.memory.fit_quota(config.quota_backend_bytes);
+    if quota_bytes != config.quota_backend_bytes {
         tracing::warn!(
-            "memory-limit-bytes" = limit_bytes,
-            "quota-backend-bytes" = quota_bytes.unwrap_or(0),
-            "the memory limit of this process is lower than --quota-backend-bytes: the kernel kills the process before \
-             the quota refuses writes"
+            "memory-limit-bytes" = config.memory.limit_bytes(),
+            "quota-backend-bytes" = config.quota_backend_bytes.unwrap_or(0),
+            "quota-size-bytes" = quota_bytes,
+            "lowered the quota to two thirds of the memory limit, because all data is kept in memory"
         );
     }
 }

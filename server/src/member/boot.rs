@@ -199,7 +199,8 @@ fn open_node<D, C>(
         Some(found) => Boot::Existing(Box::new(found), start),
         None => Boot::Fresh(start),
     };
-    let node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
+    let mut node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
+    node.limit_response_memory(config.memory.client_bytes());
     if config.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).
@@ -307,7 +308,7 @@ pub fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) ->
         admit: holdfast_core::admit::AdmitConfig {
             limits: RequestLimits { txn_ops_max: u32::try_from(config.max_txn_ops).unwrap_or(u32::MAX) },
             request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
-            quota_bytes: config.quota_backend_bytes,
+            quota_bytes: config.memory.fit_quota(config.quota_backend_bytes),
             lease_ttl_min_s: ttl_min_s(u64::from(election_ticks), heartbeat_ns),
             learners_max: config.max_learners,
             strict_reconfig: config.strict_reconfig_check,

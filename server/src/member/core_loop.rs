@@ -325,6 +325,8 @@ impl<C: MemberClock> CoreLoop<C> {
                     // The request may still take effect.
                     self.record(pending, Some(Status::ContextCanceled));
                     self.inputs.push(Input::Abandon { waiter });
+                } else if self.node.holds_response(waiter) {
+                    self.inputs.push(Input::Abandon { waiter });
                 }
             }
             Inbound::OpenStream { stream, origin, out } => {
@@ -389,6 +391,8 @@ impl<C: MemberClock> CoreLoop<C> {
             Effect::Append { frames, through } => self.log(LogWork::Append { frames, through })?,
             Effect::Reclaim { through } => self.log(LogWork::Reclaim { through })?,
             Effect::Reply { waiter, result } => {
+                // If no caller waits, this is dropped here.
+                let held = self.node.holds_response(waiter).then(|| self.parts.core_handle.hold(waiter));
                 if let Some(Waiter { reply, pending, timer }) = self.waiters.remove(&waiter) {
                     timer.end(&self.parts.metrics);
                     timer.count(&self.parts.metrics, &result, self.share_of_request);
@@ -396,7 +400,7 @@ impl<C: MemberClock> CoreLoop<C> {
                         event_log::defragmented(result.as_ref().err());
                     }
                     self.record(pending, result.as_ref().err().copied());
-                    self.responses.push(reply, result);
+                    self.responses.push_holding(reply, result, held);
                 }
             }
             Effect::Deliver { stream, response } => self.streams.deliver(stream, response, self.stepped_at),
@@ -512,6 +516,7 @@ impl<C: MemberClock> CoreLoop<C> {
         store.watch.streams.set(clamp(self.streams.count()));
         store.watch.watchers.set(clamp(watchers));
         store.watch.slow_watchers.set(clamp(slow));
+        self.parts.metrics.memory.set(self.node.response_memory());
     }
 }
 

@@ -212,7 +212,8 @@ fn new_metrics(config: &ServerConfig, identity: Identity) -> Metrics {
         cluster_version: "3.7",
         features: &config.feature_gates,
     });
-    metrics.store.quota_bytes.set(config.quota_backend_bytes.unwrap_or(0) as f64);
+    metrics.store.quota_bytes.set(config.memory.fit_quota(config.quota_backend_bytes).unwrap_or(0) as f64);
+    metrics.memory.budget_bytes.set(config.memory.client_bytes() as f64);
     metrics
 }
 

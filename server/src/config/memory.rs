@@ -1,0 +1,118 @@
+//! Divides the memory of a member among its data, its log and the responses to its clients.
+//!
+//! The parts take seven eighths of the limit. The rest is for the program, connections and requests.
+
+use holdfast_core::boundary::Limits;
+
+use super::value::Settings;
+
+/// The budget for responses, unless the limit is small.
+const CLIENT_BYTES_DEFAULT: u64 = 512 << 20;
+
+/// Settings about memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemorySettings {
+    limit: Limit,
+    /// `--client-memory-bytes`; `None` if it was 0.
+    client_bytes: Option<u64>,
+}
+
+/// `--memory-limit-bytes`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Limit {
+    /// That of the control group, which has not been read.
+    OfSystem,
+    Unlimited,
+    Bytes(u64),
+}
+
+impl MemorySettings {
+    pub(super) fn read(settings: &Settings) -> MemorySettings {
+        let limit = match settings.int("memory-limit-bytes") {
+            ..0 => Limit::Unlimited,
+            0 => Limit::OfSystem,
+            bytes => Limit::Bytes(bytes.cast_unsigned()),
+        };
+        MemorySettings {
+            limit,
+            client_bytes: Some(settings.uint("client-memory-bytes")).filter(|bytes| *bytes > 0),
+        }
+    }
+
+    /// Uses the limit that the system has set for this process, unless the flag names one.
+    pub fn set_system_limit(&mut self, limit_bytes: Option<u64>) {
+        if self.limit == Limit::OfSystem {
+            self.limit = limit_bytes.map_or(Limit::Unlimited, Limit::Bytes);
+        }
+    }
+
+    pub fn limit_bytes(&self) -> Option<u64> {
+        match self.limit {
+            Limit::Bytes(bytes) => Some(bytes),
+            Limit::OfSystem | Limit::Unlimited => None,
+        }
+    }
+
+    /// The budget for the memory of large responses.
+    pub fn client_bytes(&self) -> u64 {
+        self.client_bytes.unwrap_or_else(|| self.at_most(CLIENT_BYTES_DEFAULT, 8))
+    }
+
+    /// The quota with which the data fits into the memory. `quota_bytes`: `--quota-backend-bytes`.
+    pub fn fit_quota(&self, quota_bytes: Option<u64>) -> Option<u64> {
+        let fitting_bytes = self.limit_bytes().map(|limit_bytes| limit_bytes / 3 * 2);
+        [quota_bytes, fitting_bytes].into_iter().flatten().min()
+    }
+
+    /// Lowers the limits for the log in memory, so that it fits beside the data.
+    pub fn fit_log(&self, limits: Limits) -> Limits {
+        Limits {
+            log_tail_bytes_max: self.at_most(limits.log_tail_bytes_max, 32),
+            log_lag_bytes_max: self.at_most(limits.log_lag_bytes_max, 20),
+            proposals_bytes_max: self.at_most(limits.proposals_bytes_max, 32),
+            ..limits
+        }
+    }
+
+    /// `bytes`, or the limit divided by `divisor` if that is less.
+    fn at_most(&self, bytes: u64, divisor: u64) -> u64 {
+        self.limit_bytes().map_or(bytes, |limit_bytes| bytes.min(limit_bytes / divisor))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::config;
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    /// The quota and the budget for responses with these flags, in a control group with a limit.
+    fn parts(flags: &[&str], system_bytes: Option<u64>) -> (Option<u64>, u64) {
+        let mut config = config(flags);
+        config.memory.set_system_limit(system_bytes);
+        (config.memory.fit_quota(config.quota_backend_bytes), config.memory.client_bytes())
+    }
+
+    #[test]
+    fn limit_of_the_flag_or_else_of_the_system_lowers_the_defaults() {
+        assert_eq!(parts(&[], None), (Some(2 * GIB), GIB / 2));
+        assert_eq!(parts(&[], Some(64 * GIB)), (Some(2 * GIB), GIB / 2));
+        assert_eq!(parts(&[], Some(3 * GIB)), (Some(2 * GIB), 3 * GIB / 8));
+        assert_eq!(parts(&["--memory-limit-bytes=1.5GiB"], Some(64 * GIB)), (Some(GIB), 3 * GIB / 16));
+        assert_eq!(parts(&["--memory-limit-bytes=-1"], Some(GIB)), (Some(2 * GIB), GIB / 2));
+        let without_quota = ["--quota-backend-bytes=-1", "--client-memory-bytes=1GiB"];
+        assert_eq!(parts(&without_quota, None), (None, GIB));
+        assert_eq!(parts(&without_quota, Some(6 * GIB)), (Some(4 * GIB), GIB));
+    }
+
+    #[test]
+    fn parts_leave_an_eighth_of_the_limit() {
+        let memory = config(&["--memory-limit-bytes=1GiB"]).memory;
+        let log = memory.fit_log(Limits::default());
+        let data_bytes = memory.fit_quota(None).expect("there is a limit");
+        let sum = data_bytes + memory.client_bytes() + log.log_lag_bytes_max + log.proposals_bytes_max;
+        assert!(sum <= GIB / 8 * 7, "{sum}");
+    }
+}

@@ -1,0 +1,103 @@
+//! Clients that request more than a member has memory for, or that do not read their responses.
+
+use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_tests::client::Client;
+use holdfast_tests::cluster::status;
+use holdfast_tests::http::send;
+use holdfast_tests::process::{Program, Server, http_get};
+use holdfast_tests::wait::until;
+use serde_json::Value;
+use tonic::Code;
+
+const MIB: usize = 1 << 20;
+
+/// All keys that start with `k`, in JSON.
+const ALL_KEYS: &str = r#"{"key":"aw==","range_end":"bA=="}"#;
+
+async fn fill(server: &Server, count: usize, value_bytes: usize) -> Client {
+    let mut client = Client::new(&server.endpoint());
+    for n in 0..count {
+        client.put(format!("k{n}"), vec![b'v'; value_bytes]).await.expect("there is space");
+    }
+    client
+}
+
+fn list() -> pb::RangeRequest {
+    pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+}
+
+fn held_bytes(server: &Server) -> f64 {
+    let metrics = http_get(server.client_port, "/metrics").expect("the member serves metrics");
+    let value = metrics.lines().find_map(|line| line.strip_prefix("holdfast_client_memory_bytes "));
+    value.expect("the metric exists").parse().expect("it is a number")
+}
+
+#[tokio::test]
+async fn list_waits_for_the_memory_of_a_client_that_does_not_read() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=8MiB"]);
+    // The buffers of a connection take only a part of this.
+    let mut client = fill(&server, 40, MIB).await;
+    let unread = send(server.client_port, "POST", "/v3/kv/range", &[], ALL_KEYS).await;
+    assert_eq!(unread.status, 200, "one list may exceed the budget");
+    assert!(held_bytes(&server) >= (40 * MIB) as f64);
+
+    let refusal = client.kv.range(list()).await.expect_err("there is no memory for a second one");
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+    assert!(refusal.message().contains("--client-memory-bytes"), "{refusal}");
+    assert!(client.get("k1", 0).await.expect("a shorter response fits").is_some());
+
+    drop(unread);
+    until("the memory is free", async || held_bytes(&server) == 0.0).await;
+    assert_eq!(client.kv.range(list()).await.expect("it is served again").into_inner().kvs.len(), 40);
+    until("the memory is free again", async || held_bytes(&server) == 0.0).await;
+}
+
+#[tokio::test]
+async fn write_with_too_many_ranges_is_applied_and_the_member_starts_again() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=8MiB"]);
+    let mut client = fill(&server, 2, MIB).await;
+    let op = |request| pb::RequestOp { request: Some(request) };
+    let mut success = vec![op(pb::request_op::Request::RequestRange(list())); 127];
+    success.push(op(pb::request_op::Request::RequestPut(pb::PutRequest {
+        key: "a".into(),
+        ..Default::default()
+    })));
+    let refusal =
+        client.kv.txn(pb::TxnRequest { success, ..Default::default() }).await.expect_err("it needs 254 MiB");
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+    assert!(refusal.message().contains("the request was applied"), "{refusal}");
+    server.kill();
+    server.spawn();
+    server.wait_ready();
+    assert!(Client::new(&server.endpoint()).get("a", 0).await.expect("it serves").is_some());
+}
+
+#[tokio::test]
+async fn memory_limit_lowers_the_quota() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--memory-limit-bytes=6MiB"]);
+    assert!(server.log().contains("lowered the quota"), "{}", server.log_tail());
+    assert_eq!(status(&server.endpoint()).await.expect("it serves").db_size_quota, 4 * MIB as i64);
+    let mut client = fill(&server, 3, MIB).await;
+    let refusal = client.put("k3", vec![b'v'; MIB]).await.expect_err("the quota is reached");
+    assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
+}
+
+#[tokio::test]
+async fn long_responses_in_json_are_complete() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &[]);
+    fill(&server, 30, 10_000).await;
+    let list = send(server.client_port, "POST", "/v3/kv/range", &[], ALL_KEYS).await.text().await;
+    let list: Value = serde_json::from_str(&list).expect("the response is JSON");
+    assert_eq!((list["kvs"].as_array().map(Vec::len), &list["count"]), (Some(30), &Value::from("30")));
+
+    let create = r#"{"create_request":{"key":"aw==","range_end":"bA==","start_revision":1}}"#;
+    let mut watch = send(server.client_port, "POST", "/v3/watch", &[], create).await;
+    assert!(watch.line().await.expect("the watcher is created").contains("created"));
+    let events = watch.line().await.expect("there are events");
+    let events: Value = serde_json::from_str(&events).expect("the line is JSON");
+    assert_eq!(events["result"]["events"].as_array().map(Vec::len), Some(30));
+}
