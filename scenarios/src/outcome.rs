@@ -32,6 +32,7 @@ pub fn is_unknown(status: Status) -> bool {
     matches!(
         status,
         Status::Timeout
+            | Status::Canceled
             | Status::TimeoutDueToLeaderFail
             | Status::TimeoutDueToConnectionLost
             | Status::TimeoutWaitAppliedIndex

@@ -185,6 +185,8 @@ marks! {
     EarlierReleaseRefused,
     /// The leader's machine was suspended, together with its clock.
     LeaderSuspended,
+    /// A read waited for the memory of its response.
+    ReadWaitedForMemory,
     /// One entry deleted a thousand keys.
     ManyKeysInOneEntry,
     /// A request without a response took effect.

@@ -1,7 +1,7 @@
 //! Extra conditions that some seeds have in addition to their profile, to find rare bugs.
 //!
 //! Each has its own random stream, so a new one does not change what seeds draw for the others. The names of the
-//! streams must not change, since they determine the runs of a seed. All conditions were added for mutants that no run
+//! streams must not change, since they determine the runs of a seed. Most conditions were added for mutants that no run
 //! had found (`sim/mutants/results.tsv`).
 
 use super::{FULL_DISK_NS_MAX, MS, Plan, Profile, SECOND};
@@ -56,6 +56,13 @@ impl Plan {
         }
         if let Some(mut rng) = switched_on("hostile", if profile == Profile::NoFaults { 0.0 } else { 0.1 }) {
             self.network.hostile = *rng.pick(&[0.005, 0.05]);
+        }
+        if let Some(mut rng) =
+            switched_on("little memory", if profile == Profile::NoFaults { 0.0 } else { 0.2 })
+        {
+            self.members
+                .iter_mut()
+                .for_each(|member| member.client_memory_bytes = Some(rng.log_between(256, 64 << 10)));
         }
         if profile == Profile::LaggingMembers {
             self.crashes.after_received = *Rng::named(seed, "received states").pick(&[0.0, 0.3, 0.8]);

@@ -32,6 +32,7 @@ impl Plan {
                 limits: Limits::default(),
                 layout: LayoutConfig::default(),
                 quota_bytes: None,
+                client_memory_bytes: None,
                 disk: DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() },
                 state_version: STATE_VERSION,
             };

@@ -60,6 +60,8 @@ pub struct MemberPlan {
     pub limits: Limits,
     pub layout: LayoutConfig,
     pub quota_bytes: Option<u64>,
+    /// The budget for the memory of responses; `None`: there is none.
+    pub client_memory_bytes: Option<u64>,
     pub disk: DiskFaults,
     /// Newest version of `State` that its program supports.
     pub state_version: u32,
@@ -395,7 +397,15 @@ fn draw_members(
         let quota_bytes = has_quota.then(|| rng.log_between(20_000, 2_000_000));
         let disk = Draw { rng, profile, is_single: size == 1, election_ns }.disk();
         let state_version = STATE_VERSION;
-        members.push(MemberPlan { clock_rate, limits, layout, quota_bytes, disk, state_version });
+        members.push(MemberPlan {
+            clock_rate,
+            limits,
+            layout,
+            quota_bytes,
+            client_memory_bytes: None,
+            disk,
+            state_version,
+        });
     }
     members
 }

@@ -94,14 +94,15 @@ fn recording(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
 }
 
 fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
-    let MemberPlan { clock_rate, quota_bytes, disk, state_version, .. } = member;
+    let MemberPlan { clock_rate, quota_bytes, client_memory_bytes, disk, state_version, .. } = member;
     f.set("state_version", STATE_VERSIONS, state_version)?;
     if f.is_reader() {
-        (*quota_bytes, disk.capacity_bytes) = (None, u64::MAX);
+        (*quota_bytes, *client_memory_bytes, disk.capacity_bytes) = (None, None, u64::MAX);
         (disk.copies_on_write, disk.keeps_failed_pages) = (false, false);
         (disk.stall, disk.sync_fails) = (0.0, 0.0);
     }
     f.option("quota_bytes", COUNT, quota_bytes)?;
+    f.option("client_memory_bytes", COUNT, client_memory_bytes)?;
     f.unless(u64::MAX, "capacity_bytes", COUNT, &mut disk.capacity_bytes)?;
     f.field("copies_on_write", FLAG, &mut disk.copies_on_write)?;
     f.field("keeps_failed_pages", FLAG, &mut disk.keeps_failed_pages)?;

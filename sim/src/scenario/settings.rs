@@ -130,12 +130,13 @@ fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     let (mut first, bounds) = (plan.members[0].clone(), Number(1, (1 << 40) - 1));
     limits(&mut first, bounds, f)?;
     f.option("quota_bytes", bounds, &mut first.quota_bytes)?;
+    f.option("client_memory_bytes", bounds, &mut first.client_memory_bytes)?;
     let round = |bytes: u64| bytes.next_multiple_of(4096).max(16 << 10);
     first.layout.first_segment_bytes = round(first.layout.first_segment_bytes);
     first.layout.segment_bytes = round(first.layout.segment_bytes);
     for member in &mut plan.members {
         (member.limits, member.layout) = (first.limits.clone(), first.layout);
-        member.quota_bytes = first.quota_bytes;
+        (member.quota_bytes, member.client_memory_bytes) = (first.quota_bytes, first.client_memory_bytes);
     }
     // Only this member has a quota.
     let mut holder: Option<usize> = None;

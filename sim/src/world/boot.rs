@@ -189,7 +189,7 @@ impl World {
         self.machines[m].run_count += 1;
         let seed = derive(derive(self.plan.seed, m as u64), run_number);
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
-        let node = match Node::open(config, boot, seed, Instant(clock_offset_ns)) {
+        let mut node = match Node::open(config, boot, seed, Instant(clock_offset_ns)) {
             Ok(node) => node,
             Err(BootError::Removed { .. }) if self.checker.configs.is_removed(self.ids[m]) => {
                 self.marks.hit(Mark::RemovedMemberRefused);
@@ -197,6 +197,7 @@ impl World {
             }
             Err(error) => return self.refuse(m, error.to_string()),
         };
+        self.limit_memory(m, &mut node);
         let applied = node.state().applied;
         let revisions = vec![(clock_offset_ns.cast_signed(), node.state().kv.revision())];
         self.trace.fold(applied.0);

@@ -233,6 +233,7 @@ impl World {
         let client = op.client;
         self.check_service(m, waiter.0 as usize, &result);
         self.check_limits(m, waiter.0 as usize, &result);
+        self.check_memory(m, waiter, &result);
         self.on_admin_response(&result);
         let deleted = matches!(&result, Ok(Response::DeleteRange(delete)) if delete.deleted >= 1000);
         self.marks.hit_if(Mark::ManyKeysInOneEntry, deleted);

@@ -22,6 +22,10 @@ pub enum Event {
     Arrive {
         op: u32,
     },
+    /// A member has sent a response that counts against its budget for memory.
+    ResponseSent {
+        op: u32,
+    },
     /// A client's request times out.
     RequestTimeout {
         op: u32,
@@ -169,6 +173,7 @@ impl World {
             Event::Think { client } => self.on_think(client),
             Event::FinalRequest => self.send_final_request(),
             Event::Arrive { op } => self.on_arrive(op),
+            Event::ResponseSent { op } => self.on_response_sent(op),
             Event::RequestTimeout { op } => self.on_request_timeout(op),
             Event::StreamOp { slot } => self.on_stream_op(slot),
             Event::ResumeStream { slot } => self.resume_stream(slot),

@@ -27,6 +27,7 @@ mod load;
 pub mod machine;
 mod member_log;
 mod members;
+mod memory;
 mod message_filter;
 mod network;
 pub(crate) mod passwords;
