@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use holdfast_core::base::MemberId;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::dial::Frames;
@@ -90,6 +90,7 @@ impl peer_server::Peer for PeerService {
             kind,
             frames: responses.clone(),
             last_received: last_received_watch,
+            sent_at: Instant::now(),
             outboxes,
         };
         // Neither half waits for the other: a member that reads slowly can still send.

@@ -37,6 +37,8 @@ pub(super) struct SendingHalf {
     pub kind: ConnectionKind,
     pub frames: mpsc::Sender<Result<PeerFrame, Status>>,
     pub last_received: watch::Receiver<LastReceived>,
+    /// When the last frame was sent, which at first is the hello.
+    pub sent_at: Instant,
     /// The outboxes for the other member. Their sender is dropped if that member cannot receive messages on this
     /// connection.
     pub outboxes: oneshot::Receiver<Outboxes>,
@@ -45,14 +47,14 @@ pub(super) struct SendingHalf {
 impl SendingHalf {
     /// Sends until the connection ends. Errors: why this member ends it.
     pub async fn send(self) -> Result<(), Status> {
-        let SendingHalf { shared, to, kind, frames, mut last_received, outboxes } = self;
+        let SendingHalf { shared, to, kind, frames, mut last_received, mut sent_at, outboxes } = self;
         let mut outboxes = pin!(receive_after_delay(outboxes));
         let mut attached: Option<AttachedOutbox> = None;
         let mut next = PeerFrame::default();
         let mut check_at = Instant::now() + CHECK_EVERY;
         // Probes can wait behind long messages for longer than the other member's read timeout. So a check sends an empty
         // frame if any has arrived since the last one that was sent.
-        let (mut sent_at, mut owes_frame) = (Instant::now(), false);
+        let mut owes_frame = false;
         loop {
             let ready = async {
                 if next.probe == 0 && next.unreachable.is_none() && !owes_frame {
