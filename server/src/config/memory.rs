@@ -70,7 +70,8 @@ impl MemorySettings {
         Limits {
             log_tail_bytes_max: self.at_most(limits.log_tail_bytes_max, 32),
             log_lag_bytes_max: self.at_most(limits.log_lag_bytes_max, 20),
-            proposals_bytes_max: self.at_most(limits.proposals_bytes_max, 32),
+            // raft-rs needs room for one message to a follower.
+            proposals_bytes_max: self.at_most(limits.proposals_bytes_max, 32).max(limits.append_bytes_max),
             ..limits
         }
     }
