@@ -185,9 +185,8 @@ impl World {
         let from = self.moment();
         self.history.runs.push(ProcessRun { member: m, from, until: None });
         self.counts.runs += 1;
-        let run_number = self.machines[m].run_count;
+        let seed = derive(derive(self.plan.seed, m as u64), self.machines[m].run_count);
         self.machines[m].run_count += 1;
-        let seed = derive(derive(self.plan.seed, m as u64), run_number);
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
         let mut node = match Node::open(config, boot, seed, Instant(clock_offset_ns)) {
             Ok(node) => node,

@@ -5,9 +5,7 @@ use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Config, Node, Start};
-use holdfast_core::request::{
-    Credentials, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response,
-};
+use holdfast_core::request::{Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_server::config::{ReadContext, StartAction, parse};
@@ -152,15 +150,14 @@ fn overloaded_member_accepts_revocations_only_with_priority() {
         let mut member =
             Member::start(&[flag], Limits { work_max: 10, proposals_max: 2, ..Limits::default() });
         member.grant(LeaseId(7), 900);
+        let lease = LeaseId(8);
+        member.grant(lease, 900);
         for number in 0..100 {
-            member.call(put(format!("k{number}"))).expect("it serves");
+            let put = PutRequest { key: format!("k{number}").into(), lease, ..PutRequest::default() };
+            member.call(Request::Put(put)).expect("it serves");
         }
-        // The deletion takes many steps, so that three committed entries wait to be applied.
-        member.send(Request::DeleteRange(DeleteRangeRequest {
-            key: "k".into(),
-            range_end: "l".into(),
-            prev_kv: true,
-        }));
+        // This revocation takes many steps, so that three committed entries wait to be applied.
+        member.send(Request::LeaseRevoke { id: lease });
         member.send(put("a".to_owned()));
         member.send(put("b".to_owned()));
         member.step();
