@@ -294,7 +294,7 @@ impl Names {
             // Some messages pad ids to sixteen characters, and one in sixteen ids is shorter.
             text = text.replace(&format!("{hex:>16}"), &format!("{{{name}}}"));
             text = text.replace(hex, &format!("{{{name}}}"));
-            text = text.replace(decimal, &format!("{{{name} in decimal}}"));
+            text = replace_number(&text, decimal, &format!("{{{name} in decimal}}"));
         }
         // Includes the host, because the port's digits may occur in ids.
         for host in ["127.0.0.1", "0.0.0.0", "localhost"] {
@@ -307,6 +307,12 @@ impl Names {
         // A lease of 1000 s loses a few seconds between two commands on a busy machine.
         mask_sessions(&replace_between(&text, "remaining(99", "s)", "{digit}"))
     }
+}
+
+/// Replaces a number with `name`, except where its digits are part of a longer one.
+fn replace_number(text: &str, number: &str, name: &str) -> String {
+    let parts = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    parts.map(String::from_utf8_lossy).map(|part| if part == number { name.into() } else { part }).collect()
 }
 
 /// Replaces the text between `from` and `to` with `name`.
@@ -381,6 +387,13 @@ mod tests {
         for other in [ran("k: v", "Error: EOF"), ran("k", "Error: EOFs"), ran("k", "Error")] {
             assert!(difference(&expected, &other).is_some(), "{other}");
         }
+    }
+
+    #[test]
+    fn short_id_is_not_masked_inside_a_longer_one() {
+        let mut names = Names { port: "37476".to_owned(), scratch: "/tmp/s".to_owned(), ids: Vec::new() };
+        names.collect_ids("lease 0000000000001234 granted");
+        assert_eq!(names.mask(b"4660, 8646601"), "{lease1 in decimal}, 8646601");
     }
 
     #[test]
