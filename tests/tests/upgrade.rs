@@ -4,6 +4,7 @@
 #![cfg(not(madsim))]
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
@@ -17,6 +18,10 @@ const REVISIONS: i64 = 30;
 
 /// More log than a leader keeps for its followers, in MiB.
 const FILL_MIB: usize = 80;
+
+/// A leader keeps the log for a silent follower for up to an election timeout, and drops it with the next write. It reports
+/// neither, so the test waits for twice that timeout.
+const KEEPS_LOG_FOR: Duration = Duration::from_secs(6);
 
 fn earlier() -> Program {
     let path = std::env::var_os("HOLDFAST_PREVIOUS").expect("ci/upgrade names the earlier server");
@@ -78,6 +83,8 @@ async fn restart_with_snapshot(run: &mut Run, index: usize, program: &Program) {
     for _ in 0..FILL_MIB {
         client.kv.txn(filler()).await.expect("two of three serve");
     }
+    tokio::time::sleep(KEEPS_LOG_FOR).await;
+    client.kv.txn(filler()).await.expect("two of three serve");
     restart(run, index, program);
     until("the member has applied a snapshot", async || snapshots(run) > before).await;
 }
