@@ -311,8 +311,8 @@ impl Node {
     /// Sets the budget for the memory of large responses. Optional; call it once, before the first turn.
     ///
     /// A response for which `holds_response` is true after its turn counts against the budget until the program passes
-    /// `Input::Abandon` for its waiter. Requests without memory wait. If no memory is freed for as long as a request may
-    /// take, they fail with `read::READ_WITHOUT_MEMORY` or `read::WRITE_WITHOUT_MEMORY`.
+    /// `Input::Abandon` for its waiter. Requests without memory wait. If their queue does not move for as long as a request
+    /// may take, they fail with `read::READ_WITHOUT_MEMORY` or `read::WRITE_WITHOUT_MEMORY`.
     pub fn limit_response_memory(&mut self, budget_bytes: u64) {
         self.requests.reads.jobs.limit_memory(budget_bytes, self.config.request_timeout_ns());
     }

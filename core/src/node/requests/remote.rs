@@ -12,8 +12,8 @@ use crate::request::{Identity, Response};
 use crate::state::State;
 use crate::status::Status;
 
-/// A request of another member expires after an election timeout, which no round can outlast, but not before this many
-/// ticks. The member has repeated it by then.
+/// A request of another member expires after an election timeout, but not before this many ticks. The member has
+/// repeated it by then.
 const REQUEST_TICKS_MIN: u32 = 10;
 
 impl Requests {
