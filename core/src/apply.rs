@@ -22,6 +22,7 @@ use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::status::Status;
 use crate::txn::{GRANT_COST_BYTES, Ranges, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
+use crate::work::spend_bytes;
 
 /// An entry that has been applied completely.
 #[derive(Debug)]
@@ -154,9 +155,13 @@ impl Applier {
             if *work == 0 {
                 return Ok(None);
             }
-            *work -= 1;
             let Some(entry) = queue.pop_front() else { return Ok(None) };
+            *work -= 1;
             assert_eq!(entry.index.0, state.applied.0 + 1, "entries are applied in log order");
+            if let Payload::Command(bytes) = &entry.payload {
+                // Decoding and permissions take time even if the entry changes nothing.
+                spend_bytes(work, bytes.len() as u64);
+            }
             if let Some(applied) = self.start(state, entry)? {
                 return Ok(Some(finish(state, applied)));
             }

@@ -17,15 +17,10 @@ use crate::lease::LeaseRecord;
 use crate::members::Member;
 use crate::mvcc::{Mvcc, Record, RecordRef};
 pub use crate::request::{Backup, HistoryChunk, HistoryRequest};
+use crate::sizes::Sizes;
 use crate::snapshot::LeaseKeyLoader;
 use crate::state::State;
 use crate::status::Status;
-
-/// Records visited for one chunk of the history.
-const CHUNK_RECORDS_MAX: usize = 2_000;
-
-/// Bytes of keys and values after which a chunk ends.
-const CHUNK_BYTES_MAX: usize = 4 << 20;
 
 impl Backup {
     /// Copies `state`. An entry that is partly applied is not visible in the copy: its revision is not finished, and a
@@ -48,6 +43,14 @@ impl Backup {
 /// Reads the next chunk. Errors: `Compacted` if there was a compaction after the backup; `FutureRev` if this member
 /// lags behind the member that made the backup.
 pub fn history_chunk(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk, Status> {
+    read_history(kv, request, &Sizes::default())
+}
+
+pub(crate) fn read_history(
+    kv: &Mvcc,
+    request: &HistoryRequest,
+    sizes: &Sizes,
+) -> Result<HistoryChunk, Status> {
     if kv.compact_revision() != request.compact_revision {
         return Err(Status::Compacted);
     }
@@ -60,7 +63,7 @@ pub fn history_chunk(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk
     let history =
         kv.history(request.from.0, request.from.1).take_while(|record| record.main <= request.revision);
     for (visited, record) in history.enumerate() {
-        if visited == CHUNK_RECORDS_MAX || bytes >= CHUNK_BYTES_MAX {
+        if visited == sizes.backup_records_max as usize || bytes >= sizes.backup_bytes_max as usize {
             chunk.next = Some((record.main, record.sub));
             break;
         }

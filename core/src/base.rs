@@ -86,6 +86,22 @@ id!(
     WaiterId(u64)
 );
 
+impl WaiterId {
+    /// The low bits of an id, which distinguish the waiters of one client. The others identify the client.
+    const NUMBER_BITS: u32 = 52;
+
+    /// The id of a waiter of this client. All clients get equal shares of the work for reads. Only the low 12 bits of
+    /// `client` count, so it may be a hash. `number`: unique in the process, and less than 2^52.
+    pub fn of_client(client: u16, number: u64) -> WaiterId {
+        assert!(number >> WaiterId::NUMBER_BITS == 0, "the number leaves room for the client");
+        WaiterId(u64::from(client) << WaiterId::NUMBER_BITS | number)
+    }
+
+    pub(crate) fn client(self) -> u16 {
+        (self.0 >> WaiterId::NUMBER_BITS) as u16
+    }
+}
+
 /// The kind of an alarm. In a query, `None` means all kinds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Alarm {

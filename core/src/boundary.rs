@@ -326,7 +326,7 @@ pub struct Effects {
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Units of work in one turn, separately for applying, renewing leases, starting reads, continuing reads, watching
-    /// and compacting. A unit is a visited key, or a kibibyte of keys and values.
+    /// and compacting. A unit is a visited key, or a kibibyte of keys and values. `Node::turn_work` counts them.
     pub work_max: u32,
     /// Bytes in one chunk of a checkpoint file, of a snapshot for another member, or of a file that recovery reads.
     pub checkpoint_piece_bytes_max: usize,

@@ -8,8 +8,10 @@ use crate::boundary::{Effect, Effects, Input};
 use crate::peer::PeerMessage;
 use crate::raft::Consensus;
 use crate::request::Secret;
+use crate::sizes::Sizes;
 use crate::state::State;
 use crate::watch::WatchHub;
+use crate::work::{self, TurnWork};
 use auto_compaction::AutoCompactor;
 use checkpointing::Checkpointing;
 use cluster::ClusterView;
@@ -63,6 +65,9 @@ mod tests;
 /// A member of the cluster.
 pub struct Node {
     config: Config,
+    sizes: Sizes,
+    /// Of the current or the last turn.
+    work: TurnWork,
     phase: Phase,
     consensus: Consensus,
     machine: StateMachine,
@@ -87,6 +92,8 @@ impl Node {
             return inputs.clear();
         }
         let turn = &mut Turn::new(now, self.config.request_timeout_ns(), &mut effects.list);
+        turn.sizes = self.sizes;
+        self.work = TurnWork::default();
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
         // 2. Pass each input to the part that it concerns, in order of arrival.
@@ -112,12 +119,14 @@ impl Node {
             // 9. Deliver watch events.
             self.deliver(turn);
             // 10. Write the tombstones of a large deletion, and remove compacted history.
-            self.machine.write_tombstones(self.config.limits.work_max);
+            self.write_tombstones();
             self.compact(turn);
             // 11. Write a checkpoint, of this member's state or of one that a leader sends.
             let is_whole = self.view().is_state_whole();
             self.checkpoint.step(turn, &self.config, &self.machine.state, &mut self.consensus, is_whole);
-            self.checkpoint.receive(turn, &mut self.consensus, self.config.limits.work_max);
+            work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
+                self.checkpoint.receive(turn, &mut self.consensus, work);
+            });
             // 12. Send the state to followers that lag too far.
             self.send_snapshots(turn);
             // 13. Return the log frames of this turn as one append, and the Raft messages that need not wait for the disk.
@@ -213,6 +222,7 @@ impl Node {
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
+        self.watch.resume_waiting();
         self.requests.expire(turn, &View::new(&self.config, &self.machine, &self.consensus), &self.cluster);
         self.transfer_from_stalled_disk(turn);
         if let Some(leadership) = &mut self.leadership {
@@ -247,19 +257,30 @@ impl Node {
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         let deadlines = self.leadership.as_mut().map(|leadership| &mut leadership.deadlines);
         self.requests.execute_reads(turn, view, deadlines);
+        self.work.reading = self.requests.reads.jobs.work_done();
     }
 
     fn deliver(&mut self, turn: &mut Turn<'_>) {
-        let mut work = self.config.limits.work_max;
         let mut out = Vec::new();
         let state = &self.machine.state;
-        self.watch.step(turn.now, &state.kv, state.applied_term.0, &mut work, &mut out);
+        work::count(&mut self.work.watching, self.config.limits.work_max, |work| {
+            self.watch.step(turn.now, &state.kv, state.applied_term.0, work, &mut out);
+        });
         turn.effects.extend(out.into_iter().map(|(stream, response)| Effect::Deliver { stream, response }));
+    }
+
+    fn write_tombstones(&mut self) {
+        // A tombstone costs about twice as much as a visited key.
+        let work_max = self.config.limits.work_max.div_ceil(2);
+        work::count(&mut self.work.maintaining, work_max, |work| self.machine.write_tombstones(work));
     }
 
     /// Continues a compaction. If there is none, responds to the clients that wait for its end.
     fn compact(&mut self, turn: &mut Turn<'_>) {
-        self.machine.compact(turn, self.config.limits.work_max, self.may_remove_history());
+        let may_remove = self.may_remove_history();
+        work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
+            self.machine.compact(turn, work, may_remove);
+        });
         if !self.machine.state.kv.is_compacting() {
             self.requests.pending.on_event(turn, Event::Compacted);
             if self.requests.pending.on_event(turn, Event::Defragmented) {
@@ -320,6 +341,24 @@ impl Node {
     /// Whether the reply to this waiter counts against the budget of `limit_response_memory`.
     pub fn holds_response(&self, waiter: WaiterId) -> bool {
         self.requests.reads.jobs.holds_response(waiter)
+    }
+
+    /// Sets the budget for the watch events whose credit has not been returned. Optional; call it before the first turn.
+    ///
+    /// When half of it is used, a stream receives the next events only after it has returned all credit. A revision with
+    /// many events waits until it fits, or until no other one exceeds the budget.
+    pub fn limit_event_memory(&mut self, budget_bytes: u64) {
+        self.watch.limit_memory(budget_bytes);
+    }
+
+    /// Replaces the default sizes, for tests. Call it before the first turn. No size may be 0.
+    pub fn set_sizes(&mut self, mut sizes: Sizes) {
+        assert!(sizes.each_mut().all(|(_, size)| *size > 0), "work is done in batches that are not empty");
+        self.sizes = sizes;
+        self.consensus.set_sizes(&sizes);
+        self.machine.hashes.sizes = sizes;
+        self.requests.reads.jobs.sizes = sizes;
+        self.watch.sizes = sizes;
     }
 
     /// Identifies this run of the process in the ids of its proposals. Rises with each restart.

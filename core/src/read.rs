@@ -6,8 +6,10 @@
 //! delays no others. Requests that only the leader can serve (keep-alives, remaining times of leases) are forwarded.
 
 mod auth;
+mod fair_queue;
 mod job;
 mod jobs;
+mod listing;
 mod memory;
 mod questions;
 
@@ -303,7 +305,7 @@ impl Reads {
             self.delayed = waiting;
             ready.into_iter().for_each(|read| self.jobs.start(read));
         }
-        self.jobs.step(ctx, deadlines, work, |job, progress| match progress {
+        self.jobs.step(ctx, deadlines, *work, |job, progress| match progress {
             Progress::Done(result) => results.push((job.caller(), ReadResult::Done(result))),
             Progress::More => unreachable!("the job continues"),
             Progress::Reached => results.push((job.caller(), ReadResult::Reached)),

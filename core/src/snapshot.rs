@@ -17,6 +17,7 @@ use crate::lease::LeaseRecord;
 use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
 use crate::peer::{decode_member, encode_member};
 use crate::seen::AppliedRequests;
+use crate::sizes::Sizes;
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::Identity;
 
@@ -38,12 +39,6 @@ mod kind {
 
 const NO_META: DecodeError = DecodeError("a record before the meta record");
 
-/// Leases in one record.
-const LEASES_IN_A_RECORD: usize = 4096;
-
-/// Bytes of history after which a record ends.
-const HISTORY_RECORD_BYTES: usize = 64 << 10;
-
 /// A checkpoint being written.
 pub struct StateEncoder {
     writer: Writer,
@@ -53,12 +48,17 @@ pub struct StateEncoder {
     head: Option<Bytes>,
     /// The next history record to write.
     next: (i64, u32),
+    record_bytes_max: usize,
     finished: bool,
 }
 
 impl StateEncoder {
     /// Starts a checkpoint of `state`. No entry may be partly applied.
     pub fn begin(state: &State, identity: Identity) -> StateEncoder {
+        StateEncoder::with_sizes(state, identity, &Sizes::default())
+    }
+
+    pub(crate) fn with_sizes(state: &State, identity: Identity, sizes: &Sizes) -> StateEncoder {
         let header = Header { identity, index: state.applied, term: state.applied_term };
         let mut head = BytesMut::new();
         let mut writer = Writer::begin(&header, &mut head);
@@ -71,7 +71,7 @@ impl StateEncoder {
             writer.record(kind::VERSIONS, &encode_versions(&state.versions), &mut head);
         }
         let leases: Vec<_> = state.leases.iter(None).collect();
-        for batch in leases.chunks(LEASES_IN_A_RECORD) {
+        for batch in leases.chunks(sizes.record_leases_max as usize) {
             writer.record(kind::LEASES, &encode_leases(batch), &mut head);
         }
         StateEncoder {
@@ -80,6 +80,7 @@ impl StateEncoder {
             revision: state.kv.revision(),
             head: Some(head.freeze()),
             next: (0, 0),
+            record_bytes_max: sizes.record_bytes_max as usize,
             finished: false,
         }
     }
@@ -90,7 +91,7 @@ impl StateEncoder {
         if let Some(bytes) = self.head.take() {
             return CheckpointStep::Begin { index: self.index, bytes };
         }
-        let mut chunk = BytesMut::with_capacity(bytes_max + HISTORY_RECORD_BYTES);
+        let mut chunk = BytesMut::with_capacity(bytes_max + self.record_bytes_max);
         while chunk.len() < bytes_max {
             let batch = self.take_history(kv);
             if batch.is_empty() {
@@ -107,7 +108,7 @@ impl StateEncoder {
     fn take_history(&mut self, kv: &Mvcc) -> BytesMut {
         let mut batch = BytesMut::new();
         for record in kv.history(self.next.0, self.next.1) {
-            if record.main > self.revision || batch.len() >= HISTORY_RECORD_BYTES {
+            if record.main > self.revision || batch.len() >= self.record_bytes_max {
                 break;
             }
             encode_record(record, &mut batch);
@@ -239,7 +240,7 @@ impl StateDecoder {
 
     fn history(&mut self, mut bytes: &[u8]) -> Result<(), DecodeError> {
         let state = self.state.as_mut().ok_or(NO_META)?;
-        let is_full = bytes.len() >= HISTORY_RECORD_BYTES;
+        let is_full = bytes.len() >= Sizes::default().record_bytes_max as usize;
         while !bytes.is_empty() {
             let record = decode_record(&mut bytes)?;
             let at = (record.main, record.sub);

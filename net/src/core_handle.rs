@@ -5,6 +5,7 @@
 //! of calls in it, the transport limits the number of streams and so of callers, and the core refuses proposals above
 //! `Limits::proposals_max`.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -21,6 +22,7 @@ use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::clock::WallClock;
 use crate::proto::holdfast::v1::ClientsResponse;
+use crate::request_memory::RequestMemory;
 use crate::tokens::SignedTokens;
 
 /// What services send to the core loop.
@@ -53,6 +55,14 @@ pub enum Origin {
     Tcp(SocketAddr),
     /// A Unix socket of this machine.
     Unix,
+}
+
+impl Origin {
+    /// The client that shares the node's work with others: a connection, by a hash of its address.
+    fn client(self) -> u16 {
+        let Origin::Tcp(address) = self else { return u16::from(self == Origin::Unix) };
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(address) as u16
+    }
 }
 
 /// The receiver of the core loop's queue. When it is dropped, callers get `Status::Stopped`.
@@ -103,6 +113,7 @@ struct Shared {
     identity: ServerInfo,
     /// `None`: the node creates and verifies its own tokens.
     signed_tokens: Option<Arc<dyn SignedTokens>>,
+    request_memory: RequestMemory,
 }
 
 impl CoreHandle {
@@ -119,7 +130,8 @@ impl CoreHandle {
         let (inbound, inbox) = mpsc::unbounded_channel();
         let (state, changed) = (Mutex::default(), Notify::new());
         let next_id = AtomicU64::new(1);
-        let shared = Shared { inbound, next_id, state, changed, identity, signed_tokens };
+        let request_memory = RequestMemory::default();
+        let shared = Shared { inbound, next_id, state, changed, identity, signed_tokens, request_memory };
         (CoreHandle { shared: Arc::new(shared), batcher: None, origin: Origin::Member }, inbox)
     }
 
@@ -141,6 +153,11 @@ impl CoreHandle {
     /// `None`: the node creates and verifies its own tokens.
     pub fn signed_tokens(&self) -> Option<&dyn SignedTokens> {
         self.shared.signed_tokens.as_deref()
+    }
+
+    /// The budget for large requests. It has no limit at first.
+    pub fn request_memory(&self) -> &RequestMemory {
+        &self.shared.request_memory
     }
 
     /// Replaces a signed token with its user. An invalid token is passed on unchanged, and the node refuses it.
@@ -192,7 +209,7 @@ impl CoreHandle {
         credentials: Credentials,
         request: Request,
     ) -> (WaiterId, oneshot::Receiver<Received>) {
-        let waiter = WaiterId(self.next_id());
+        let waiter = WaiterId::of_client(origin.client(), self.next_id());
         let (reply, response) = oneshot::channel();
         let reply = Reply::new(reply, self.batcher.clone());
         let credentials = self.verify_token(credentials);

@@ -25,6 +25,7 @@ pub mod journal;
 pub mod listen;
 pub mod peer;
 pub mod proto;
+pub mod request_memory;
 pub mod service;
 pub mod tls;
 pub mod tokens;

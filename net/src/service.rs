@@ -90,6 +90,16 @@ async fn call_core_holding(
     Ok((response.map_err(refusal)?, held))
 }
 
+/// Creates a response that keeps its memory until it has been sent.
+pub(crate) fn respond_holding<T>(message: T, held: Option<HeldMemory>) -> tonic::Response<T> {
+    let mut response = tonic::Response::new(message);
+    // The simulated transport would pass the memory on to the client.
+    if let Some(held) = held.filter(|_| cfg!(not(madsim))) {
+        response.extensions_mut().insert(held);
+    }
+    response
+}
+
 /// Checks that the caller is a user, as for a Status request, and returns the header for a response. The methods that
 /// etcd lacks use this check, which needs no quorum, because operators need them most when there is none.
 async fn check_user(

@@ -6,7 +6,10 @@ use holdfast_tests::cluster::status;
 use holdfast_tests::http::send;
 use holdfast_tests::process::{Program, Server, http_get};
 use holdfast_tests::wait::until;
+use holdfast_tests::watch_stream::WatchStream;
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tonic::Code;
 
 const MIB: usize = 1 << 20;
@@ -26,10 +29,16 @@ fn list() -> pb::RangeRequest {
     pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn held_bytes(server: &Server) -> f64 {
+/// The value of a metric whose name starts with `holdfast_client_memory_`.
+fn memory_metric(server: &Server, name: &str) -> f64 {
     let metrics = http_get(server.client_port, "/metrics").expect("the member serves metrics");
-    let value = metrics.lines().find_map(|line| line.strip_prefix("holdfast_client_memory_bytes "));
+    let start = format!("holdfast_client_memory_{name} ");
+    let value = metrics.lines().find_map(|line| line.strip_prefix(&start));
     value.expect("the metric exists").parse().expect("it is a number")
+}
+
+fn held_bytes(server: &Server) -> f64 {
+    memory_metric(server, "bytes")
 }
 
 #[tokio::test]
@@ -51,6 +60,51 @@ async fn list_waits_for_the_memory_of_a_client_that_does_not_read() {
     until("the memory is free", async || held_bytes(&server) == 0.0).await;
     assert_eq!(client.kv.range(list()).await.expect("it is served again").into_inner().kvs.len(), 40);
     until("the memory is free again", async || held_bytes(&server) == 0.0).await;
+}
+
+#[tokio::test]
+async fn large_request_is_refused_while_another_one_holds_the_memory() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=4MiB"]);
+    let mut client = fill(&server, 1, 3 * MIB / 2 - 1000).await;
+    let mut unfinished = TcpStream::connect(("127.0.0.1", server.client_port)).await.expect("it listens");
+    let head = format!("POST /v3/kv/put HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n", 2 * MIB);
+    unfinished.write_all(&[head.as_bytes(), &vec![b' '; MIB]].concat()).await.expect("it reads");
+    until("the request counts", async || memory_metric(&server, "request_bytes") == MIB as f64).await;
+
+    let refusal =
+        client.put("large", vec![b'v'; 100_000]).await.expect_err("a quarter of the budget is used");
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+    assert!(refusal.message().contains("no memory for this request"), "{refusal}");
+    client.put("small", vec![b'v'; 10_000]).await.expect("small requests are not counted");
+
+    drop(unfinished);
+    until("the memory is free", async || held_bytes(&server) == 0.0).await;
+    client.put("large", vec![b'v'; 100_000]).await.expect("there is memory again");
+}
+
+#[tokio::test]
+async fn watcher_receives_events_while_others_hold_the_memory() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=4MiB"]);
+    let create = format!(r#"{{"create_request":{ALL_KEYS}}}"#);
+    let mut stuck = Vec::new();
+    for _ in 0..4 {
+        stuck.push(send(server.client_port, "POST", "/v3/watch", &[], &create).await);
+    }
+    let mut client = Client::new(&server.endpoint());
+    let create = pb::WatchCreateRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
+    let mut watch = WatchStream::open(&mut client, create).await.expect("it serves");
+    assert!(watch.next().await.created);
+    // The buffers of a connection take only a part of this.
+    for _ in 0..60 {
+        let revision = client.put("k", vec![b'v'; MIB / 4]).await.expect("there is space");
+        assert_eq!(watch.next().await.events[0].kv.mod_revision, revision);
+    }
+    let unread_mib = memory_metric(&server, "event_bytes") / MIB as f64;
+    assert!((0.5..2.1).contains(&unread_mib), "{unread_mib} MiB; the credit of the streams allows 4");
+    drop(stuck);
+    until("the memory is free", async || held_bytes(&server) == 0.0).await;
 }
 
 #[tokio::test]

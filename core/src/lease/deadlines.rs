@@ -8,22 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::checkpoints::LeaseCheckpoints;
 use super::{LeaseCheckpoint, LeaseRecord, Leases, NS_PER_S};
 use crate::base::{Instant, LeaseId};
+use crate::sizes::Sizes;
 
-/// Expired leases that are revoked in one window, and the length of a window (etcd: 500 in 500 ms).
-const REVOKES_PER_WINDOW_MAX: u32 = 500;
+/// The time in which `Sizes::window_revokes_max` expired leases are revoked.
 const WINDOW_NS: u64 = NS_PER_S / 2;
-/// Revocations that are proposed and not yet applied. As in etcd.
-const REVOKES_IN_FLIGHT_MAX: usize = 16;
 /// A revocation that is not applied after this time is proposed again.
 const RETRY_NS: u64 = 7 * NS_PER_S;
-/// With this many leases or more, a new leader spreads their deadlines, so that they do not all expire at the same
-/// time.
-const SPREAD_FROM: usize = 1_000;
-/// Deadlines in one second when they are spread: three quarters of the revocations that are possible in a second, so
-/// that other leases can expire too.
-const SPREAD_PER_S_MAX: u32 = 750;
-
-const _: () = assert!(REVOKES_IN_FLIGHT_MAX < REVOKES_PER_WINDOW_MAX as usize);
 
 /// The result of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +37,7 @@ pub struct Deadlines {
     ttl_min_s: i64,
     /// Time between two checkpoints of a lease. `None`: there are no lease checkpoints.
     checkpoint_ns: Option<u64>,
+    sizes: Sizes,
     leadership: Option<Leadership>,
 }
 
@@ -84,6 +75,7 @@ struct Promotion {
 /// Distributes deadlines over the seconds after the promotion.
 #[derive(Debug, Default)]
 struct Spread {
+    per_s_max: u32,
     counts: BTreeMap<u64, u32>,
     /// Ranges of seconds that have their maximum of deadlines: first second, and the one after the last. Ranges neither
     /// touch nor overlap.
@@ -93,12 +85,16 @@ struct Spread {
 impl Deadlines {
     /// The deadlines of a member that is not the leader: none.
     pub fn new(ttl_min_s: i64) -> Deadlines {
-        Deadlines { ttl_min_s, checkpoint_ns: None, leadership: None }
+        Deadlines { ttl_min_s, checkpoint_ns: None, sizes: Sizes::default(), leadership: None }
     }
 
     /// Sets the interval at which the leader records the remaining time of long leases in the log. `None`: never.
     pub fn with_checkpoints(self, interval_ns: Option<u64>) -> Deadlines {
         Deadlines { checkpoint_ns: interval_ns, ..self }
+    }
+
+    pub(crate) fn with_sizes(self, sizes: Sizes) -> Deadlines {
+        Deadlines { sizes, ..self }
     }
 
     /// Whether this member is the leader and has applied the first entry of its term. Only then are there deadlines.
@@ -110,7 +106,8 @@ impl Deadlines {
     /// and `extend_ns` in addition: an election timeout, during which clients could not renew. `expired` assigns the
     /// deadlines in slices.
     pub fn promote(&mut self, now: Instant, leases: &Leases, extend_ns: u64) {
-        let spread = (leases.len() >= SPREAD_FROM).then(Spread::default);
+        let spread = (leases.len() >= self.sizes.spread_leases_min as usize)
+            .then(|| Spread { per_s_max: self.sizes.spread_leases_per_s, ..Spread::default() });
         self.leadership = Some(Leadership {
             promotion: Some(Promotion { at: now, extend_ns, after: None, spread }),
             leases: BTreeMap::new(),
@@ -245,7 +242,7 @@ impl Deadlines {
             leadership.window_count = 0;
         }
         let mut ids = Vec::new();
-        while ids.len() < max && leadership.may_revoke() {
+        while ids.len() < max && leadership.may_revoke(&self.sizes) {
             let Some(&(due, id)) = leadership.queue.first() else { break };
             if due > now {
                 break;
@@ -264,11 +261,11 @@ impl Deadlines {
             return Some(promotion.at);
         }
         let &(due, _) = leadership.queue.first()?;
-        let window_opens = match leadership.window_count < REVOKES_PER_WINDOW_MAX {
+        let window_opens = match leadership.window_count < self.sizes.window_revokes_max {
             true => due,
             false => leadership.window_start.plus_ns(WINDOW_NS),
         };
-        let slot_opens = match leadership.in_flight.len() < REVOKES_IN_FLIGHT_MAX {
+        let slot_opens = match leadership.in_flight.len() < self.sizes.pending_revokes_max as usize {
             true => due,
             false => leadership.in_flight.values().copied().min().unwrap_or(due),
         };
@@ -329,8 +326,9 @@ impl Leadership {
         assert_eq!(self.queue.len(), self.leases.len(), "each lease is queued once");
     }
 
-    fn may_revoke(&self) -> bool {
-        self.window_count < REVOKES_PER_WINDOW_MAX && self.in_flight.len() < REVOKES_IN_FLIGHT_MAX
+    fn may_revoke(&self, sizes: &Sizes) -> bool {
+        self.window_count < sizes.window_revokes_max
+            && self.in_flight.len() < sizes.pending_revokes_max as usize
     }
 
     /// Counts a revocation as in flight, and schedules its retry.
@@ -355,7 +353,7 @@ impl Spread {
         };
         let count = self.counts.entry(second).or_default();
         *count += 1;
-        if *count == SPREAD_PER_S_MAX {
+        if *count == self.per_s_max {
             self.counts.remove(&second);
             self.mark_full(second);
         }

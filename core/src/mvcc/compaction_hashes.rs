@@ -6,9 +6,7 @@
 use std::collections::VecDeque;
 
 use super::{HashRun, Mvcc};
-
-/// Number of hashes that are kept. Source: etcd 3.7.4 server/storage/mvcc/hash.go (hashStorageMaxSize).
-const KEPT_MAX: usize = 10;
+use crate::sizes::Sizes;
 
 /// The hash recorded at a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +24,7 @@ pub struct CompactionHashes {
     /// Ascending by revision.
     hashes: VecDeque<CompactionHash>,
     run: Option<(CompactionHash, HashRun)>,
+    pub(crate) sizes: Sizes,
 }
 
 impl CompactionHashes {
@@ -46,7 +45,7 @@ impl CompactionHashes {
         computed.hash = run.step(kv, work)?;
         self.run = None;
         self.hashes.push_back(computed);
-        if self.hashes.len() > KEPT_MAX {
+        if self.hashes.len() > self.sizes.compaction_hashes_max as usize {
             self.hashes.pop_front();
         }
         Some(computed)
@@ -71,7 +70,7 @@ impl CompactionHashes {
 
     /// Forgets all hashes, because the store was replaced.
     pub fn clear(&mut self) {
-        *self = CompactionHashes::default();
+        *self = CompactionHashes { sizes: self.sizes, ..CompactionHashes::default() };
     }
 }
 
@@ -122,11 +121,14 @@ mod tests {
         assert_eq!((hashes.at(2), hashes.below(3, 1)), (Some(first), Some(first)));
         assert_eq!((hashes.at(3), hashes.below(2, 1), hashes.below(3, 2)), (None, None, None));
         let kv = Mvcc::new();
-        for revision in 3..=2 + KEPT_MAX as i64 {
+        for revision in 3..=2 + i64::from(Sizes::default().compaction_hashes_max) {
             hashes.begin(revision, revision - 1);
             hashes.step(&kv, &mut 100);
         }
         assert_eq!(hashes.at(2), None);
-        assert_eq!(hashes.below(i64::MAX, 2).map(|computed| computed.revision), Some(2 + KEPT_MAX as i64));
+        assert_eq!(
+            hashes.below(i64::MAX, 2).map(|computed| computed.revision),
+            Some(2 + i64::from(Sizes::default().compaction_hashes_max))
+        );
     }
 }

@@ -151,7 +151,7 @@ impl Checkpointing {
         let is_due = is_needed && turn.now >= self.retry_at && is_whole && consensus.is_settled();
         if is_due && matches!(self.writing, Writing::Nothing) {
             consensus.refresh_hard_state();
-            self.writing = Writing::Own(StateEncoder::begin(state, config.identity));
+            self.writing = Writing::Own(StateEncoder::with_sizes(state, config.identity, &turn.sizes));
         }
         if let Some(step) = self.next_step(state, config.limits.checkpoint_piece_bytes_max) {
             self.is_step_pending = true;

@@ -45,6 +45,7 @@ impl Node {
                 }
             }
         }
+        self.work.applying = u64::from(self.config.limits.work_max - work);
     }
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.

@@ -9,6 +9,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::read::MemoryUse;
 use crate::request::StatusResponse;
 use crate::status::Status;
+use crate::work::TurnWork;
 
 /// The state of a member in numbers, for metrics.
 #[derive(Clone, Copy, Debug)]
@@ -168,6 +169,16 @@ impl Node {
     /// The memory of large responses. It is counted only after `limit_response_memory`.
     pub fn response_memory(&self) -> MemoryUse {
         self.requests.reads.jobs.memory_use()
+    }
+
+    /// The watch events whose credit has not been returned, and the watchers that wait for memory.
+    pub fn event_memory(&self) -> MemoryUse {
+        self.watch.memory_use()
+    }
+
+    /// The work of the last turn.
+    pub fn turn_work(&self) -> TurnWork {
+        self.work
     }
 
     /// Numbers of watch streams, of watchers, and of lagging watchers.

@@ -207,10 +207,10 @@ impl Checkpointing {
 
     /// Continues to receive a state: attaches keys to leases, acknowledges chunks, and passes the finished snapshot to
     /// Raft.
-    pub fn receive(&mut self, turn: &mut Turn<'_>, consensus: &mut Consensus, mut work: u32) {
+    pub fn receive(&mut self, turn: &mut Turn<'_>, consensus: &mut Consensus, work: &mut u32) {
         let Writing::Incoming(incoming) = &mut self.writing else { return };
         if let Stage::Attaching(loader) = &mut incoming.stage
-            && loader.step(&mut work)
+            && loader.step(work)
             && let Stage::Attaching(loader) = std::mem::replace(&mut incoming.stage, Stage::Done)
         {
             incoming.stage = Stage::Complete(Box::new(loader.into_state()));

@@ -8,7 +8,9 @@ use crate::boundary::Note;
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
+use crate::sizes::Sizes;
 use crate::status::Status;
+use crate::work;
 
 /// What only a leader has.
 pub(super) struct Leadership {
@@ -20,8 +22,8 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    fn new(config: &Config) -> Leadership {
-        let deadlines = Deadlines::new(config.admit.lease_ttl_min_s);
+    fn new(config: &Config, sizes: Sizes) -> Leadership {
+        let deadlines = Deadlines::new(config.admit.lease_ttl_min_s).with_sizes(sizes);
         Leadership {
             deadlines: deadlines.with_checkpoints(config.lease_checkpoint_ns),
             renewed_at: Instant::default(),
@@ -98,7 +100,7 @@ impl Node {
                 true => Note::BecameLeader { term: term.0 },
                 false => Note::LostLeader { term: term.0 },
             });
-            self.leadership = leads.then(|| Leadership::new(&self.config));
+            self.leadership = leads.then(|| Leadership::new(&self.config, self.sizes));
         }
         if let Some(leadership) = &mut self.leadership {
             // The member may have lost leadership and won it again within one turn.
@@ -108,14 +110,10 @@ impl Node {
             leadership.on_renewals(&self.requests.renewals, &self.machine.read_context(turn.now));
             // A revocation that is dropped is proposed again only after seconds.
             if !self.consensus.is_transferring() {
-                let work = self.config.limits.work_max;
-                leadership.run_lease_timers(
-                    turn,
-                    term,
-                    &self.machine.state.leases,
-                    &mut self.requests.proposals,
-                    work,
-                );
+                let (leases, proposals) = (&self.machine.state.leases, &mut self.requests.proposals);
+                work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
+                    leadership.run_lease_timers(turn, term, leases, proposals, work);
+                });
             }
         }
         self.requests.renewals.clear();
@@ -143,7 +141,7 @@ impl Node {
             }
             let snapshots = self.leadership.as_mut().map(|leadership| &mut leadership.snapshots);
             if !snapshots.is_some_and(|snapshots| {
-                snapshots.start(member, &self.consensus, &mut self.cluster.transfers)
+                snapshots.start(turn, member, &self.consensus, &mut self.cluster.transfers)
             }) {
                 self.consensus.report_snapshot(member, false);
             }

@@ -10,12 +10,6 @@ use crate::lease::Leases;
 use crate::read::{ReadContext, may_renew};
 use crate::request::Identity;
 
-/// Expired leases revoked in one turn. `Deadlines` also limits the revocations in flight.
-const REVOKES_IN_A_TURN_MAX: usize = 16;
-
-/// Leases in one `LeaseCheckpoint` command (etcd: 1000). At most one such command is proposed in a turn.
-const CHECKPOINTS_IN_AN_ENTRY_MAX: usize = 1000;
-
 impl Leadership {
     /// Updates the deadlines after an applied entry. `counter`: the number of its proposal.
     pub fn on_lease_change(&mut self, change: &Change, counter: u64, now: Instant) {
@@ -43,15 +37,16 @@ impl Leadership {
         term: Term,
         leases: &Leases,
         proposals: &mut Proposals,
-        mut work: u32,
+        work: &mut u32,
     ) {
-        for id in self.deadlines.expired(turn.now, leases, REVOKES_IN_A_TURN_MAX, &mut work) {
+        for id in self.deadlines.expired(turn.now, leases, turn.sizes.pending_revokes_max as usize, work) {
             let granted = leases.granted(id).expect("only existing leases have deadlines");
             turn.note(Note::LeaseExpired { id: id.0 });
             proposals.propose_as_leader(turn, term, Action::LeaseExpire { id, granted, term });
         }
         let number = proposals.next_counter();
-        let items = self.deadlines.take_checkpoints(turn.now, number, leases, CHECKPOINTS_IN_AN_ENTRY_MAX);
+        let items_max = turn.sizes.checkpointed_leases_max as usize;
+        let items = self.deadlines.take_checkpoints(turn.now, number, leases, items_max);
         if !items.is_empty() {
             // The command gets the counter `number`, by which `Deadlines::on_checkpoint` recognizes it.
             proposals.propose_as_leader(turn, term, Action::LeaseCheckpoint { term, items });

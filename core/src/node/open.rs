@@ -20,9 +20,11 @@ use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::{Bootstrap, Members};
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
+use crate::sizes::Sizes;
 use crate::state::State;
 use crate::wal::{self, FrameWriter, Identity};
 use crate::watch::{WatchConfig, WatchHub};
+use crate::work::TurnWork;
 
 /// Settings of a member, read once when it starts.
 #[derive(Clone, Debug)]
@@ -199,6 +201,8 @@ impl Node {
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
             config,
+            sizes: Sizes::default(),
+            work: TurnWork::default(),
         })
     }
 }

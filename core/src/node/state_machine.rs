@@ -83,23 +83,22 @@ impl StateMachine {
     }
 
     /// Continues to write the tombstones of a large deletion.
-    pub fn write_tombstones(&mut self, work: u32) {
+    pub fn write_tombstones(&mut self, work: &mut u32) {
         if self.state.kv.is_deleting() {
-            // A tombstone costs about twice as much as a visited key.
-            complete_deletion(&mut self.state.kv, &mut self.state.leases, &mut work.div_ceil(2));
+            complete_deletion(&mut self.state.kv, &mut self.state.leases, work);
             self.track_size();
         }
     }
 
     /// Continues a compaction: first computes the hash of the compacted history, and then removes it if `may_remove`.
-    pub fn compact(&mut self, turn: &mut Turn<'_>, mut work: u32, may_remove: bool) {
-        if let Some(compaction) = self.hashes.step(&self.state.kv, &mut work)
+    pub fn compact(&mut self, turn: &mut Turn<'_>, work: &mut u32, may_remove: bool) {
+        if let Some(compaction) = self.hashes.step(&self.state.kv, work)
             && !self.replay.has_compacted(compaction.revision)
         {
             let CompactionHash { revision, compact_revision, hash } = compaction;
             turn.note(Note::CompactionHash { revision, compact_revision, hash });
         }
-        if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(&mut work) {
+        if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(work) {
             let revision = self.state.kv.compact_revision();
             if !self.replay.has_compacted(revision) {
                 turn.note(Note::Compacted { revision });

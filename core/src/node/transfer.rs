@@ -18,14 +18,11 @@ use crate::base::{LogIndex, MemberId, Term};
 use crate::boundary::{CheckpointStep, Effect, Note};
 use crate::peer::{PeerMessage, SnapshotChunk};
 use crate::raft::Consensus;
+use crate::sizes::Sizes;
 use crate::snapshot::StateEncoder;
 use crate::state::State;
 use crate::wal::Identity;
 
-/// Simultaneous transfers. Further ones are reported to raft-rs as failed, which tries again later.
-const TRANSFERS_MAX: usize = 2;
-/// Chunks in flight.
-const WINDOW: usize = 4;
 /// Ticks without an acknowledgement after which chunks are sent again, and after which the transfer is canceled.
 const RESEND_TICKS_MIN: u32 = 5;
 const RESEND_TICKS_MAX: u32 = 20;
@@ -83,6 +80,7 @@ struct SnapshotSender {
     acknowledged: u64,
     /// Unacknowledged chunks, oldest first. The last `unsent` ones have to be sent, for the first time or again.
     window: VecDeque<SnapshotChunk>,
+    window_max: usize,
     unsent: usize,
 }
 
@@ -99,11 +97,17 @@ impl SnapshotSenders {
 
     /// Starts a transfer to a member, unless there is one. `started_count`: the transfers that this member has started in
     /// this run. Returns false if the member has to wait for other transfers.
-    pub fn start(&mut self, member: MemberId, consensus: &Consensus, started_count: &mut u64) -> bool {
+    pub fn start(
+        &mut self,
+        turn: &Turn<'_>,
+        member: MemberId,
+        consensus: &Consensus,
+        started_count: &mut u64,
+    ) -> bool {
         if self.by_member.contains_key(&member) {
             return true;
         }
-        if self.by_member.len() >= TRANSFERS_MAX || !consensus.is_leader() {
+        if self.by_member.len() >= turn.sizes.transfers_max as usize || !consensus.is_leader() {
             return false;
         }
         // A term has only one leader, so the id is unique among all transfers to this member.
@@ -124,7 +128,8 @@ impl SnapshotSenders {
         for (&member, transfer) in &mut self.by_member {
             if transfer.sender.is_none() && view.is_state_whole() && state.applied > LogIndex(0) {
                 let identity = Identity { member_id: member, ..config.identity };
-                transfer.sender = Some(SnapshotSender::begin(state, identity, consensus.conf().clone()));
+                let conf = consensus.conf().clone();
+                transfer.sender = Some(SnapshotSender::begin(state, identity, conf, &turn.sizes));
                 turn.note(Note::SnapshotSending { to: member, index: state.applied });
             }
             let Some(sender) = &mut transfer.sender else { continue };
@@ -185,15 +190,29 @@ struct Announcement {
 }
 
 impl SnapshotSender {
-    fn begin(state: &State, identity: Identity, conf: raft::eraftpb::ConfState) -> SnapshotSender {
-        let snapshot = StateEncoder::begin(state, identity);
+    fn begin(
+        state: &State,
+        identity: Identity,
+        conf: raft::eraftpb::ConfState,
+        sizes: &Sizes,
+    ) -> SnapshotSender {
+        let snapshot = StateEncoder::with_sizes(state, identity, sizes);
+        let window_max = sizes.transfer_chunks_max as usize;
         let term = state.applied_term;
-        SnapshotSender { snapshot, term, conf, acknowledged: 0, window: VecDeque::new(), unsent: 0 }
+        SnapshotSender {
+            snapshot,
+            term,
+            conf,
+            acknowledged: 0,
+            window: VecDeque::new(),
+            window_max,
+            unsent: 0,
+        }
     }
 
     /// Creates chunks until the window is full.
     fn fill(&mut self, transfer: u64, kv: &crate::mvcc::Mvcc, bytes_max: usize, announcement: Announcement) {
-        while self.window.len() < WINDOW && !self.snapshot.is_finished() {
+        while self.window.len() < self.window_max && !self.snapshot.is_finished() {
             let number = self.acknowledged + self.window.len() as u64;
             let index = self.snapshot.index();
             let (bytes, is_last) = match self.snapshot.next_step(kv, bytes_max) {
@@ -264,7 +283,8 @@ mod tests {
     #[test]
     fn chunk_can_be_acknowledged_before_it_is_sent_again() {
         let identity = Identity { cluster_id: crate::base::ClusterId(1), member_id: MemberId(2) };
-        let mut sender = SnapshotSender::begin(&State::new(), identity, Default::default());
+        let mut sender =
+            SnapshotSender::begin(&State::new(), identity, Default::default(), &Sizes::default());
         let chunk = |number| SnapshotChunk {
             transfer: 1,
             number,

@@ -6,6 +6,7 @@ use crate::peer::{Caller, DataHash, PeerMessage, PeerResponse};
 use crate::raft::MessageError;
 use crate::read::ReadResult;
 use crate::request::Response;
+use crate::sizes::Sizes;
 use crate::status::Status;
 
 /// The time of the current turn, and the effects that it has returned so far.
@@ -18,12 +19,13 @@ pub(super) struct Turn<'a> {
     pub is_halted: bool,
     /// Callers that no longer wait for a reply, until `Requests::drop_abandoned` removes them everywhere.
     pub abandoned: Vec<WaiterId>,
+    pub sizes: Sizes,
 }
 
 impl<'a> Turn<'a> {
     pub fn new(now: Instant, timeout_ns: u64, effects: &'a mut Vec<Effect>) -> Turn<'a> {
         let deadline = now.plus_ns(timeout_ns);
-        Turn { now, deadline, effects, is_halted: false, abandoned: Vec::new() }
+        Turn { now, deadline, effects, is_halted: false, abandoned: Vec::new(), sizes: Sizes::default() }
     }
 
     /// Returns an event for the operator's log.

@@ -26,6 +26,7 @@ use raft::{GetEntriesContext, ProgressState, RawNode, SnapshotStatus, StateRole,
 use slog::{Discard, Logger, o};
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::sizes::Sizes;
 use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};
 use changes::Changes;
 pub use check::MessageError;
@@ -36,12 +37,6 @@ use convert::{
 use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
 use storage::RaftStorage;
-
-/// Most `Ready` values taken in one turn. raft-rs returns one or two, and many only after a start with a long log.
-const READIES_IN_A_TURN_MAX: u32 = 64;
-
-/// Bytes of committed entries in one `Ready`. The others follow in the next.
-const COMMITTED_BYTES_IN_A_READY_MAX: u64 = 8 << 20;
 
 /// Term of the entries that a new cluster starts with. Elections start with the next term.
 pub const BOOTSTRAP_TERM: Term = Term(1);
@@ -149,6 +144,7 @@ pub enum Dropped {
 pub struct Consensus {
     /// What the node has not processed yet. `drain` adds to it.
     pub output: RaftOutput,
+    readies_max: u32,
     raw: RawNode<RaftStorage>,
     config: RaftConfig,
     seed: u64,
@@ -214,13 +210,14 @@ impl Consensus {
             max_size_per_msg: config.append_bytes_max,
             max_inflight_msgs: 256,
             max_uncommitted_size: config.uncommitted_bytes_max,
-            max_committed_size_per_ready: COMMITTED_BYTES_IN_A_READY_MAX,
+            max_committed_size_per_ready: Sizes::default().ready_bytes_max.into(),
             ..raft::Config::default()
         };
         let logger = Logger::root(Discard, o!());
         let raw = RawNode::new(&raft_config, storage, &logger).expect("the configuration is valid");
         let mut consensus = Consensus {
             output: RaftOutput::default(),
+            readies_max: Sizes::default().readies_max,
             raw,
             config,
             seed,
@@ -404,11 +401,16 @@ impl Consensus {
         true
     }
 
+    pub(crate) fn set_sizes(&mut self, sizes: &Sizes) {
+        self.readies_max = sizes.readies_max;
+        self.raw.raft.set_max_committed_size_per_ready(sizes.ready_bytes_max.into());
+    }
+
     /// Takes everything that raft-rs has ready: makes log frames, queues messages, and adds committed entries and
     /// confirmed read rounds to `output`.
     pub fn drain(&mut self) {
         let mut rounds = 0;
-        while rounds < READIES_IN_A_TURN_MAX
+        while rounds < self.readies_max
             && self.has_ready()
             // Heartbeats and responses must not wait for slow entries: followers that receive none elect another
             // leader.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Query, Read, ReadContext, auth};
+use super::{Query, Read, ReadContext, auth, listing};
 use crate::auth::Right;
-use crate::backup::{Backup, history_chunk};
+use crate::backup::{Backup, read_history};
 use crate::base::{Key, KeyRange, LeaseId};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::{Deadlines, Renewal};
@@ -14,6 +14,7 @@ use crate::mvcc::{CompactionHash, HashRun};
 use crate::peer::Caller;
 use crate::range::{RangeRun, read_revision};
 use crate::request::{Alarm, Header, Identity, Response};
+use crate::sizes::Sizes;
 use crate::state::State;
 use crate::status::Status;
 use crate::txn::{Ranges, ReadTxnRun};
@@ -53,9 +54,21 @@ enum Run {
     NotStarted,
     Range(Box<RangeRun>),
     Txn(Box<ReadTxnRun>),
-    HashKv { run: HashRun, compact_revision: i64, revision: i64 },
-    Hash { run: HashRun, compact_revision: i64 },
+    HashKv {
+        run: HashRun,
+        compact_revision: i64,
+        revision: i64,
+    },
+    Hash {
+        run: HashRun,
+        compact_revision: i64,
+    },
     Keys(Box<KeysRun>),
+    /// The response was copied in one step. `copied_bytes`: its cost, as `listing::cost_bytes` counts it.
+    Listed {
+        bytes: u64,
+        copied_bytes: u64,
+    },
 }
 
 /// Lists the keys of a lease, while others may be attached.
@@ -64,6 +77,8 @@ struct KeysRun {
     identity: Option<Identity>,
     after: Option<Key>,
     keys: Vec<Bytes>,
+    /// The memory of all keys that have been listed.
+    bytes: u64,
     ttl: i64,
     granted_ttl: i64,
 }
@@ -119,8 +134,18 @@ impl Job {
         match self {
             Job::Query(QueryJob { run: Run::Range(run), .. }) => (run.held_bytes(), run.held_bytes()),
             Job::Query(QueryJob { run: Run::Txn(run), .. }) => of(run.ranges()),
+            Job::Query(QueryJob { run: Run::Keys(run), .. }) => (run.bytes, run.bytes),
+            Job::Query(QueryJob { run: Run::Listed { bytes, .. }, .. }) => (*bytes, *bytes),
             Job::Query(_) => (0, 0),
             Job::Write(job) => of(&job.ranges),
+        }
+    }
+
+    /// What the last step has copied without counting its work, because it could not be split.
+    pub fn copied_bytes(&self) -> u64 {
+        match self {
+            Job::Query(QueryJob { run: Run::Listed { copied_bytes, .. }, .. }) => *copied_bytes,
+            _ => 0,
         }
     }
 
@@ -142,11 +167,12 @@ impl Job {
     pub fn step(
         &mut self,
         ctx: &ReadContext<'_>,
+        sizes: &Sizes,
         deadlines: Option<&mut Deadlines>,
         work: &mut u32,
     ) -> Progress {
         match self {
-            Job::Query(job) => job.step(ctx, deadlines, work),
+            Job::Query(job) => job.step(ctx, sizes, deadlines, work),
             Job::Write(job) => job.step(ctx.state, work),
         }
     }
@@ -169,9 +195,15 @@ impl WriteJob {
 }
 
 impl QueryJob {
-    fn step(&mut self, ctx: &ReadContext<'_>, deadlines: Option<&mut Deadlines>, work: &mut u32) -> Progress {
+    fn step(
+        &mut self,
+        ctx: &ReadContext<'_>,
+        sizes: &Sizes,
+        deadlines: Option<&mut Deadlines>,
+        work: &mut u32,
+    ) -> Progress {
         let run = match &mut self.run {
-            Run::NotStarted => match start(&self.read, ctx, deadlines) {
+            Run::NotStarted => match start(&self.read, ctx, sizes, deadlines) {
                 Ok(run) => {
                     self.run = run;
                     self.header = ctx.state.header();
@@ -179,6 +211,11 @@ impl QueryJob {
                     let rechecks = self.read.identity.is_some() && self.read.query.is_checked_twice();
                     self.checked_revision = rechecks.then(|| auth.revision());
                     &mut self.run
+                }
+                Err(Progress::Done(result)) => {
+                    let copied_bytes = listing::cost_bytes(&self.read.query, &result, ctx.state);
+                    self.run = Run::Listed { bytes: listing::held_bytes(&result), copied_bytes };
+                    return Progress::Done(result);
                 }
                 Err(progress) => return progress,
             },
@@ -193,8 +230,7 @@ impl QueryJob {
 /// On the leader, leases are sorted by deadline (`Deadlines::ids`), elsewhere by id, as in etcd. Leases without a
 /// deadline come last.
 fn lease_ids(state: &State, deadlines: Option<&Deadlines>) -> Vec<LeaseId> {
-    let mut ids: Vec<LeaseId> =
-        deadlines.into_iter().flat_map(Deadlines::ids).filter(|id| state.leases.exists(*id)).collect();
+    let mut ids: Vec<LeaseId> = deadlines.into_iter().flat_map(Deadlines::ids).collect();
     if ids.len() < state.leases.len() {
         let listed: BTreeSet<LeaseId> = ids.iter().copied().collect();
         ids.extend(state.leases.ids().filter(|id| !listed.contains(id)));
@@ -203,7 +239,12 @@ fn lease_ids(state: &State, deadlines: Option<&Deadlines>) -> Vec<LeaseId> {
 }
 
 /// Starts a query that may take several turns, or returns its result immediately.
-fn start(read: &Read, ctx: &ReadContext<'_>, deadlines: Option<&mut Deadlines>) -> Result<Run, Progress> {
+fn start(
+    read: &Read,
+    ctx: &ReadContext<'_>,
+    sizes: &Sizes,
+    deadlines: Option<&mut Deadlines>,
+) -> Result<Run, Progress> {
     let (query, now, state) = (&read.query, ctx.now, ctx.state);
     let header = state.header();
     let done = |response| Err(Progress::Done(Ok(response)));
@@ -233,19 +274,7 @@ fn start(read: &Read, ctx: &ReadContext<'_>, deadlines: Option<&mut Deadlines>) 
             Renewal::Expiring | Renewal::Resetting => Err(Progress::Delayed),
         },
         Query::TimeToLive { id, keys } => {
-            let Some(granted_ttl) = state.leases.ttl(*id) else {
-                let none =
-                    Response::LeaseTimeToLive { header, id: *id, ttl: -1, granted_ttl: 0, keys: vec![] };
-                return done(none);
-            };
-            let deadlines = deadlines.expect("checked above");
-            let ttl = deadlines.remaining_s(*id, now, &state.leases).unwrap_or(granted_ttl);
-            if *keys {
-                let identity = read.identity.clone();
-                let keys = KeysRun { id: *id, identity, after: None, keys: Vec::new(), ttl, granted_ttl };
-                return Ok(Run::Keys(Box::new(keys)));
-            }
-            done(Response::LeaseTimeToLive { header, id: *id, ttl, granted_ttl, keys: vec![] })
+            time_to_live(read, *id, *keys, ctx, deadlines.expect("checked above"))
         }
         Query::Leases => done(Response::LeaseLeases { header, ids: lease_ids(state, deadlines.as_deref()) }),
         Query::Members => {
@@ -262,13 +291,41 @@ fn start(read: &Read, ctx: &ReadContext<'_>, deadlines: Option<&mut Deadlines>) 
         Query::Downgrade(target) => Err(Progress::Done(check_downgrade(*target, state))),
         Query::Backup => done(Response::Backup { header, backup: Box::new(Backup::of(state)) }),
         Query::BackupHistory(request) => {
-            Err(Progress::Done(history_chunk(&state.kv, request).map(Response::BackupHistory)))
+            Err(Progress::Done(read_history(&state.kv, request, sizes).map(Response::BackupHistory)))
         }
         Query::Hash => {
             let compact_revision = state.kv.compact_revision();
             Ok(Run::Hash { run: HashRun::new(state.kv.revision(), compact_revision), compact_revision })
         }
     }
+}
+
+fn time_to_live(
+    read: &Read,
+    id: LeaseId,
+    lists_keys: bool,
+    ctx: &ReadContext<'_>,
+    deadlines: &mut Deadlines,
+) -> Result<Run, Progress> {
+    let (header, leases) = (ctx.state.header(), &ctx.state.leases);
+    let done = |ttl, granted_ttl| {
+        Err(Progress::Done(Ok(Response::LeaseTimeToLive { header, id, ttl, granted_ttl, keys: vec![] })))
+    };
+    let Some(granted_ttl) = leases.ttl(id) else { return done(-1, 0) };
+    let ttl = deadlines.remaining_s(id, ctx.now, leases).unwrap_or(granted_ttl);
+    if !lists_keys {
+        return done(ttl, granted_ttl);
+    }
+    let identity = read.identity.clone();
+    Ok(Run::Keys(Box::new(KeysRun {
+        id,
+        identity,
+        after: None,
+        keys: Vec::new(),
+        bytes: 0,
+        ttl,
+        granted_ttl,
+    })))
 }
 
 /// Hashes as etcd does: the hash recorded at a compaction also covers the revisions that it removed.
@@ -317,14 +374,14 @@ impl Run {
             Run::HashKv { compact_revision, .. } | Run::Hash { compact_revision, .. } => {
                 Some(*compact_revision)
             }
-            Run::NotStarted | Run::Keys(_) => None,
+            Run::NotStarted | Run::Keys(_) | Run::Listed { .. } => None,
         }
     }
 
     fn step(&mut self, ctx: &ReadContext<'_>, header: Header, work: &mut u32) -> Option<Completed> {
         let state = ctx.state;
         match self {
-            Run::NotStarted => unreachable!("the job starts the run"),
+            Run::NotStarted | Run::Listed { .. } => unreachable!("the job starts the run, or has its result"),
             Run::Range(run) => {
                 let mut response = run.step(&state.kv, work)?;
                 response.header = header;
@@ -363,6 +420,7 @@ impl KeysRun {
             if let Err(status) = auth.check(principal, &KeyRange::single(key_bytes.clone()), Right::Read) {
                 return Some(Err(status));
             }
+            self.bytes += listing::ITEM_BYTES + key_bytes.len() as u64;
             self.keys.push(key_bytes);
         }
         None

@@ -1,10 +1,10 @@
 //! Shares the work of a turn, and the memory for responses, among the reads that are ready.
 //!
 //! Renewals, new reads and long reads each have their own queue and their own work in a turn, so that short requests do
-//! not wait behind scans. A read that finds no memory drops its keys, waits without any, and then starts again.
+//! not wait behind scans. Within each queue, clients take turns. A read that finds no memory drops its keys, waits without
+//! any, and then starts again.
 
-use std::collections::VecDeque;
-
+use super::fair_queue::FairQueue;
 use super::job::{Job, Progress};
 use super::memory::{Hold, Memory, MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use super::{Query, Read, ReadContext, ReadReply, ReadResult};
@@ -12,24 +12,23 @@ use crate::base::{Instant, WaiterId};
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
+use crate::sizes::Sizes;
 use crate::status::Status;
 use crate::txn::Ranges;
-
-/// The work after which a read counts as long. It is small, so that a turn starts many reads.
-const FIRST_SLICE_WORK: u32 = 100;
-
-/// The work that a long read does before the next one continues.
-const SLICE_WORK: u32 = 2_000;
+use crate::work;
 
 /// The reads that are being executed.
 #[derive(Default)]
 pub(crate) struct Jobs {
+    pub sizes: Sizes,
     /// By `Class`.
-    queues: [VecDeque<Job>; 3],
+    queues: [FairQueue<Job>; 3],
+    /// The units of the last `step`.
+    work_done: u64,
     /// `None`: responses may take any amount of memory.
     memory: Option<Memory>,
-    /// Reads that wait for memory, oldest first.
-    waiting: VecDeque<Waiting>,
+    /// Reads that wait for memory.
+    waiting: FairQueue<Waiting>,
     /// How long a read waits for memory while no other one receives any.
     patience_ns: u64,
     /// When a waiting read last became exempt from the budget.
@@ -69,11 +68,17 @@ impl Jobs {
     }
 
     fn push(&mut self, class: Class, job: Job) {
-        self.queues[class as usize].push_back(job);
+        // The reads of other members share the turns of one client.
+        let client = if let Caller::Local(waiter) = job.caller() { waiter.client() } else { u16::MAX };
+        self.queues[class as usize].push(client, job);
+    }
+
+    pub fn work_done(&self) -> u64 {
+        self.work_done
     }
 
     pub fn count(&self) -> usize {
-        self.queues.iter().map(VecDeque::len).sum::<usize>() + self.waiting.len()
+        self.queues.iter().map(FairQueue::len).sum::<usize>() + self.waiting.len()
     }
 
     pub fn has_work(&self) -> bool {
@@ -83,7 +88,7 @@ impl Jobs {
 
     pub fn pinned_revision(&self) -> Option<i64> {
         let waiting = self.waiting.iter().map(|waiting| &waiting.job);
-        self.queues.iter().flatten().chain(waiting).filter_map(Job::revision).min()
+        self.queues.iter().flat_map(FairQueue::iter).chain(waiting).filter_map(Job::revision).min()
     }
 
     pub fn memory_use(&self) -> MemoryUse {
@@ -102,7 +107,7 @@ impl Jobs {
 
     pub fn on_state_replaced(&mut self) {
         let waiting = self.waiting.iter_mut().map(|waiting| &mut waiting.job);
-        self.queues.iter_mut().flatten().chain(waiting).for_each(Job::on_state_replaced);
+        self.queues.iter_mut().flat_map(FairQueue::iter_mut).chain(waiting).for_each(Job::on_state_replaced);
     }
 
     /// Drops the reads of callers that no longer wait.
@@ -123,45 +128,49 @@ impl Jobs {
     /// waited too long.
     pub fn on_tick(&mut self, now: Instant, results: &mut Vec<ReadReply>) {
         let Some(memory) = &self.memory else { return };
-        if let Some(position) = self.waiting.iter().position(|waiting| memory.fits(2 * waiting.reached_bytes))
-        {
-            let waiting = self.waiting.remove(position).expect("it was found above");
+        if let Some(waiting) = self.waiting.pop_where(|waiting| memory.fits(2 * waiting.reached_bytes)) {
             self.push(Class::Long, waiting.job);
         }
-        let is_over =
-            |waiting: &mut Waiting| now.since_ns(waiting.since.max(self.advanced_at)) >= self.patience_ns;
-        while let Some(waiting) = self.waiting.pop_front_if(is_over) {
-            results.push((waiting.job.caller(), ReadResult::Done(Err(status_without_memory(&waiting.job)))));
-        }
+        self.waiting.retain(|Waiting { job, since, .. }| {
+            let is_over = now.since_ns(self.advanced_at.max(*since)) >= self.patience_ns;
+            if is_over {
+                results.push((job.caller(), ReadResult::Done(Err(status_without_memory(job)))));
+            }
+            !is_over
+        });
     }
 
-    /// Executes each queue in slices, until it is empty or has done `work`. Passes each job that leaves the queues to
+    /// Executes each queue in slices, until it is empty or has done `work_max`. Passes each job that leaves the queues to
     /// `on_end`, with the reason.
     pub(super) fn step(
         &mut self,
         ctx: &ReadContext<'_>,
         mut deadlines: Option<&mut Deadlines>,
-        work: &mut u32,
+        work_max: u32,
         mut on_end: impl FnMut(Job, Progress),
     ) {
         self.resume_waiting(ctx.now);
-        let work_max = *work;
+        let Sizes { first_slice_work_max: first_max, slice_work_max: later_max, .. } = self.sizes;
+        self.work_done = 0;
         for (class, slice_max) in
-            [(Class::Renewal, FIRST_SLICE_WORK), (Class::New, FIRST_SLICE_WORK), (Class::Long, SLICE_WORK)]
+            [(Class::Renewal, first_max), (Class::New, first_max), (Class::Long, later_max)]
         {
-            *work = work_max;
-            while *work > 0
-                && let Some(mut job) = self.queues[class as usize].pop_front()
+            let mut work = work_max;
+            while work > 0
+                && let Some(mut job) = self.queues[class as usize].pop()
             {
-                let slice = (*work).min(slice_max);
-                let mut remaining = slice - 1;
-                let progress = job.step(ctx, deadlines.as_deref_mut(), &mut remaining);
-                *work -= slice - remaining;
+                let slice = work.min(slice_max);
+                // The first unit is for starting the slice, unless it is the only one.
+                let mut remaining = (slice - 1).max(1);
+                let progress = job.step(ctx, &self.sizes, deadlines.as_deref_mut(), &mut remaining);
+                work -= (slice - remaining).max(1);
+                work::spend_bytes(&mut work, job.copied_bytes());
                 if let Some((job, progress)) = self.requeue(job, progress, ctx.now) {
                     on_end(job, progress);
                 }
                 self.resume_waiting(ctx.now);
             }
+            self.work_done += u64::from(work_max - work);
         }
     }
 
@@ -178,7 +187,7 @@ impl Jobs {
                 return Some((job, Progress::Done(Err(status))));
             } else if !memory.try_hold(waiter, Hold { bytes, is_returned }) {
                 job.restart();
-                self.waiting.push_back(Waiting { job, waiter, since: now, reached_bytes: bytes });
+                self.waiting.push(waiter.client(), Waiting { job, waiter, since: now, reached_bytes: bytes });
                 return None;
             }
         }
@@ -189,11 +198,11 @@ impl Jobs {
         None
     }
 
-    /// Exempts the oldest waiting read from the budget, if no other response is exempt.
+    /// Exempts the next waiting read from the budget, if no other response is exempt.
     fn resume_waiting(&mut self, now: Instant) {
         if let Some(memory) = &mut self.memory
             && !memory.has_exempt()
-            && let Some(Waiting { job, waiter, .. }) = self.waiting.pop_front()
+            && let Some(Waiting { job, waiter, .. }) = self.waiting.pop()
         {
             memory.exempt(waiter);
             self.advanced_at = now;

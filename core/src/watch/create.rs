@@ -39,6 +39,7 @@ impl WatchHub {
             fragment: create.fragment,
             progress_notify: create.progress_notify,
             was_active: false,
+            dropped_bytes: None,
             state: WatcherState::Future(0),
             key: GroupKey {
                 start: if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key },
@@ -145,6 +146,7 @@ impl WatchHub {
         for id in ids {
             self.forget(id);
         }
+        self.release(stream_id, u64::MAX);
         if let Some(at) = self.streams.remove(&stream_id).and_then(|stream| stream.progress_at) {
             self.next_progress.remove(&(at, stream_id));
         }

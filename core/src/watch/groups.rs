@@ -53,6 +53,9 @@ struct Batch {
     events: Vec<Event>,
     credit_bytes: u64,
     revisions: u32,
+    /// The events of the last revision, and those of the one with the most.
+    revision_events: u32,
+    revision_events_max: u32,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -64,8 +67,9 @@ struct Size {
 /// Bounds for batches. A batch contains whole revisions, so it can exceed them by one revision.
 #[derive(Clone, Copy)]
 pub(super) struct BatchLimits {
-    /// A batch is full with so many revisions, or bytes.
+    /// A batch is full with so many revisions, events, or bytes.
     pub revisions_max: u32,
+    pub events_max: u32,
     pub bytes_max: u64,
     /// Events in all batches. Beyond, all groups but one have to give up theirs.
     pub total_events_max: u64,
@@ -78,6 +82,8 @@ pub(super) struct Delivery {
     pub watchers: Vec<u64>,
     pub events: Arc<Vec<Event>>,
     pub credit_bytes: u64,
+    /// The events of the revision that has the most.
+    pub revision_events_max: u32,
 }
 
 impl GroupKey {
@@ -169,11 +175,16 @@ impl Groups {
         let is_new_revision =
             batch.events.last().is_none_or(|last| last.kv.mod_revision < event.kv.mod_revision);
         batch.revisions += u32::from(is_new_revision);
+        batch.revision_events = if is_new_revision { 1 } else { batch.revision_events + 1 };
+        batch.revision_events_max = batch.revision_events_max.max(batch.revision_events);
         batch.credit_bytes += event.credit_bytes();
         self.size.credit_bytes += event.credit_bytes();
         self.size.events += 1;
         batch.events.push(event);
-        if batch.revisions >= limits.revisions_max || batch.credit_bytes >= limits.bytes_max {
+        if batch.revisions >= limits.revisions_max
+            || batch.events.len() >= limits.events_max as usize
+            || batch.credit_bytes >= limits.bytes_max
+        {
             self.full.insert(id);
         }
     }
@@ -216,9 +227,9 @@ impl Groups {
     }
 
     fn take(&mut self, id: u64) -> Option<Delivery> {
-        let Batch { events, credit_bytes, .. } = self.remove_batch(id)?;
+        let Batch { events, credit_bytes, revision_events_max, .. } = self.remove_batch(id)?;
         let watchers = self.groups[&id].watchers.iter().copied().collect();
-        Some(Delivery { watchers, events: Arc::new(events), credit_bytes })
+        Some(Delivery { watchers, events: Arc::new(events), credit_bytes, revision_events_max })
     }
 }
 

@@ -63,14 +63,17 @@ impl WatchHub {
 
     /// Decides how a runnable watcher continues.
     fn place(&mut self, id: u64, store: &Mvcc, raft_term: u64) {
-        let Some(watcher) = self.watchers.get(&id) else { return };
+        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        if let Some(bytes) = watcher.dropped_bytes.take() {
+            return self.memory.waiting.push_back((id, bytes));
+        }
         let next = watcher.lagging_at();
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
         if next < store.compact_revision() {
             self.cancel_compacted(id, store, raft_term);
         } else if next >= self.position.0 {
             self.try_sync(id, next);
-        } else if stream.credit_bytes <= 0 {
+        } else if !self.memory.is_ready(stream) {
             stream.blocked.insert(id);
         } else {
             self.pass.waiting.insert((next, id));
@@ -86,7 +89,7 @@ impl WatchHub {
         }
         let watcher = &self.watchers[&id];
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-        if stream.credit_bytes > 0 {
+        if self.memory.is_ready(stream) {
             self.pass.groups.join(id, &watcher.key);
         } else {
             stream.blocked.insert(id);
@@ -139,7 +142,7 @@ impl WatchHub {
             let next = if is_sent { self.pass.position.0 } else { delivery.events[0].kv.mod_revision };
             let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
             watcher.state = WatcherState::Lagging(next);
-            if self.streams[&watcher.stream].credit_bytes <= 0 {
+            if !is_sent || !self.memory.is_ready(&self.streams[&watcher.stream]) {
                 self.drop_from_pass(id, next);
                 self.runnable.push_back(id);
             }
@@ -167,12 +170,18 @@ impl WatchHub {
         }
     }
 
-    /// After a compaction, cancels the watchers in the pass whose next revision it has removed.
+    /// After a compaction, cancels the watchers whose next revision it has removed, unless they wait for credit.
     fn cancel_compacted_in_pass(&mut self, store: &Mvcc, raft_term: u64) {
         let compact_revision = store.compact_revision();
         if std::mem::replace(&mut self.pass.compact_revision, compact_revision) == compact_revision {
             return;
         }
+        self.memory.waiting.retain(|(id, _)| {
+            let is_compacted =
+                self.watchers.get(id).is_some_and(|watcher| watcher.lagging_at() < compact_revision);
+            self.runnable.extend(is_compacted.then_some(*id));
+            !is_compacted
+        });
         let waiting = self.pass.waiting.extract_if(..(compact_revision, 0), |_| true).map(|(_, id)| id);
         let picked_up =
             self.pass.groups.watchers().filter(|id| self.watchers[id].lagging_at() < compact_revision);

@@ -17,6 +17,7 @@ mod create;
 mod groups;
 mod interval;
 mod lagging;
+mod memory;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,16 +29,12 @@ use rand_chacha::ChaCha8Rng;
 use crate::base::{Instant, StreamId, WatchId};
 use crate::boundary::{Event, StreamOp, WatchResponse};
 use crate::mvcc::Mvcc;
+use crate::sizes::Sizes;
 use groups::{BatchLimits, Delivery, GroupKey, Groups};
 use lagging::Pass;
+use memory::EventMemory;
 
-/// Bytes of events after which a batch for lagging watchers ends, at the end of a revision.
-const BATCH_BYTES_MAX: u64 = 1 << 20;
-
-/// The batches that are being collected may together be as large as the credit of so many streams.
-const COLLECTED_CREDITS_MAX: u64 = 16;
-
-/// They may always contain so many events, however small the credit is.
+/// The batches that are being collected may always contain so many events, however small the credit of a stream is.
 const COLLECTED_EVENTS_MIN: u64 = 8;
 
 /// Passing so many events of a batch to a stream takes a unit of work.
@@ -57,6 +54,8 @@ pub struct WatchConfig {
 /// All watch streams of a member. Not replicated.
 pub struct WatchHub {
     config: WatchConfig,
+    pub(crate) sizes: Sizes,
+    memory: EventMemory,
     rng: ChaCha8Rng,
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<u64, Watcher>,
@@ -67,8 +66,8 @@ pub struct WatchHub {
     position: (i64, u32),
     /// Watchers with a start revision in the future.
     future: BTreeSet<(i64, u64)>,
-    /// Lagging watchers that are neither in the pass nor known to wait for credit. Some may have been removed; `catch_up`
-    /// skips them.
+    /// Lagging watchers that are neither in the pass nor known to wait for credit or memory. Some may have been removed;
+    /// `catch_up` skips them.
     runnable: VecDeque<u64>,
     pass: Pass,
     /// Number of lagging watchers.
@@ -84,6 +83,8 @@ pub struct WatchHub {
 struct Stream {
     /// The last response can make this negative.
     credit_bytes: i64,
+    /// The events whose credit has not been returned.
+    unread_bytes: u64,
     /// Internal ids of the watchers, by the client's ids.
     ids: BTreeMap<i64, u64>,
     next_auto_id: i64,
@@ -101,6 +102,8 @@ struct Watcher {
     progress_notify: bool,
     /// Events have been sent since the last progress notification.
     was_active: bool,
+    /// The size of a batch that has just been dropped for lack of memory.
+    dropped_bytes: Option<u64>,
     state: WatcherState,
 }
 
@@ -122,6 +125,8 @@ impl WatchHub {
     pub fn new(config: WatchConfig, seed: u64) -> WatchHub {
         WatchHub {
             config,
+            sizes: Sizes::default(),
+            memory: EventMemory::unlimited(),
             rng: ChaCha8Rng::seed_from_u64(seed),
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
@@ -149,6 +154,7 @@ impl WatchHub {
             StreamOp::Cancel { watch_id } => self.cancel(id, watch_id, store, raft_term),
             StreamOp::Progress => self.progress_requested.push(id),
             StreamOp::Credit { bytes } => {
+                self.release(id, bytes);
                 let stream = self.streams.get_mut(&id).expect("opened above");
                 stream.credit_bytes = stream.credit_bytes.saturating_add_unsigned(bytes);
                 if stream.credit_bytes > 0 {
@@ -164,6 +170,7 @@ impl WatchHub {
         let credit_bytes = i64::try_from(self.config.credit_bytes).unwrap_or(i64::MAX);
         self.streams.entry(id).or_insert_with(|| Stream {
             credit_bytes,
+            unread_bytes: 0,
             ids: BTreeMap::new(),
             next_auto_id: 0,
             blocked: BTreeSet::new(),
@@ -286,7 +293,7 @@ impl WatchHub {
         }
     }
 
-    /// Sends a batch to a watcher, with `revision` in its header. Returns false if the stream has no credit.
+    /// Sends a batch to a watcher, with `revision` in its header. Returns false if there is no credit or no memory.
     fn send_events(
         &mut self,
         id: u64,
@@ -297,7 +304,11 @@ impl WatchHub {
     ) -> bool {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-        if stream.credit_bytes <= 0 {
+        if !self.memory.is_ready(stream) {
+            return false;
+        }
+        if !self.memory.try_hold(watcher.stream, stream, delivery, self.sizes.revision_events_max) {
+            watcher.dropped_bytes = Some(delivery.credit_bytes);
             return false;
         }
         stream.credit_bytes = stream.credit_bytes.saturating_sub_unsigned(delivery.credit_bytes);
@@ -309,9 +320,12 @@ impl WatchHub {
     }
 
     fn batch_limits(&self, revisions_max: u32) -> BatchLimits {
-        let total_bytes_max = self.config.credit_bytes.saturating_mul(COLLECTED_CREDITS_MAX);
+        let total_bytes_max =
+            self.config.credit_bytes.saturating_mul(self.sizes.collected_credits_max.into());
         let total_events_max = COLLECTED_EVENTS_MIN.max(total_bytes_max / size_of::<Event>() as u64);
-        BatchLimits { revisions_max, bytes_max: BATCH_BYTES_MAX, total_events_max, total_bytes_max }
+        let events_max = if self.memory.is_short() { self.sizes.revision_events_max } else { u32::MAX };
+        let bytes_max = self.sizes.batch_bytes_max.into();
+        BatchLimits { revisions_max, events_max, bytes_max, total_events_max, total_bytes_max }
     }
 
     /// Makes watchers synced whose start revision the hub has reached.
@@ -389,6 +403,8 @@ impl Watcher {
     }
 }
 
+#[cfg(test)]
+mod memory_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Progress responses: tell a client that it has received all events up to a revision.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rand::Rng;
@@ -27,8 +28,12 @@ impl WatchHub {
     /// overtakes them.
     pub(super) fn send_progress(&mut self, now: Instant, store: &Mvcc, raft_term: u64) {
         let is_current = self.groups.is_empty() || self.position == (store.revision() + 1, 0);
+        // A stream may have many watchers and many requests, so it is examined only once.
+        let mut synced = BTreeMap::new();
         for stream_id in std::mem::take(&mut self.progress_requested) {
-            if is_current && self.is_stream_synced(stream_id, store) {
+            if is_current
+                && *synced.entry(stream_id).or_insert_with(|| self.is_stream_synced(stream_id, store))
+            {
                 let response = progress(WatchId(-1), store, raft_term);
                 self.outgoing.push((stream_id, response));
             }

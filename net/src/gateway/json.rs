@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use prost::Message;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions, ServiceDescriptor,
 };
@@ -67,7 +66,7 @@ impl Method {
     /// Errors: `InvalidArgument`, with the position in the JSON text.
     pub fn request_frame(&self, json: &[u8]) -> Result<Bytes, Status> {
         if json.iter().all(u8::is_ascii_whitespace) {
-            return Ok(frame(&DynamicMessage::new(self.input.clone())));
+            return Ok(frame(&[]));
         }
         let mut from = serde_json::Deserializer::from_slice(json);
         let message = read::Message(&self.input).deserialize(&mut from);
@@ -83,7 +82,7 @@ impl Method {
 
     /// Like `request_frame`, but converts a long text on another thread, so that other clients need not wait.
     pub(super) async fn read_request(&self, json: Bytes) -> Result<Bytes, Status> {
-        /// A long request takes many times its size in memory while it is converted.
+        /// A long request takes several times its size in memory while it is converted.
         static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
         if json.len() < PART_BYTES {
             return self.request_frame(&json);
@@ -113,12 +112,12 @@ pub(super) fn to_json(descriptor: &MessageDescriptor, encoded: Bytes) -> Result<
 
 /// Encodes a gRPC frame.
 /// Shape: a flag byte, a big-endian length of four bytes, the message.
-fn frame(message: &DynamicMessage) -> Bytes {
-    let length = message.encoded_len();
+fn frame(message: &[u8]) -> Bytes {
+    let length = message.len();
     let mut bytes = BytesMut::with_capacity(5 + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).expect("the length of a body is limited"));
-    message.encode_raw(&mut bytes);
+    bytes.put_slice(message);
     bytes.freeze()
 }
 

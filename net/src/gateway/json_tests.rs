@@ -2,6 +2,8 @@ use std::collections::BTreeSet;
 
 use holdfast_core::base;
 
+use prost::Message;
+
 use super::*;
 use crate::proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader, TxnRequest, request_op};
 use crate::proto::mvccpb::KeyValue;

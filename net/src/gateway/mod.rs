@@ -24,14 +24,15 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
 use futures_util::future::{self, TryFutureExt};
 use holdfast_core::request::{AuthRequest, AuthResponse, Request, Response as CoreResponse};
 use http::header::{
     CONNECTION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Method as Verb, StatusCode};
-use http_body_util::{BodyExt, Either, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Either};
 use hyper::body::{Body as HttpBody, Incoming};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -249,7 +250,7 @@ where
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
         let caller = Caller::of(&request)?;
-        let frame = method.read_request(self.read_all(request.into_body()).await?).await?;
+        let frame = self.read_request(method, request.into_body()).await?;
         let replies = call::call(self.services.clone(), method, caller, whole_body(frame)).await;
         Ok(reply_response(StatusCode::OK, replies.into_body().await?))
     }
@@ -263,7 +264,7 @@ where
         let (frames, request_error) = match method.is_client_streaming {
             true => stream::requests(method.clone(), request.into_body(), self.bytes_max()),
             false => {
-                let frame = method.read_request(self.read_all(request.into_body()).await?).await?;
+                let frame = self.read_request(method, request.into_body()).await?;
                 (whole_body(frame), stream::no_request_error())
             }
         };
@@ -279,12 +280,25 @@ where
         (self.settings.core_handle.identity().request_bytes_max as usize).saturating_mul(JSON_BYTES_PER_BYTE)
     }
 
-    async fn read_all(&self, body: Body) -> Result<Bytes, Status> {
-        match Limited::new(body, self.bytes_max()).collect().await {
-            Ok(collected) => Ok(collected.to_bytes()),
-            Err(error) if error.is::<LengthLimitError>() => Err(too_long(self.bytes_max())),
-            Err(error) => Err(Status::invalid_argument(error.to_string())),
+    /// Reads the only request of a call, and converts it to a gRPC frame.
+    async fn read_request(&self, method: &Method, body: Body) -> Result<Bytes, Status> {
+        let bytes_max = self.bytes_max();
+        let announced_bytes = body.size_hint().lower();
+        let held = self.settings.core_handle.request_memory().begin();
+        let (mut json, mut length, mut parts) = (BytesMut::new(), 0, body.into_data_stream());
+        while let Some(part) = parts.next().await {
+            let part = part.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            length += part.len();
+            if length > bytes_max {
+                return Err(too_long(bytes_max));
+            }
+            // A body that will be too long is not kept. It is read all the same, or else its client might miss the error.
+            if announced_bytes <= bytes_max as u64 {
+                held.grow(part.len())?;
+                json.extend_from_slice(&part);
+            }
         }
+        method.read_request(json.freeze()).await
     }
 }
 

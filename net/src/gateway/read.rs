@@ -11,32 +11,37 @@ use std::fmt;
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use prost::{Message as _, encoding};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 /// Greater than any integer of the API. A smaller whole number can be converted to an integer without loss.
 const WHOLE_MAX: f64 = (1_u128 << 64) as f64;
 
-/// Reads a message with this descriptor.
+/// Reads a message with this descriptor, and returns it encoded.
+///
+/// The messages inside it are encoded one by one as they are read. As values, they would take fifty times the memory of
+/// their text.
 pub struct Message<'a>(pub &'a MessageDescriptor);
 
 impl<'de> DeserializeSeed<'de> for Message<'_> {
-    type Value = DynamicMessage;
+    type Value = Vec<u8>;
 
-    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<DynamicMessage, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Vec<u8>, D::Error> {
         from.deserialize_map(self)
     }
 }
 
 impl<'de> Visitor<'de> for Message<'_> {
-    type Value = DynamicMessage;
+    type Value = Vec<u8>;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<DynamicMessage, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Vec<u8>, A::Error> {
         let mut message = DynamicMessage::new(self.0.clone());
+        let mut nested = Vec::new();
         let (mut fields_read, mut oneofs_read) = (BTreeSet::new(), BTreeSet::new());
         while let Some(name) = fields.next_key::<Cow<str>>()? {
             let field = self.0.get_field_by_json_name(&name).or_else(|| self.0.get_field_by_name(&name));
@@ -56,16 +61,25 @@ impl<'de> Visitor<'de> for Message<'_> {
                     oneof.full_name()
                 )));
             }
-            if let Some(value) = value.0 {
-                message.set_field(&field, value);
+            match value {
+                FieldValue::Plain(value) => {
+                    value.into_iter().for_each(|value| message.set_field(&field, value))
+                }
+                FieldValue::Encoded(bytes) => nested.extend(bytes),
             }
         }
-        Ok(message)
+        message.encode_raw(&mut nested);
+        Ok(nested)
     }
 }
 
-/// The value of a field. `None`: an enum value with an unknown name.
-struct FieldValue(Option<Value>);
+/// The value of a field.
+enum FieldValue {
+    /// `None`: an enum value with an unknown name.
+    Plain(Option<Value>),
+    /// A message or a list of messages, each with the number of the field.
+    Encoded(Vec<u8>),
+}
 
 /// Reads the value of a field. `None`: the value is null.
 struct Field<'a>(&'a FieldDescriptor);
@@ -94,11 +108,41 @@ impl<'de> Visitor<'de> for Field<'_> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Option<FieldValue>, D::Error> {
-        let kind = self.0.kind();
-        match self.0.is_list() {
-            true => Ok(Some(FieldValue(Some(Value::List(from.deserialize_seq(List(&kind))?))))),
-            false => SingleValue(&kind).deserialize(from).map(|value| Some(FieldValue(value))),
+        let (kind, number) = (self.0.kind(), self.0.number());
+        Ok(Some(match (&kind, self.0.is_list()) {
+            (Kind::Message(descriptor), true) => {
+                FieldValue::Encoded(from.deserialize_seq(Messages { descriptor, number })?)
+            }
+            (Kind::Message(descriptor), false) => {
+                let mut encoded = Vec::new();
+                encoding::bytes::encode(number, &Message(descriptor).deserialize(from)?, &mut encoded);
+                FieldValue::Encoded(encoded)
+            }
+            (_, true) => FieldValue::Plain(Some(Value::List(from.deserialize_seq(List(&kind))?))),
+            (_, false) => FieldValue::Plain(SingleValue(&kind).deserialize(from)?),
+        }))
+    }
+}
+
+/// Reads the messages of the repeated field `number`.
+struct Messages<'a> {
+    descriptor: &'a MessageDescriptor,
+    number: u32,
+}
+
+impl<'de> Visitor<'de> for Messages<'_> {
+    type Value = Vec<u8>;
+
+    fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<u8>, A::Error> {
+        let mut encoded = Vec::new();
+        while let Some(message) = elements.next_element_seed(Message(self.descriptor))? {
+            encoding::bytes::encode(self.number, &message, &mut encoded);
         }
+        Ok(encoded)
     }
 }
 
@@ -120,19 +164,14 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 }
 
-/// Reads a value of this kind: the value of a field, or an element of its list.
+/// Reads a value that is not a message: the value of a field, or an element of its list.
 struct SingleValue<'a>(&'a Kind);
 
 impl<'de> DeserializeSeed<'de> for SingleValue<'_> {
     type Value = Option<Value>;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Option<Value>, D::Error> {
-        match self.0 {
-            Kind::Message(descriptor) => {
-                Message(descriptor).deserialize(from).map(|message| Some(Value::Message(message)))
-            }
-            _ => from.deserialize_any(self),
-        }
+        from.deserialize_any(self)
     }
 }
 

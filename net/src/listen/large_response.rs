@@ -27,6 +27,7 @@ use super::http_router;
 use crate::core_handle::HeldMemory;
 use crate::proto::etcdserverpb::response_op::Response as Op;
 use crate::proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
+use crate::service::respond_holding;
 use crate::wire::{self, Events, KeyValue, WatchResponse};
 
 /// Size of a chunk. A chunk can be longer, because a key and its value are always in the same one.
@@ -70,13 +71,10 @@ pub(crate) fn respond_in_chunks<T: EncodeInChunks>(
 ) -> Result<Response<T>, Status> {
     let bytes = message.encoded_len();
     check_length(bytes)?;
-    let mut response = Response::new(message);
+    let mut response = respond_holding(message, held);
     if bytes >= LARGE_BYTES && !is_compressed(request) {
         let message = std::mem::take(response.get_mut());
         response.extensions_mut().insert(LargeResponse::new(stream::once(ready(Ok(message)))));
-    }
-    if let Some(held) = held {
-        response.extensions_mut().insert(held);
     }
     Ok(response)
 }

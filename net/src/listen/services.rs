@@ -30,6 +30,7 @@ use super::large_response::with_large_body;
 use super::small_call::{self, EncodedMessage};
 use crate::encoded::EncodedCodec;
 use crate::headers;
+use crate::request_memory::{HeldRequest, RequestMemory, SMALL_BYTES_MAX};
 use crate::service::{refusal, timeout_of, with_grpc_go_text};
 
 include!(concat!(env!("OUT_DIR"), "/add_services.rs"));
@@ -42,6 +43,7 @@ type Calling<'a> = BoxFuture<'a, Result<http::Response<Body>, Infallible>>;
 /// The gRPC services of a port.
 pub struct GrpcServices {
     limits: CallLimits,
+    memory: RequestMemory,
     methods: HashMap<&'static str, Method>,
 }
 
@@ -61,7 +63,12 @@ enum Method {
 
 impl GrpcServices {
     pub fn new(limits: CallLimits) -> GrpcServices {
-        GrpcServices { limits, methods: HashMap::new() }
+        GrpcServices::with_memory(limits, RequestMemory::default())
+    }
+
+    /// Like `new`, but the requests of unary methods count against a budget.
+    pub fn with_memory(limits: CallLimits, memory: RequestMemory) -> GrpcServices {
+        GrpcServices { limits, memory, methods: HashMap::new() }
     }
 
     /// Begins to serve a call.
@@ -98,7 +105,8 @@ impl GrpcServices {
         In: Message + Default + 'static,
         Out: Message + 'static,
     {
-        self.methods.insert(path, Method::Unary(Arc::new(BoundMethod::new(service, function))));
+        let method = Unary { method: BoundMethod::new(service, function), memory: self.memory.clone() };
+        self.methods.insert(path, Method::Unary(Arc::new(method)));
     }
 
     fn add_server_streaming<T, In, Out, Responses>(
@@ -190,7 +198,8 @@ fn call_unary(
     timeout: Option<Duration>,
 ) -> Call {
     Box::pin(async move {
-        let mut reading = pin!(small_call::read(request, limits.message_bytes_max));
+        let bytes_max = limits.message_bytes_max.min(SMALL_BYTES_MAX as usize);
+        let mut reading = pin!(small_call::read(request, bytes_max));
         let read = match poll_immediate(reading.as_mut()).await {
             // The service applies the deadline, so a request that has arrived needs no second timer.
             Some(Ok(request)) => return Ok(call_small(&*method, request).await),
@@ -213,8 +222,11 @@ async fn call_small(method: &dyn UnaryMethod, request: Request<Bytes>) -> http::
 
 /// Serves a unary call through tonic, which collects and decompresses the request.
 fn call_buffered(method: Arc<dyn UnaryMethod>, limits: CallLimits, request: http::Request<Body>) -> Call {
-    let method = BufferedMethod(method);
-    let request = without_trailers(request);
+    let held = Arc::new(method.memory().begin());
+    let method = BufferedMethod { method, held: Arc::clone(&held) };
+    let count = move |data: Bytes| ready(held.grow(data.len()).map(|()| Frame::data(data)));
+    // Like `without_trailers`, this passes on only the data.
+    let request = request.map(|body| Body::new(StreamBody::new(body.into_data_stream().and_then(count))));
     with_grpc_go_status(Box::pin(async move { limits.grpc(EncodedCodec).unary(method, request).await }))
 }
 
@@ -281,13 +293,25 @@ where
 /// A unary method whose messages are encoded.
 trait UnaryMethod: Send + Sync {
     fn call(&self, request: Request<Bytes>) -> Reply<'_, EncodedMessage>;
+
+    /// The budget for its requests.
+    fn memory(&self) -> &RequestMemory;
 }
 
-impl<T: Send + Sync, In: Message + Default, Out: Message> UnaryMethod for BoundMethod<T, In, Out> {
+struct Unary<T, In, Out> {
+    method: BoundMethod<T, In, Out>,
+    memory: RequestMemory,
+}
+
+impl<T: Send + Sync, In: Message + Default, Out: Message> UnaryMethod for Unary<T, In, Out> {
+    fn memory(&self) -> &RequestMemory {
+        &self.memory
+    }
+
     fn call(&self, mut request: Request<Bytes>) -> Reply<'_, EncodedMessage> {
         match In::decode(std::mem::take(request.get_mut())) {
             Ok(message) => {
-                let reply = (self.function)(&self.service, request.map(|_| message));
+                let reply = (self.method.function)(&self.method.service, request.map(|_| message));
                 Box::pin(reply.map_ok(|response| response.map(|message| EncodedMessage::new(&message))))
             }
             Err(error) => Box::pin(ready(Err(Status::internal(error.to_string())))),
@@ -296,14 +320,20 @@ impl<T: Send + Sync, In: Message + Default, Out: Message> UnaryMethod for BoundM
 }
 
 /// A unary method as tonic calls it.
-struct BufferedMethod(Arc<dyn UnaryMethod>);
+struct BufferedMethod {
+    method: Arc<dyn UnaryMethod>,
+    held: Arc<HeldRequest>,
+}
 
 impl UnaryService<Bytes> for BufferedMethod {
     type Response = Bytes;
     type Future = Reply<'static, Bytes>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let method = Arc::clone(&self.0);
-        Box::pin(async move { Ok(method.call(request).await?.map(EncodedMessage::without_prefix)) })
+        let (method, held) = (Arc::clone(&self.method), Arc::clone(&self.held));
+        Box::pin(async move {
+            held.grow_to(request.get_ref().len())?;
+            Ok(method.call(request).await?.map(EncodedMessage::without_prefix))
+        })
     }
 }

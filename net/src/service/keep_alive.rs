@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use holdfast_core::base::{LeaseId, WaiterId};
+use holdfast_core::lease::STREAM_RENEWALS_MAX;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status as Refusal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -22,9 +23,6 @@ use crate::proto::etcdserverpb as pb;
 
 /// Renewals that any stream may have in progress.
 const OWN_RENEWALS: usize = 16;
-
-/// Renewals that one stream may have in progress. With rounds of half a second, these keep 50,000 leases of 10 s alive.
-const STREAM_RENEWALS_MAX: usize = 8_192;
 
 /// Renewals of all streams beyond their own ones. Each takes about 500 bytes until its client has read the response.
 pub(super) const SHARED_RENEWALS_MAX: usize = 8 * STREAM_RENEWALS_MAX;

@@ -65,8 +65,8 @@ impl pb::kv_server::Kv for KvService {
         let (metadata, extensions, message) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata)?;
         let request = convert::range_request(message);
-        let core_handle = self.core_handle.with_origin(origin(&extensions));
-        let stream = range_stream::open(core_handle, credentials(&metadata, &extensions), request)?;
+        let caller = (origin(&extensions), credentials(&metadata, &extensions));
+        let stream = range_stream::open(self.core_handle.clone(), caller, request)?;
         Ok(Response::new(options.limit(&self.core_handle, stream)))
     }
 

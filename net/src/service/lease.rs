@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::keep_alive::{KeepAliveStream, SHARED_RENEWALS_MAX};
-use super::{call_core, mismatched, origin};
+use super::{call_core, call_core_holding, mismatched, origin, respond_holding};
 use crate::convert;
 use crate::core_handle::CoreHandle;
 use crate::proto::etcdserverpb as pb;
@@ -92,37 +92,25 @@ impl pb::lease_server::Lease for LeaseService {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let request = core::Request::LeaseTimeToLive { id: LeaseId(message.id), keys: message.keys };
-        match call_core(&self.core_handle, &metadata, &extensions, request).await? {
-            core::Response::LeaseTimeToLive { header, id, ttl, granted_ttl, keys } => {
-                Ok(Response::new(pb::LeaseTimeToLiveResponse {
-                    header: self.header(header),
-                    id: id.0,
-                    ttl,
-                    granted_ttl,
-                    keys,
-                }))
-            }
-            other => mismatched("LeaseTimeToLive", &other),
-        }
+        let (response, held) = call_core_holding(&self.core_handle, &metadata, &extensions, request).await?;
+        let core::Response::LeaseTimeToLive { header, id, ttl, granted_ttl, keys } = response else {
+            mismatched("LeaseTimeToLive", &response)
+        };
+        let header = self.header(header);
+        Ok(respond_holding(pb::LeaseTimeToLiveResponse { header, id: id.0, ttl, granted_ttl, keys }, held))
     }
 
     async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        match call_core(
-            &self.core_handle,
-            request.metadata(),
-            request.extensions(),
-            core::Request::LeaseLeases,
-        )
-        .await?
-        {
-            core::Response::LeaseLeases { header, ids } => Ok(Response::new(pb::LeaseLeasesResponse {
-                header: self.header(header),
-                leases: ids.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect(),
-            })),
-            other => mismatched("LeaseLeases", &other),
-        }
+        let (metadata, extensions, _) = request.into_parts();
+        let request = core::Request::LeaseLeases;
+        let (response, held) = call_core_holding(&self.core_handle, &metadata, &extensions, request).await?;
+        let core::Response::LeaseLeases { header, ids } = response else {
+            mismatched("LeaseLeases", &response)
+        };
+        let leases = ids.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
+        Ok(respond_holding(pb::LeaseLeasesResponse { header: self.header(header), leases }, held))
     }
 }

@@ -19,7 +19,7 @@ use tonic::Status;
 use super::mismatched;
 use super::refusal::{read_refusal, refusal};
 use crate::convert;
-use crate::core_handle::CoreHandle;
+use crate::core_handle::{CoreHandle, HeldMemory, Origin};
 use crate::proto::etcdserverpb as pb;
 
 /// Number of keys in the first chunk.
@@ -32,11 +32,11 @@ pub type RangeStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse,
 /// valid range request.
 pub fn open(
     core_handle: CoreHandle,
-    credentials: Credentials,
+    caller: (Origin, Credentials),
     request: RangeRequest,
 ) -> Result<RangeStream, Status> {
     check_request(&request).map_err(refusal)?;
-    let chunks = Chunks::new(core_handle, credentials, request);
+    let chunks = Chunks::new(core_handle, caller, request);
     Ok(Box::pin(stream::try_unfold(chunks, |mut chunks| async move {
         let chunk = chunks.take_next().await?;
         Ok(chunk.map(|response| (pb::RangeStreamResponse { range_response: Some(response) }, chunks)))
@@ -72,6 +72,7 @@ fn check_request(request: &RangeRequest) -> Result<(), status::Status> {
 /// The state of a stream between two chunks.
 struct Chunks {
     core_handle: CoreHandle,
+    origin: Origin,
     /// The credentials are checked for each chunk, so that the stream ends if the user loses the permission.
     credentials: Credentials,
     /// The range that has not been read yet.
@@ -82,6 +83,8 @@ struct Chunks {
     keys_left: i64,
     chunk_keys: i64,
     has_ended: bool,
+    /// The memory of the last chunk, until the transport requests the next one.
+    held: Option<HeldMemory>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,28 +95,38 @@ struct First {
 }
 
 impl Chunks {
-    fn new(core_handle: CoreHandle, credentials: Credentials, remaining: RangeRequest) -> Chunks {
+    fn new(
+        core_handle: CoreHandle,
+        (origin, credentials): (Origin, Credentials),
+        remaining: RangeRequest,
+    ) -> Chunks {
         let keys_left = if remaining.limit > 0 { remaining.limit } else { i64::MAX };
         Chunks {
             core_handle,
+            origin,
             credentials,
             remaining,
             first: None,
             keys_left,
             chunk_keys: FIRST_CHUNK_KEYS,
             has_ended: false,
+            held: None,
         }
     }
 
     async fn take_next(&mut self) -> Result<Option<pb::RangeResponse>, Status> {
+        self.held = None;
         if self.has_ended {
             return Ok(None);
         }
         if !self.remaining.count_only {
             self.remaining.limit = self.chunk_keys.min(self.keys_left);
         }
-        let call = self.core_handle.call(self.credentials.clone(), Request::Range(self.remaining.clone()));
-        let range = match call.await.map_err(read_refusal)? {
+        let request = Request::Range(self.remaining.clone());
+        let (result, held) =
+            self.core_handle.call_holding(self.origin, self.credentials.clone(), request).await;
+        self.held = held;
+        let range = match result.map_err(read_refusal)? {
             Response::Range(range) => range,
             other => mismatched("RangeStream", &other),
         };

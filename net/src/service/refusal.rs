@@ -16,7 +16,7 @@ pub fn refusal(status: status::Status) -> Status {
 /// that these requests have for no other cause.
 pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
     match request {
-        Request::Range(_) => read_refusal,
+        Request::Range(_) | Request::LeaseLeases | Request::LeaseTimeToLive { .. } => read_refusal,
         Request::Txn(request) if txn::is_read_only(request) => read_refusal,
         Request::Txn(_) | Request::DeleteRange(_) => write_refusal,
         _ => refusal,

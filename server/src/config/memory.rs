@@ -1,13 +1,13 @@
-//! Divides the memory of a member among its data, its log and the responses to its clients.
+//! Divides the memory of a member among its data, its log and its clients.
 //!
-//! The parts take seven eighths of the limit. The rest is for the program, connections and requests.
+//! The parts take seven eighths of the limit. The rest is for the program and its connections.
 
 use holdfast_core::boundary::Limits;
 
 use super::value::Settings;
 
-/// The budget for responses, unless the limit is small.
-const CLIENT_BYTES_DEFAULT: u64 = 512 << 20;
+/// The budget for clients, unless the limit is small.
+const CLIENT_BYTES_DEFAULT: u64 = 1 << 30;
 
 /// Settings about memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +54,21 @@ impl MemorySettings {
         }
     }
 
-    /// The budget for the memory of large responses.
+    /// The budget for requests, responses and watch events. Each has a fixed share, so that none can stop the others.
     pub fn client_bytes(&self) -> u64 {
         self.client_bytes.unwrap_or_else(|| self.at_most(CLIENT_BYTES_DEFAULT, 8))
+    }
+
+    pub fn response_bytes(&self) -> u64 {
+        self.client_bytes() / 2
+    }
+
+    pub fn request_bytes(&self) -> u64 {
+        self.client_bytes() / 4
+    }
+
+    pub fn event_bytes(&self) -> u64 {
+        self.client_bytes() / 4
     }
 
     /// The quota with which the data fits into the memory. `quota_bytes`: `--quota-backend-bytes`.
@@ -89,7 +101,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// The quota and the budget for responses with these flags, in a control group with a limit.
+    /// The quota and the budget for clients with these flags, in a control group with a limit.
     fn parts(flags: &[&str], system_bytes: Option<u64>) -> (Option<u64>, u64) {
         let mut config = config(flags);
         config.memory.set_system_limit(system_bytes);
@@ -98,11 +110,11 @@ mod tests {
 
     #[test]
     fn limit_of_the_flag_or_else_of_the_system_lowers_the_defaults() {
-        assert_eq!(parts(&[], None), (Some(2 * GIB), GIB / 2));
-        assert_eq!(parts(&[], Some(64 * GIB)), (Some(2 * GIB), GIB / 2));
+        assert_eq!(parts(&[], None), (Some(2 * GIB), GIB));
+        assert_eq!(parts(&[], Some(64 * GIB)), (Some(2 * GIB), GIB));
         assert_eq!(parts(&[], Some(3 * GIB)), (Some(2 * GIB), 3 * GIB / 8));
         assert_eq!(parts(&["--memory-limit-bytes=1.5GiB"], Some(64 * GIB)), (Some(GIB), 3 * GIB / 16));
-        assert_eq!(parts(&["--memory-limit-bytes=-1"], Some(GIB)), (Some(2 * GIB), GIB / 2));
+        assert_eq!(parts(&["--memory-limit-bytes=-1"], Some(GIB)), (Some(2 * GIB), GIB));
         let without_quota = ["--quota-backend-bytes=-1", "--client-memory-bytes=1GiB"];
         assert_eq!(parts(&without_quota, None), (None, GIB));
         assert_eq!(parts(&without_quota, Some(6 * GIB)), (Some(4 * GIB), GIB));

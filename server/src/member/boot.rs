@@ -200,7 +200,8 @@ fn open_node<D, C>(
         None => Boot::Fresh(start),
     };
     let mut node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
-    node.limit_response_memory(config.memory.client_bytes());
+    node.limit_response_memory(config.memory.response_bytes());
+    node.limit_event_memory(config.memory.event_bytes());
     if config.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).

@@ -516,7 +516,8 @@ impl<C: MemberClock> CoreLoop<C> {
         store.watch.streams.set(clamp(self.streams.count()));
         store.watch.watchers.set(clamp(watchers));
         store.watch.slow_watchers.set(clamp(slow));
-        self.parts.metrics.memory.set(self.node.response_memory());
+        self.parts.metrics.memory.set(&self.node, self.parts.core_handle.request_memory());
+        self.parts.metrics.work.turn_units.observe(self.node.turn_work().total() as f64);
     }
 }
 

@@ -141,6 +141,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         node.recall_size(size);
     }
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
+    core_handle.request_memory().limit(config.memory.request_bytes());
     let metrics = new_metrics(config, identity);
     let (events, event_queue) = mpsc::unbounded_channel();
     journal

@@ -17,6 +17,7 @@ pub struct WorkMetrics {
     /// Labels: `version`, `op`, `success`.
     apply_seconds: HistogramVec,
     pub compaction: CompactionMetrics,
+    pub turn_units: Histogram,
 }
 
 /// Metrics of the removal of compacted revisions.
@@ -60,6 +61,12 @@ impl WorkMetrics {
                 "The latency distributions of v2 apply called by backend.",
                 from_100_us,
                 &["version", "op", "success"],
+            ),
+            turn_units: registrar.histogram(
+                "holdfast_server_turn_work_units",
+                "The work of each step of the thread for requests, in keys and kibibytes.",
+                64.0,
+                12,
             ),
             compaction: CompactionMetrics {
                 records: registrar.counter(

@@ -289,3 +289,20 @@ fn leases_expire_without_any_permission() {
     }
     assert!(!world.node.state().leases.exists(LeaseId(7)));
 }
+
+#[test]
+fn renewal_without_permission_does_not_move_the_deadline() {
+    let mut world = World::with_auth();
+    let (root, user) =
+        (token_of(world.call(login("root", "rootpw"))), token_of(world.call(login("u", "pw"))));
+    let id = LeaseId(7);
+    let attach = Request::Put(PutRequest { key: Bytes::from("b"), lease: id, ..PutRequest::default() });
+    for request in [Request::LeaseGrant(LeaseGrantRequest { id, ttl: 60 }), attach] {
+        world.call_as(root.clone(), request).expect("root may do everything");
+    }
+    let deadline = world.node.election_status().lease_deadline;
+    assert_eq!(world.call_as(user, Request::LeaseKeepAlive { id }), Err(Status::PermissionDenied));
+    assert_eq!(world.node.election_status().lease_deadline, deadline);
+    world.call_as(root.clone(), Request::LeaseKeepAlive { id }).expect("root may renew it");
+    assert!(world.node.election_status().lease_deadline > deadline);
+}

@@ -192,3 +192,40 @@ fn abandoned_lists_free_their_memory() {
     world.run((0..50).map(|waiter| Input::Abandon { waiter: WaiterId(waiter) }).collect());
     assert_eq!((world.node.queues().reads, world.node.response_memory()), (0, Default::default()));
 }
+
+#[test]
+fn clients_get_equal_shares_of_the_work() {
+    let mut world = World::with_keys(u64::MAX);
+    let modest = WaiterId::of_client(1, 0);
+    let mut inputs: Vec<Input> = (0..200).map(|waiter| client(waiter, list())).collect();
+    inputs.push(client(modest.0, list()));
+    for _ in 0..8 {
+        inputs = world.turn(inputs);
+    }
+    let served: Vec<&WaiterId> = world.replies.keys().collect();
+    assert!(served.contains(&&modest) && served.len() <= 2, "{served:?}");
+}
+
+#[test]
+fn lists_of_leases_count_as_work_and_as_memory() {
+    let mut world = World::with_keys(4 * LIST_BYTES);
+    let grant = |id| client(id, Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(id as i64), ttl: 60 }));
+    world.run((1..=KEYS as u64).map(grant).collect());
+    world.receive();
+    world.turn((0..100).map(|waiter| client(waiter, Request::LeaseLeases)).collect());
+    assert_eq!(world.replies.len(), 1, "one list takes all work of a turn");
+    assert!(world.node.holds_response(WaiterId(0)));
+    world.run(Vec::new());
+    assert!(world.node.response_memory().waiting_count > 50);
+}
+
+#[test]
+fn turn_reports_its_work_in_keys_and_kibibytes() {
+    let mut world = World::with_keys(u64::MAX);
+    world.put("large", &vec![b'v'; 50 << 10]);
+    for (key, range_end, units) in [("k00", "k05", 50..60), ("large", "", 50..60), ("k000", "", 1..10)] {
+        world.turn(vec![client(1, Request::Range(range_of(key, range_end)))]);
+        assert!(units.contains(&world.node.turn_work().total()), "{key}: {:?}", world.node.turn_work());
+        world.receive();
+    }
+}

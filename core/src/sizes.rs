@@ -1,0 +1,68 @@
+//! The sizes of batches, windows and slices that no setting changes.
+//!
+//! A bug that needs more than one batch is never found with small data and large batches. So these are values, not
+//! constants, and the simulator lowers them.
+
+macro_rules! sizes {
+    ($($(#[$doc:meta])* $name:ident = $default:expr,)*) => {
+        /// The sizes that one member uses. Like `Limits`, they never affect the result of an entry.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct Sizes { $($(#[$doc])* pub $name: u32,)* }
+
+        impl Default for Sizes {
+            fn default() -> Sizes {
+                Sizes { $($name: $default,)* }
+            }
+        }
+
+        impl Sizes {
+            /// Each size with its name.
+            pub fn each_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut u32)> {
+                [$((stringify!($name), &mut self.$name),)*].into_iter()
+            }
+        }
+    };
+}
+
+sizes! {
+    /// Records visited for one chunk of a backup's history.
+    backup_records_max = 2_000,
+    /// Bytes of keys and values after which such a chunk ends.
+    backup_bytes_max = 4 << 20,
+    /// Leases in one record of a checkpoint.
+    record_leases_max = 4096,
+    /// Bytes of history after which a record of a checkpoint ends. `StateDecoder::decoded` relies on the default.
+    record_bytes_max = 64 << 10,
+    /// Snapshots that a leader sends at the same time. Further ones are reported to raft-rs as failed, which tries again.
+    transfers_max = 2,
+    /// Chunks of a snapshot in flight.
+    transfer_chunks_max = 4,
+    /// `Ready` values taken in one turn. raft-rs returns one or two, and many only after a start with a long log.
+    readies_max = 64,
+    /// Bytes of committed entries in one `Ready`. The others follow in the next.
+    ready_bytes_max = 8 << 20,
+    /// Expired leases that are revoked in half a second. As in etcd.
+    window_revokes_max = 500,
+    /// Revocations of expired leases that are proposed and not yet applied. As in etcd.
+    pending_revokes_max = 16,
+    /// With this many leases or more, a new leader spreads their deadlines, so that they do not all expire together.
+    spread_leases_min = 1_000,
+    /// Deadlines in one second when they are spread: three quarters of the revocations that are possible in a second, so
+    /// that other leases can expire too.
+    spread_leases_per_s = 750,
+    /// Leases in one `LeaseCheckpoint` command. As in etcd. At most one such command is proposed in a turn.
+    checkpointed_leases_max = 1_000,
+    /// Hashes of compactions that are kept. Source: etcd 3.7.4 server/storage/mvcc/hash.go (hashStorageMaxSize).
+    compaction_hashes_max = 10,
+    /// The work after which a read counts as long. It is small, so that a turn starts many reads.
+    first_slice_work_max = 100,
+    /// The work that a long read does before the next one continues.
+    slice_work_max = 2_000,
+    /// Bytes of events after which a batch for lagging watchers ends, at the end of a revision.
+    batch_bytes_max = 1 << 20,
+    /// The batches of events that are being collected may together be as large as the credit of so many streams.
+    collected_credits_max = 16,
+    /// A revision with more events for a watcher counts as large: it has to wait for memory. A txn has no more puts.
+    revision_events_max = 128,
+}
