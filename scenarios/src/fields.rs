@@ -119,6 +119,15 @@ impl<'f> Fields<'f> {
         FileError::new(if let Side::Read { table, .. } = &self.side { table.at } else { 0 }, what)
     }
 
+    /// Counts bytes that a reader is about to generate. Errors: the file generates too many.
+    pub(crate) fn generate(&self, bytes: u64) -> Read<()> {
+        if let Side::Read { table, known, .. } = &self.side {
+            known.generate(table.at, bytes)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Refuses a key, with the reason.
     pub fn refuse(&mut self, key: &str, why: &str) -> Read<()> {
         match &mut self.side {

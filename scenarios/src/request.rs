@@ -10,8 +10,8 @@ use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{StreamOp, WatchCreate};
 use holdfast_core::request::{
     Alarm, AuthRequest, CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion,
-    DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder,
-    SortTarget, TxnRequest,
+    DeleteRangeRequest, DowngradeAction, LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp,
+    SortOrder, SortTarget, TxnRequest,
 };
 
 use crate::fields::{Fields, Kind, Kinds, unsupported};
@@ -21,6 +21,12 @@ use crate::table::{Item, Read};
 
 /// Value of an id that is filled in later.
 const SOME: MemberId = MemberId(0);
+
+const DOWNGRADE_ACTIONS: [(&str, DowngradeAction); 3] = [
+    ("validate", DowngradeAction::Validate),
+    ("enable", DowngradeAction::Enable),
+    ("cancel", DowngradeAction::Cancel),
+];
 
 impl Kind for Request {
     const KINDS: Kinds<Request> = &[
@@ -48,6 +54,8 @@ impl Kind for Request {
         ("alarm_list", || Request::AlarmList { alarm: Alarm::None }),
         ("disarm", || Request::AlarmSet { activate: false, member: SOME, alarm: Alarm::NoSpace }),
         ("defragment", || Request::Defragment),
+        ("downgrade", || Request::Downgrade { action: DowngradeAction::Validate, version: String::new() }),
+        ("backup_history", || Request::BackupHistory(Default::default())),
         ("auth", || Request::Auth(AuthRequest::Status)),
     ];
 
@@ -79,6 +87,16 @@ impl Kind for Request {
                 f.set("peer_urls", List(TEXT), peer_urls)
             }
             Request::MemberUpdate { peer_urls, .. } => f.set("peer_urls", List(TEXT), peer_urls),
+            Request::Downgrade { action, version } => {
+                f.need("action", OneOf(&DOWNGRADE_ACTIONS), action)?;
+                f.field("version", TEXT, version)
+            }
+            Request::BackupHistory(request) => {
+                f.need("revision", INTEGER, &mut request.revision)?;
+                f.need("compact_revision", INTEGER, &mut request.compact_revision)?;
+                f.field("from_revision", INTEGER, &mut request.from.0)?;
+                f.field("from_change", COUNT, &mut request.from.1)
+            }
             Request::Auth(request) => f.tagged("call", request),
             Request::LeaseLeases
             | Request::Hash
@@ -91,7 +109,6 @@ impl Kind for Request {
             | Request::AlarmList { .. }
             | Request::AlarmSet { .. }
             | Request::Defragment => Ok(()),
-            Request::Downgrade { .. } | Request::BackupHistory(_) => Err(unsupported(self)),
         }
     }
 
@@ -151,6 +168,7 @@ fn value_fields(value: &mut Bytes, f: &mut Fields<'_>) -> Read<()> {
     };
     f.field("value", BYTES, &mut text)?;
     f.option("value_bytes", Number(0, VALUE_BYTES_MAX), &mut length)?;
+    f.generate(length.unwrap_or(0) as u64)?;
     let mut padded = text.to_vec();
     padded.resize(length.unwrap_or(0).max(text.len()), b'.');
     *value = padded.into();

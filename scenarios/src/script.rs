@@ -1,7 +1,9 @@
 //! Reads the steps of a scenario, one after the other.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::members::derive_added_member_id;
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
@@ -17,7 +19,13 @@ use crate::table::{FileError, Item, Read, Table};
 const UNIX_S: u64 = 1_700_000_000;
 
 /// Largest number of steps. A longer script is probably a mistake.
-const STEPS_MAX: usize = 100_000;
+const STEPS_MAX: usize = 200_000;
+
+/// Largest size of all that `value_bytes`, `fill` and `repeat` generate from a few words.
+const GENERATED_MIB_MAX: u64 = 1024;
+
+/// The memory of an operation of a txn, without its key and value.
+const OP_BYTES: u64 = size_of::<RequestOp>() as u64;
 
 /// Puts in one transaction of `fill`.
 const FILL_OPS: usize = 100;
@@ -32,6 +40,8 @@ pub struct Known {
     pub joining: Joining,
     /// Members that steps have added.
     pub added: Vec<MemberId>,
+    /// The size of what the steps so far have generated.
+    pub generated_bytes: Cell<u64>,
 }
 
 /// What happens when a step adds a member.
@@ -61,17 +71,27 @@ impl Known {
     ) -> Read<Vec<ScenarioStep>> {
         let mut steps: Vec<ScenarioStep> = Vec::new();
         for mut t in tables {
-            let line = line_of(t.at);
+            let (at, line) = (t.at, line_of(t.at));
             if let Some(item) = t.take("repeat") {
-                repeat(item, &mut steps)?;
+                self.repeat(item, &mut steps)?;
                 t.finish()?;
             } else if let Some(item) = t.take("fill") {
                 self.read_fill(item, t, line, &mut steps)?;
             } else {
                 steps.push(self.read_step(t, line)?);
             }
+            check_step_count(at, steps.len())?;
         }
         Ok(steps)
+    }
+
+    /// Counts bytes before they are generated for the text at `at`. Errors: the file generates too many.
+    pub(crate) fn generate(&self, at: usize, bytes: u64) -> Read<()> {
+        self.generated_bytes.update(|before| before.saturating_add(bytes));
+        if self.generated_bytes.get() > GENERATED_MIB_MAX << 20 {
+            return Err(FileError::new(at, format!("the requests take more than {GENERATED_MIB_MAX} MiB")));
+        }
+        Ok(())
     }
 
     pub(crate) fn read_step(&mut self, t: Table<'_>, line: u32) -> Read<ScenarioStep> {
@@ -122,17 +142,18 @@ impl Known {
         f.finish()?;
         let (mut to, mut keys, mut prefix) = (MemberRef::Leader, 0_usize, String::new());
         let (mut length, mut lease) = (0, LeaseId(0));
-        let mut f = Fields::reader(item.table()?, self);
+        let (at, mut f) = (item.at, Fields::reader(item.table()?, self));
         f.need("to", Member, &mut to)?;
         f.need("keys", Number(1, 10_000), &mut keys)?;
         f.field("prefix", TEXT, &mut prefix)?;
         f.field("value_bytes", Number(0, (1 << 20) - 1), &mut length)?;
         f.field("lease", INTEGER, &mut lease.0)?;
         f.finish()?;
+        self.generate(at, keys as u64 * (OP_BYTES + (prefix.len() + length) as u64))?;
+        let value = Bytes::from(vec![b'.'; length]);
         let puts: Vec<RequestOp> = (0..keys)
             .map(|number| {
-                let (key, value) = (format!("{prefix}{number:04}"), vec![b'.'; length]);
-                let (key, value) = (key.into(), value.into());
+                let (key, value) = (format!("{prefix}{number:04}").into(), value.clone());
                 RequestOp::Put(PutRequest { key, value, lease, ..PutRequest::default() })
             })
             .collect();
@@ -152,24 +173,44 @@ impl Known {
         }
         Ok(())
     }
+
+    /// Reads `repeat = { steps = 3, times = 20 }`: the last three steps are repeated twenty times.
+    fn repeat(&self, item: Item<'_>, steps: &mut Vec<ScenarioStep>) -> Read<()> {
+        let (mut count, mut times) = (0_usize, 0_usize);
+        let (at, mut f) = (item.at, Fields::reader(item.table()?, self));
+        f.need("steps", COUNT, &mut count)?;
+        f.need("times", COUNT, &mut times)?;
+        f.finish()?;
+        if count == 0 || count > steps.len() {
+            return Err(FileError::new(at, format!("there are {} steps before this one", steps.len())));
+        }
+        check_step_count(at, count.saturating_mul(times))?;
+        let block = steps[steps.len() - count..].to_vec();
+        // The copies share their keys and values.
+        self.generate(at, times as u64 * OP_BYTES * block.iter().map(op_count).sum::<u64>())?;
+        for _ in 0..times {
+            steps.extend_from_slice(&block);
+        }
+        Ok(())
+    }
 }
 
-/// Reads `repeat = { steps = 3, times = 20 }`: the last three steps are repeated twenty times.
-fn repeat(item: Item<'_>, steps: &mut Vec<ScenarioStep>) -> Read<()> {
-    let (known, mut count, mut times) = (Known::default(), 0_usize, 0_usize);
-    let (at, mut f) = (item.at, Fields::reader(item.table()?, &known));
-    f.need("steps", COUNT, &mut count)?;
-    f.need("times", COUNT, &mut times)?;
-    f.finish()?;
-    if count == 0 || count > steps.len() {
-        return Err(FileError::new(at, format!("there are {} steps before this one", steps.len())));
+fn check_step_count(at: usize, count: usize) -> Read<()> {
+    if count > STEPS_MAX { Err(FileError::new(at, format!("more than {STEPS_MAX} steps"))) } else { Ok(()) }
+}
+
+/// The compares and operations of a step's txn, including those of nested ones.
+fn op_count(step: &ScenarioStep) -> u64 {
+    let Action::Call { call: StepRequest { request: Request::Txn(txn), .. }, .. } = &step.action else {
+        return 0;
+    };
+    let (mut count, mut open) = (0, vec![txn]);
+    while let Some(txn) = open.pop() {
+        count += (txn.compare.len() + txn.success.len() + txn.failure.len()) as u64;
+        let ops = txn.success.iter().chain(&txn.failure);
+        open.extend(
+            ops.filter_map(|op| if let RequestOp::Txn(nested) = op { Some(&**nested) } else { None }),
+        );
     }
-    if count.saturating_mul(times) > STEPS_MAX {
-        return Err(FileError::new(at, format!("more than {STEPS_MAX} steps")));
-    }
-    let block = steps[steps.len() - count..].to_vec();
-    for _ in 0..times {
-        steps.extend_from_slice(&block);
-    }
-    Ok(())
+    count
 }

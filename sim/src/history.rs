@@ -146,6 +146,12 @@ pub struct RunBounds {
     pub token_slack_ns: u64,
     /// Whether the run has no faults at all.
     pub is_undisturbed: bool,
+    /// Whether it also has timeouts and limits with which modest clients must always be served.
+    pub is_calm: bool,
+    /// Time between two checkpoints of a lease; `None`: there are none.
+    pub lease_checkpoint_ns: Option<u64>,
+    /// How much later a lease may end because the leader revokes others first.
+    pub backlog_ns: u64,
     /// Whether a member may refuse requests for missing space.
     pub has_quota: bool,
     /// Whether members refuse membership changes that could cost the quorum.
@@ -182,6 +188,11 @@ pub struct History {
 }
 
 impl History {
+    /// From when on no fault has any effect.
+    pub fn settled_ns(&self) -> u64 {
+        if self.bounds.is_undisturbed { 0 } else { self.recovery_since.at_ns + self.bounds.progress_slack_ns }
+    }
+
     /// The empty history of a new run.
     pub fn new(bounds: RunBounds) -> History {
         History {

@@ -27,6 +27,8 @@ pub mod workspace;
 #[cfg(not(madsim))]
 pub mod clause;
 #[cfg(not(madsim))]
+pub mod coverage;
+#[cfg(not(madsim))]
 pub mod crash_states;
 #[cfg(not(madsim))]
 pub mod hostile;

@@ -187,6 +187,22 @@ marks! {
     LeaderSuspended,
     /// A read waited for the memory of its response.
     ReadWaitedForMemory,
+    /// A watcher waited for the memory of a large revision.
+    WatcherWaitedForMemory,
+    /// A member installed a snapshot while it had partly applied an entry, was reading, or was compacting.
+    SnapshotDuringApply,
+    SnapshotDuringRead,
+    SnapshotDuringCompaction,
+    /// A client read the second or a later chunk of a backup's history.
+    BackupContinued,
+    /// The leader found that all members run the release to which the cluster was downgraded.
+    DowngradeCompleted,
+    /// The cluster version was raised again after a downgrade.
+    ClusterVersionRaised,
+    /// An alarm named the member whose data differs.
+    DivergenceReported,
+    /// A member whose data differs stopped at its start.
+    DivergentMemberStopped,
     /// One entry deleted a thousand keys.
     ManyKeysInOneEntry,
     /// A request without a response took effect.

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Instant;
 
 use crate::check::{self, Checked, Violation};
+use crate::coverage::Coverage;
 use crate::marks::{Mark, Marks};
 use crate::plan::{Plan, Profile};
 use crate::replay;
@@ -50,7 +51,8 @@ impl Failure {
     pub fn exit_code(&self) -> u8 {
         match self.violation.check {
             "assert" => 10,
-            "no_progress" | "busy" | "memory" | "stalled_leader" => 12,
+            "no_progress" | "busy" | "memory" | "stalled_leader" | "work" => 12,
+            "calm_election" | "calm_expiry" | "calm_service" => 12,
             "determinism" => 13,
             _ => 11,
         }
@@ -85,6 +87,7 @@ impl fmt::Display for Failure {
 pub struct Report {
     pub counts: Counts,
     pub marks: Marks,
+    pub coverage: Coverage,
     pub checked: Checked,
     pub replayed: u64,
     pub trace_hash: u64,
@@ -141,12 +144,15 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
     if let Some(violation) = &output.failed {
         return Err(violation.clone());
     }
-    let checked = check::check(&output.history)?;
-    let replayed = replay::check_digests(&output.history, seed)?;
-    let mut marks = output.marks.clone();
+    let (checked, replayed) = match output.plan.profile {
+        // The responses of the member with other data are wrong.
+        Profile::Divergence => Default::default(),
+        _ => (check::check(&output.history)?, replay::check_digests(&output.history, seed)?),
+    };
+    let (mut marks, coverage) = (output.marks.clone(), Coverage::of(&output.history));
     marks.hit_if(Mark::UnansweredApplied, checked.unanswered_applied > 0);
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
-    Ok(Report { counts: output.counts, marks, checked, replayed, trace_hash: output.trace.hash() })
+    Ok(Report { counts: output.counts, marks, coverage, checked, replayed, trace_hash: output.trace.hash() })
 }
 
 /// Runs a plan twice. Both traces must be identical.
@@ -188,6 +194,7 @@ pub struct SeedResults {
     pub seeds: u64,
     pub counts: Counts,
     pub marks: Marks,
+    pub coverage: Coverage,
     pub checked: Checked,
     pub replayed: u64,
     /// Each seed with the hash of its trace.
@@ -246,6 +253,7 @@ impl SeedResults {
     fn add(&mut self, report: &Report) {
         self.counts.add(&report.counts);
         self.marks.add(&report.marks);
+        self.coverage.add(&report.coverage);
         self.checked.add(&report.checked);
         self.replayed += report.replayed;
     }
@@ -255,6 +263,7 @@ impl SeedResults {
         self.seeds += other.seeds;
         self.counts.add(&other.counts);
         self.marks.add(&other.marks);
+        self.coverage.add(&other.coverage);
         self.checked.add(&other.checked);
         self.replayed += other.replayed;
         self.traces.extend(other.traces);

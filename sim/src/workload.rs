@@ -1,8 +1,11 @@
 //! The workload: client requests, drawn so that they conflict often.
 
 mod auth;
+pub mod greedy;
+mod mix;
 
 pub use auth::{AuthWorkload, root};
+pub use mix::Mix;
 
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, MemberId};
@@ -15,83 +18,6 @@ use holdfast_core::request::{
 
 use crate::plan::ClientPlan;
 use crate::rng::Rng;
-
-/// Weights of the kinds of requests, in the order of `Workload::next`.
-#[derive(Clone, Debug)]
-pub struct Mix {
-    weights: [u32; 17],
-}
-
-impl Mix {
-    /// The usual weights. Each except those of puts and gets is switched off or multiplied at random.
-    pub fn draw(rng: &mut Rng) -> Mix {
-        let Mix { mut weights } = Mix::mixed();
-        for weight in &mut weights[2..16] {
-            *weight *= *rng.pick(&[0, 1, 1, 3]);
-        }
-        Mix { weights }
-    }
-
-    /// Adds puts of hundreds of keys, which are then deleted together.
-    pub fn put_many(&mut self) {
-        self.weights[16] = 60;
-    }
-
-    /// Compacts so often that it coincides with reads, watches and snapshots that take several turns.
-    pub fn compact_often(&mut self) {
-        let [puts, ranges, _, _, txns, read_txns, compactions, ..] = &mut self.weights;
-        (*puts, *ranges, *txns, *read_txns, *compactions) = (30, 20, 20, 10, 16);
-    }
-
-    /// Grants, revokes and renews the same few lease ids.
-    pub fn contend_for_leases(&mut self) {
-        let [puts, ranges, .., grants, revokes, renewals, remaining, _, _, _, _, _, _] = &mut self.weights;
-        (*puts, *ranges) = (15, 5);
-        (*grants, *revokes, *renewals, *remaining) = (25, 14, 20, 4);
-    }
-
-    /// Puts so often and deletes so rarely that many keys are live.
-    pub fn grow(&mut self) {
-        let [puts, _, deletes, wipes, ..] = &mut self.weights;
-        (*puts, *deletes, *wipes) = (120, 1, 1);
-    }
-
-    /// No requests at all; `add` adds some.
-    pub fn none() -> Mix {
-        Mix { weights: [0; 17] }
-    }
-
-    /// All kinds of requests.
-    pub fn mixed() -> Mix {
-        Mix { weights: [40, 24, 6, 2, 14, 3, 3, 4, 2, 5, 3, 1, 2, 2, 1, 2, 0] }
-    }
-
-    /// Puts, ranges, deletes and transactions.
-    pub fn register() -> Mix {
-        Mix { weights: [40, 40, 6, 0, 14, 6, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0] }
-    }
-
-    /// Leases, and puts that attach keys to them.
-    pub fn lease() -> Mix {
-        Mix { weights: [20, 0, 0, 0, 0, 0, 0, 8, 3, 20, 5, 2, 0, 0, 0, 0, 0] }
-    }
-
-    /// Puts alone.
-    pub fn puts() -> Mix {
-        Mix { weights: [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0] }
-    }
-
-    /// Compactions.
-    pub fn compact() -> Mix {
-        Mix { weights: [0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0] }
-    }
-
-    pub fn add(&mut self, other: &Mix) {
-        for (weight, more) in self.weights.iter_mut().zip(other.weights) {
-            *weight += more;
-        }
-    }
-}
 
 /// Draws requests. It learns from responses which revisions and leases exist.
 #[derive(Clone, Debug)]
@@ -134,6 +60,7 @@ impl Workload {
         self.revision = self.revision.max(revision);
         if let Response::LeaseGrant { id, .. } = response
             && !self.leases.contains(id)
+            && !greedy::LEASES.contains(&id.0)
         {
             self.leases.push(*id);
             if self.leases.len() > 6 {
@@ -259,7 +186,7 @@ impl Workload {
 
     fn grant(&mut self) -> Request {
         let id = *self.rng.pick(&[0, 0, 1, 2, 3, -3, i64::MAX, i64::MIN]);
-        let ttl = *self.rng.pick(&[1, 2, 2, 3, 5, 8, 0, -1]);
+        let ttl = *self.rng.pick(&[1, 2, 2, 3, 5, self.mix.ttl_s_max, 0, -1]);
         Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(id), ttl })
     }
 

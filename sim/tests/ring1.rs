@@ -8,8 +8,8 @@ use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{SeedResults, SeedRunner};
 
 /// Number of seeds of each profile. `HOLDFAST_SIM_SEEDS` sets another total for all profiles together.
-const SEEDS: [(Profile, u64); 17] = [
-    (Profile::Standard, 960),
+const SEEDS: [(Profile, u64); 20] = [
+    (Profile::Standard, 700),
     (Profile::TargetedCrashes, 440),
     (Profile::SlowDisk, 100),
     (Profile::FullDisk, 100),
@@ -25,6 +25,9 @@ const SEEDS: [(Profile, u64); 17] = [
     (Profile::Auth, 170),
     (Profile::Membership, 170),
     (Profile::Wipes, 110),
+    (Profile::Greedy, 60),
+    (Profile::Maintenance, 60),
+    (Profile::Divergence, 140),
     (Profile::Large, 12),
 ];
 
@@ -103,6 +106,7 @@ fn check_coverage(all: &SeedResults) {
         ("required progress notifications", checked.silences),
         ("leases", checked.leases),
         ("digests", checked.digests),
+        ("modest requests beside greedy ones", checked.modest),
         ("digests of replays", all.replayed),
     ];
     for (what, count) in covered {
@@ -110,6 +114,8 @@ fn check_coverage(all: &SeedResults) {
     }
     let missing: Vec<&str> = all.marks.missing().map(|mark| mark.name()).collect();
     assert!(missing.is_empty(), "marks that no seed hit: {missing:?}");
+    let missing = all.coverage.missing();
+    assert!(missing.is_empty(), "requests and commands that no seed reached: {missing:?}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use holdfast_core::command::LeaseCheckpoint;
 use holdfast_core::request::{Request, Response};
 
 use super::matching::Matched;
-use super::{AppliedLog, Checked, Violation};
+use super::{AppliedLog, Checked, Violation, lease_elections};
 use crate::history::{History, Leadership, Moment, Op};
 use crate::oracle::model::ModelCommand;
 
@@ -42,6 +42,7 @@ pub fn check(
     check_remaining_ttls(history, applied_log, &renewals, checked)?;
     check_remaining(history, &renewals)?;
     check_on_time(history, applied_log)?;
+    lease_elections::check(history, applied_log)?;
     check_expired(history, applied_log)
 }
 
@@ -175,7 +176,8 @@ fn check_remaining(history: &History, renewals: &[Renewal]) -> Result<(), Violat
         let Some(response) = &op.response else { continue };
         let Ok(Response::LeaseTimeToLive { id, ttl, granted_ttl, .. }) = &response.result else { continue };
         // A new leader adds an election timeout to the TTL of each lease.
-        let limit = *granted_ttl + 1 + history.bounds.election_ns.div_ceil(1_000_000_000) as i64;
+        let added_ns = history.bounds.election_ns + history.bounds.backlog_ns;
+        let limit = *granted_ttl + 1 + added_ns.div_ceil(1_000_000_000) as i64;
         let minimum = renewals
             .iter()
             .filter(|r| r.id == *id && r.ttl == *granted_ttl && r.answered.seq < op.call.seq)
@@ -198,10 +200,7 @@ fn check_remaining(history: &History, renewals: &[Renewal]) -> Result<(), Violat
 /// Without faults, a lease that expires does so on time: a renewal extends it by one TTL and no more, and so does a
 /// change of leader.
 fn check_on_time(history: &History, applied_log: &AppliedLog) -> Result<(), Violation> {
-    let settled_ns = match history.bounds.is_undisturbed {
-        true => 0,
-        false => history.recovery_since.at_ns + history.bounds.progress_slack_ns,
-    };
+    let settled_ns = history.settled_ns();
     let elections: Vec<Moment> =
         history.leaderships.iter().map(|leadership| led_since(history, leadership)).collect();
     for (id, from, until, ttl) in applied_log.model.ended_leases() {
@@ -226,10 +225,12 @@ fn check_on_time(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
         // A leader cannot revoke leases while it transfers its leadership, which fails after an election timeout.
         let transfers = history.ops.iter().filter(|op| {
             let is_over = op.response.as_ref().is_some_and(|response| response.at.at_ns < renewed_ns);
-            matches!(op.request, Request::MoveLeader { .. }) && op.call.at_ns < ended.at_ns && !is_over
+            matches!(op.request, Request::MoveLeader { .. } | Request::HandOver)
+                && op.call.at_ns < ended.at_ns
+                && !is_over
         });
         let transfers_ns = transfers.count() as f64 * history.bounds.election_ns as f64;
-        if ended.at_ns as f64 > due_ns + EXPIRY_NS + transfers_ns {
+        if ended.at_ns as f64 > due_ns + EXPIRY_NS + transfers_ns + history.bounds.backlog_ns as f64 {
             let what = format!(
                 "lease {id} of {ttl} s ended {:.1} s after its last renewal or the last election (entry {until})",
                 (ended.at_ns - renewed_ns) as f64 / SECOND_NS
@@ -241,7 +242,7 @@ fn check_on_time(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
 }
 
 /// When a new leader gave each lease its deadline: as soon as it had applied the first entry of its term.
-fn led_since(history: &History, leadership: &Leadership) -> Moment {
+pub(super) fn led_since(history: &History, leadership: &Leadership) -> Moment {
     let first = history.log.iter().find(|entry| entry.term == leadership.term);
     let applied_ns = first.and_then(|entry| entry.led_ns).unwrap_or_default();
     Moment { at_ns: leadership.at.at_ns.max(applied_ns), ..leadership.at }
@@ -269,8 +270,8 @@ fn check_expired(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
             .max()
             .unwrap_or_default()
             .max(history.recovery_since);
-        let limit =
-            ttl as f64 * SECOND_NS / (1.0 - history.bounds.drift) + history.bounds.expiry_slack_ns as f64;
+        let slack_ns = history.bounds.expiry_slack_ns + history.bounds.backlog_ns;
+        let limit = ttl as f64 * SECOND_NS / (1.0 - history.bounds.drift) + slack_ns as f64;
         let age_ns = history.end.at_ns.saturating_sub(last_renewal.at_ns) as f64;
         if age_ns > limit {
             let what = format!(

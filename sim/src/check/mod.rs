@@ -6,8 +6,11 @@
 //! that passes is strictly serializable: the log with the reads inserted is the order that proves it.
 
 pub mod auth;
+mod backup;
+mod calm;
 mod entry_matcher;
 pub mod lease;
+mod lease_elections;
 pub mod matching;
 pub mod members;
 pub mod order;
@@ -26,14 +29,18 @@ use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};
 
 /// The names of all checks of ring 1, both here and in `world`.
-pub const NAMES: [&str; 42] = [
+pub const NAMES: [&str; 48] = [
     "append",
     "assert",
     "auto_compaction",
     "busy",
+    "calm_election",
+    "calm_expiry",
+    "calm_service",
     "codec",
     "corruption",
     "determinism",
+    "downgrade",
     "durability",
     "election",
     "expect",
@@ -60,6 +67,7 @@ pub const NAMES: [&str; 42] = [
     "replay",
     "reply",
     "script",
+    "scrub",
     "send",
     "stalled_leader",
     "state_hash",
@@ -68,6 +76,7 @@ pub const NAMES: [&str; 42] = [
     "version",
     "watch",
     "wiped",
+    "work",
     "write",
 ];
 
@@ -94,6 +103,8 @@ counts! {
         digests,
         /// Requests and watches whose authorization was checked.
         authorizations,
+        /// Modest requests that had to be served in time.
+        modest,
         /// Responses to membership changes.
         changes,
         /// `unanswered_applied`: requests without a response that are in the log. `unanswered_lost`: those that are not.
@@ -157,6 +168,7 @@ pub fn check(history: &History) -> Result<Checked, Violation> {
     tokens::check(history, &applied_log, &floors.own)?;
     lease::check(history, &applied_log, &matched, &floors.all, &mut checked)?;
     watch::check(history, &applied_log, &mut checked)?;
+    calm::check(history, &applied_log, &matched.expiries, &mut checked)?;
     Ok(checked)
 }
 

@@ -4,12 +4,12 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use holdfast_core::backup::Backup;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{AuthRequest, Header, RangeRequest, Request, RequestOp, Response};
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
+use super::backup::{backup_fits, history_fits, history_refusal};
 use super::matching::{LogPositions, goes_through_log, is_overload};
 use super::members::is_about_members;
 use super::{AppliedLog, Checked, Violation, auth};
@@ -179,7 +179,10 @@ fn position_of_read(
     floor: Floor,
     checked: &mut Checked,
 ) -> Result<usize, Violation> {
-    if is_about_members(&op.request) || response.result == Err(Status::NotSupportedForLearner) {
+    // `world/downgrades.rs` checks the responses about downgrades.
+    let is_downgrade = matches!(op.request, Request::Downgrade { .. });
+    if is_about_members(&op.request) || is_downgrade || response.result == Err(Status::NotSupportedForLearner)
+    {
         return Ok(NO_POSITION);
     }
     if let Some(position) = position_of_refused(history, applied_log, op, response, floor, checked) {
@@ -398,6 +401,10 @@ fn fits(model: &Model, position: usize, op: &Op, actual: &Result<Response, Statu
         (Request::Backup, Ok(Response::Backup { header, backup })) => {
             *header == view.header() && backup_fits(view, backup)
         }
+        (Request::BackupHistory(request), Err(status)) => history_refusal(view, request) == Some(*status),
+        (Request::BackupHistory(request), Ok(Response::BackupHistory(chunk))) => {
+            history_refusal(view, request).is_none() && history_fits(model, request, chunk)
+        }
         (Request::Defragment, actual) => actual.is_ok(),
         (Request::Auth(_), Ok(actual)) => auth::query_response_fits(model, position, op, actual),
         _ => false,
@@ -413,18 +420,6 @@ fn hash_refusal(view: &View<'_>, revision: i64) -> Option<Status> {
     } else {
         None
     }
-}
-
-/// Whether a backup has exactly the state at this log position.
-fn backup_fits(view: &View<'_>, backup: &Backup) -> bool {
-    let leases = backup.leases.iter().map(|lease| (lease.id, Some(lease.ttl_s)));
-    (backup.index.0, backup.term.0) == (view.position as u64, view.header().raft_term)
-        && (backup.revision, backup.compact_revision) == (view.revision(), view.compact_revision())
-        && backup.members == view.member_table().list()
-        && backup.removed == view.member_table().removed()
-        && backup.alarms.iter().eq(view.alarms())
-        && leases.eq(view.leases().into_iter().map(|id| (id, view.lease(id))))
-        && view.accounts().matches_backup(backup.auth.as_ref())
 }
 
 /// Checks the keys of a lease. They are collected while other clients write: each key must be attached to the lease at

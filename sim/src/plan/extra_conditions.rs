@@ -153,7 +153,7 @@ impl Plan {
         self.clients.value_bytes_max = blocks * BLOCK_BYTES - PUT_FRAME_BYTES.start;
     }
 
-    fn each_limit(&mut self, mut change: impl FnMut(&mut holdfast_core::boundary::Limits)) {
+    pub(super) fn each_limit(&mut self, mut change: impl FnMut(&mut holdfast_core::boundary::Limits)) {
         self.members.iter_mut().for_each(|member| change(&mut member.limits));
     }
 }

@@ -57,6 +57,8 @@ pub struct Timing {
     /// Shortest and longest delay between an input and the turn that takes it. The shortest is also the duration of
     /// each turn.
     pub turn_ns: (u64, u64),
+    /// The time for a unit of work. The next turn of a member waits for the work of the previous one.
+    pub work_unit_ns: u64,
     /// Probability that a turn takes only some of the waiting inputs.
     pub split: f64,
     /// Shortest and longest delay between a client and the node.
@@ -156,6 +158,7 @@ impl Draw<'_> {
         let rng = &mut *self.rng;
         let mut timing = Timing {
             turn_ns: (0, *rng.pick(&[1, 200_000, 2 * MS, 20 * MS, 150 * MS])),
+            work_unit_ns: 0,
             split: *rng.pick(&[0.0, 0.1, 0.5]),
             client_delay_ns: (10_000, rng.log_between(20_000, 20 * MS)),
             completion_ns: (0, *rng.pick(&[1, MS, 30 * MS])),

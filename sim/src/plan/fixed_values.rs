@@ -2,6 +2,7 @@
 
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::IntegrityChecks;
+use holdfast_core::sizes::Sizes;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::LayoutConfig;
 
@@ -19,6 +20,7 @@ impl Plan {
         (network.base_ns, network.tail) = ((MS, MS), 0.0);
         (network.keeps_order, network.reports_loss, network.passes_bytes) = (true, 1.0, false);
         (self.timing.needless_turns, self.network.false_losses, self.network.hostile) = (0.0, 0.0, 0.0);
+        self.timing.work_unit_ns = 0;
         self.crashes.restart_ns = (100 * MS, 100 * MS);
         self.crashes.power = 1.0;
         self.streams.credit_ns = (MS, MS);
@@ -30,6 +32,7 @@ impl Plan {
             *member = MemberPlan {
                 clock_rate: 1.0,
                 limits: Limits::default(),
+                sizes: Sizes::default(),
                 layout: LayoutConfig::default(),
                 quota_bytes: None,
                 client_memory_bytes: None,

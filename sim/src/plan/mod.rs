@@ -4,6 +4,7 @@
 //! another. A plan is plain data; a plan made by hand runs with `run::run_plan`.
 
 mod clocks;
+mod costs;
 mod extra_conditions;
 mod faults;
 mod fixed_values;
@@ -17,6 +18,7 @@ mod wipes;
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks};
 use holdfast_core::request::Request;
+use holdfast_core::sizes::Sizes;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::LayoutConfig;
 use holdfast_scenarios::{Action, FlushFault, ScenarioStep, named_enum};
@@ -25,6 +27,7 @@ use crate::disk::DiskFaults;
 use crate::rng::Rng;
 use crate::workload::Mix;
 pub use clocks::ClockPlan;
+pub use costs::{Greed, GreedPlan};
 use faults::Draw;
 pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, Timing};
 pub use membership::{MemberMachine, MembershipPlan};
@@ -58,9 +61,10 @@ pub struct MemberPlan {
     /// Speed of its clock; 1 is true time.
     pub clock_rate: f64,
     pub limits: Limits,
+    pub sizes: Sizes,
     pub layout: LayoutConfig,
     pub quota_bytes: Option<u64>,
-    /// The budget for the memory of responses; `None`: there is none.
+    /// The budget for the memory of responses; watch events have half as much. `None`: there is none.
     pub client_memory_bytes: Option<u64>,
     pub disk: DiskFaults,
     /// Newest version of `State` that its program supports.
@@ -163,6 +167,8 @@ pub struct Plan {
     pub clocks: ClockPlan,
     pub clients: ClientPlan,
     pub streams: StreamPlan,
+    /// `None`: all clients are polite.
+    pub greed: Option<GreedPlan>,
     pub timing: Timing,
     pub crashes: Crashes,
     pub network: NetworkPlan,
@@ -194,6 +200,20 @@ impl Plan {
 
     /// The plan of a seed with `size` members.
     pub fn draw_sized(seed: u64, profile: Profile, size: usize) -> Plan {
+        let mut plan = Plan::draw_for_scenario(seed, profile, size);
+        plan.add_costs();
+        plan
+    }
+
+    /// Like `draw_sized`, but work takes no time and sizes have their defaults, unless the profile is about them. The
+    /// expectations of scenarios rely on that.
+    pub fn draw_for_scenario(seed: u64, profile: Profile, size: usize) -> Plan {
+        let mut plan = Plan { profile, ..Plan::draw_faults(seed, profile.faults(), size) };
+        plan.adapt_to_profile();
+        plan
+    }
+
+    fn draw_faults(seed: u64, profile: Profile, size: usize) -> Plan {
         assert!(size > 0, "a cluster has at least one member");
         let rng = &mut Rng::named(seed, "plan");
         let (drift, heartbeat_ns) = (draw_drift(rng, profile), 100 * MS);
@@ -237,6 +257,7 @@ impl Plan {
                 eager_progress: *rng.pick(&[0.0, 0.1, 0.5]),
                 credit_ns: (MS, rng.log_between(5 * MS, 3 * SECOND)),
             },
+            greed: None,
             timing,
             crashes,
             network,
@@ -400,6 +421,7 @@ fn draw_members(
         members.push(MemberPlan {
             clock_rate,
             limits,
+            sizes: Sizes::default(),
             layout,
             quota_bytes,
             client_memory_bytes: None,

@@ -39,6 +39,12 @@ named_enum! {
         Membership = "membership",
         /// Lost disks, and members that are replaced.
         Wipes = "wipes",
+        /// No faults, but distant members, work that takes time, and clients that request far too much.
+        Greedy = "greedy",
+        /// Downgrades, backups and members that transfer leadership before they stop.
+        Maintenance = "maintenance",
+        /// One member stores another value than the others. The members' own integrity checks have to report it.
+        Divergence = "divergence",
         /// Values up to the largest allowed size, and entries with thousands of keys.
         Large = "large",
     }
@@ -61,8 +67,22 @@ impl Profile {
 
     /// The profile of a seed if none is given. All occur; `NoFaults` is rare.
     pub fn of_seed(seed: u64) -> Profile {
-        let weights = [5, 4, 2, 2, 3, 1, 3, 3, 2, 2, 2, 2, 2, 3, 4, 2, 1];
+        let weights = [5, 4, 2, 2, 3, 1, 3, 3, 2, 2, 2, 2, 2, 3, 4, 2, 2, 2, 1, 1];
         Profile::ALL[Rng::named(seed, "profile").weighted(&weights)]
+    }
+
+    /// The profile whose faults this one has.
+    pub fn faults(self) -> Profile {
+        match self {
+            Profile::Greedy | Profile::Divergence => Profile::NoFaults,
+            Profile::Maintenance => Profile::Standard,
+            other => other,
+        }
+    }
+
+    /// Whether the histories of its clients can be checked without the log: they are correct, and not too large.
+    pub fn suits_blackbox(self) -> bool {
+        !matches!(self, Profile::Large | Profile::Greedy | Profile::Divergence)
     }
 
     /// Whether the profile is about membership changes.
@@ -80,6 +100,7 @@ impl Profile {
                 | Profile::LeaderIsolation
                 | Profile::LaggingMembers
                 | Profile::Wipes
+                | Profile::Divergence
         )
     }
 }

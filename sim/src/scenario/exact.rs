@@ -94,6 +94,9 @@ fn recording(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
 }
 
 fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
+    if f.is_reader() {
+        member.sizes = Default::default();
+    }
     let MemberPlan { clock_rate, quota_bytes, client_memory_bytes, disk, state_version, .. } = member;
     f.set("state_version", STATE_VERSIONS, state_version)?;
     if f.is_reader() {

@@ -12,6 +12,8 @@ mod settings;
 pub mod write;
 
 use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use holdfast_scenarios::fields::Fields;
@@ -23,6 +25,9 @@ use crate::check;
 use crate::marks::Mark;
 use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
 use settings::{Nodes, NodesFormat};
+
+/// Longer files are refused. They are a mistake, such as the path of a device.
+const FILE_MIB_MAX: u64 = 64;
 
 /// A valid scenario file.
 #[derive(Clone, Debug)]
@@ -115,11 +120,13 @@ impl Metadata {
 impl Scenario {
     /// Reads a file. Errors: the first problem in it, with its line.
     pub fn read(path: &Path) -> Result<Scenario, ScenarioError> {
-        let text = std::fs::read_to_string(path).map_err(|error| ScenarioError {
-            path: path.to_owned(),
-            line: 0,
-            what: error.to_string(),
-        })?;
+        let error = |what: String| ScenarioError { path: path.to_owned(), line: 0, what };
+        let mut text = String::new();
+        let length =
+            File::open(path).and_then(|file| file.take((FILE_MIB_MAX << 20) + 1).read_to_string(&mut text));
+        if length.map_err(|cause| error(cause.to_string()))? as u64 > FILE_MIB_MAX << 20 {
+            return Err(error(format!("the file is longer than {FILE_MIB_MAX} MiB")));
+        }
         Scenario::parse(path, text)
     }
 
@@ -185,7 +192,7 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
     f.set("profile", OneOf(Profile::NAMES), &mut profile)?;
     let mut nodes = Nodes { count: 3, count_min: 3, is_fixed: true };
     f.set("nodes", NodesFormat, &mut nodes)?;
-    let mut plan = Plan::draw_sized(seed, profile, nodes.count);
+    let mut plan = Plan::draw_for_scenario(seed, profile, nodes.count);
     if !profile.changes_members() {
         plan.membership = MembershipPlan::none();
     }
@@ -195,6 +202,7 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
     if f.has("recording") {
         // A recorded plan has these only if its file names them.
         (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
+        (plan.greed, plan.timing.work_unit_ns) = (None, 0);
     }
     settings::settings(&mut plan, f)?;
     if !steps.is_empty() {

@@ -1,6 +1,7 @@
 //! The settings of a scenario: times, limits, network, disks and workloads.
 
 use holdfast_core::node::AutoCompaction;
+use holdfast_core::sizes::Sizes;
 use holdfast_scenarios::Known;
 use holdfast_scenarios::STATE_VERSIONS;
 use holdfast_scenarios::fields::Fields;
@@ -109,7 +110,10 @@ fn shared_disk(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
 
 /// Lists the limits of a member, with the bounds of their values.
 pub fn limits(member: &mut MemberPlan, bounds: Number, f: &mut Fields<'_>) -> Read<()> {
-    let MemberPlan { limits, layout, .. } = member;
+    let MemberPlan { limits, sizes, layout, .. } = member;
+    for ((name, size), (_, default)) in sizes.each_mut().zip(Sizes::default().each_mut()) {
+        f.unless(*default, name, Number(1, u32::MAX.into()), size)?;
+    }
     f.set("work_max", bounds, &mut limits.work_max)?;
     f.set("checkpoint_piece_bytes_max", bounds, &mut limits.checkpoint_piece_bytes_max)?;
     f.set("checkpoint_log_bytes_min", bounds, &mut limits.checkpoint_log_bytes_min)?;
@@ -135,7 +139,7 @@ fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     first.layout.first_segment_bytes = round(first.layout.first_segment_bytes);
     first.layout.segment_bytes = round(first.layout.segment_bytes);
     for member in &mut plan.members {
-        (member.limits, member.layout) = (first.limits.clone(), first.layout);
+        (member.limits, member.sizes, member.layout) = (first.limits.clone(), first.sizes, first.layout);
         (member.quota_bytes, member.client_memory_bytes) = (first.quota_bytes, first.client_memory_bytes);
     }
     // Only this member has a quota.
@@ -168,6 +172,7 @@ fn timing(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     checks.periodic_ns = checks.periodic_ns.map(|ns| ns.max(MS));
     checks.compaction_ns = checks.compaction_ns.map(|ns| ns.max(MS));
     f.set("turn", TIMES, &mut plan.timing.turn_ns)?;
+    f.field("work_unit", TIME, &mut plan.timing.work_unit_ns)?;
     f.set("split", PROBABILITY, &mut plan.timing.split)?;
     f.set("client_delay", TIMES, &mut plan.timing.client_delay_ns)?;
     f.set("completion", TIMES, &mut plan.timing.completion_ns)?;

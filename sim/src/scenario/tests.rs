@@ -366,3 +366,18 @@ compact_hash_check_time = "5s"
     );
     assert_eq!(PlantedFault::by_name("two-truths"), Some(PlantedFault::DivergentEntry));
 }
+
+#[test]
+fn short_file_cannot_generate_any_number_of_steps_or_bytes() {
+    let error_of = |steps: &str| parse_error(&format!("about = 'x'\nstep = [{steps}]"));
+    let doubled = "{ after = '1s' },".to_owned() + &"{ repeat = { steps = 1, times = 90000 } },".repeat(3);
+    assert!(error_of(&doubled).contains("more than 200000 steps"), "{}", error_of(&doubled));
+    let filled = "{ fill = { to = 0, keys = 10000, value_bytes = 1000000 } }";
+    assert!(error_of(filled).contains("more than 1024 MiB"), "{}", error_of(filled));
+}
+
+#[test]
+fn endless_file_is_refused() {
+    let error = Scenario::read(Path::new("/dev/zero")).expect_err("it has no end");
+    assert!(error.to_string().contains("the file is longer than 64 MiB"), "{error}");
+}

@@ -1,11 +1,10 @@
 //! Starts and ends processes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
-use holdfast_core::boundary::Effects;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint;
 use holdfast_core::cluster_version::ClusterVersion;
@@ -17,9 +16,8 @@ use holdfast_core::recover::{
 use holdfast_core::wal::Identity;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
-use super::damage::Scrubbing;
 use super::event::Event;
-use super::machine::{Directory, DiskQueue, DiskQueueKind, Done, Machine, Process};
+use super::machine::{Directory, DiskQueueKind, Done, Machine, Process};
 use super::members::is_quorum;
 use super::{Phase, World};
 use crate::disk::SimDisk;
@@ -66,7 +64,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
         auth_token_ttl_ns: plan.settings.auth_token_ttl_ns,
         state_version_max: member.state_version,
         cluster_version: ClusterVersion::OURS,
-        downgrade_check_ns: None,
+        downgrade_check_ns: Some(SECOND),
         integrity: plan.settings.integrity,
         admit: AdmitConfig {
             limits: RequestLimits::default(),
@@ -173,7 +171,8 @@ impl World {
     }
 
     fn open(&mut self, m: usize, recovered: Recovered) {
-        let config = config(&self.plan, m, self.ids[m]);
+        let release = self.choose_release(m);
+        let config = Config { cluster_version: release, ..config(&self.plan, m, self.ids[m]) };
         let found = recovered.found.as_ref();
         let layout = recover::layout(config.identity, self.plan.member(m).layout, found);
         let checkpoint_index = found.map_or(LogIndex(0), |found| found.checkpoint_index());
@@ -197,43 +196,15 @@ impl World {
             Err(error) => return self.refuse(m, error.to_string()),
         };
         self.limit_memory(m, &mut node);
+        node.set_sizes(self.plan.member(m).sizes);
         let applied = node.state().applied;
-        let revisions = vec![(clock_offset_ns.cast_signed(), node.state().kv.revision())];
         self.trace.fold(applied.0);
         self.log(Some(m), Class::Start, || {
             format!("m{m} starts process run {run} with the state at entry {applied}")
         });
-        self.machines[m].process = Some(Process {
-            node,
-            layout,
-            checkpoints: recovered.checkpoints,
-            log_queue: DiskQueue::default(),
-            log_work: VecDeque::new(),
-            checkpoint_queue: DiskQueue::default(),
-            checkpoint_waiting: None,
-            scrubbing: Scrubbing::default(),
-            append_at: (String::new(), 0),
-            watermark: None,
-            spare_queue: DiskQueue::default(),
-            inbox: Vec::new(),
-            inbox_spare: Vec::new(),
-            tick_is_due: false,
-            append_ticks: None,
-            passwords: Vec::new(),
-            turn_at_ns: None,
-            run,
-            started_ns: self.now_ns,
-            clock_offset_ns,
-            clock_rate: self.plan.member(m).clock_rate,
-            revisions,
-            disconnected: Vec::new(),
-            misdirected_from: Vec::new(),
-            required_index: 0,
-            quota_revision: 0,
-            alarm_due_since: None,
-            is_leaving: false,
-            effects: Effects::default(),
-        });
+        let clock = (self.now_ns, clock_offset_ns, self.plan.member(m).clock_rate);
+        self.machines[m].process =
+            Some(Process::new(node, release, (layout, recovered.checkpoints), run, clock));
         self.observe_release(m);
         self.observe_first_state(m, checkpoint_index, applied);
         self.restore_past_revisions(m);

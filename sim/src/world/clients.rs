@@ -10,6 +10,7 @@ use holdfast_core::status::Status;
 use holdfast_scenarios::StepRequest;
 
 use super::event::Event;
+use super::greedy::op_of;
 use super::{Phase, World};
 use crate::check::auth;
 use crate::check::matching::goes_through_log;
@@ -51,7 +52,7 @@ impl World {
         if self.counts.ops >= self.plan.clients.ops_max {
             return self.begin_recovery();
         }
-        let (member, (request, credentials)) = match self.next_membership_request(client) {
+        let (member, (request, credentials)) = match self.next_operator_request(client) {
             Some((member, request)) => (member, (request, self.own_credentials())),
             None => (self.choose_member(client), self.next_request()),
         };
@@ -69,6 +70,10 @@ impl World {
         );
         let op = self.send_request(client, member, run, (request, credentials));
         self.schedule_after(timeout_ns, Event::RequestTimeout { op });
+    }
+
+    fn next_operator_request(&mut self, client: u32) -> Option<(usize, Request)> {
+        self.next_membership_request(client).or_else(|| self.next_maintenance_request(client))
     }
 
     /// Sends the next request of the final reads.
@@ -157,10 +162,10 @@ impl World {
     }
 
     pub(super) fn on_arrive(&mut self, op: u32) {
-        let sent = &self.history.ops[op as usize];
-        let m = sent.member;
-        if self.machines[m].run_number() == Some(sent.run) {
-            let (waiter, request) = (WaiterId(u64::from(op)), sent.request.clone());
+        let Op { member: m, run, .. } = self.history.ops[op as usize];
+        if self.machines[m].run_number() == Some(run) && !self.waits_in_stream(op) {
+            let sent = &self.history.ops[op as usize];
+            let (waiter, request) = (self.waiter_of(op), sent.request.clone());
             let credentials = sent.credentials.clone();
             if self.checker.is_deposed(m) {
                 match &request {
@@ -182,8 +187,9 @@ impl World {
                 if let Request::MemberPromote { id } = request {
                     self.note_promotion(*id);
                 }
+                self.note_arrival(op_of(*waiter));
                 let at = self.moment();
-                self.history.ops[waiter.0 as usize].arrived = Some(at);
+                self.history.ops[op_of(*waiter)].arrived = Some(at);
             }
         }
     }
@@ -209,7 +215,7 @@ impl World {
             && is_reachable
             && self.rng_for("abandons", m as u64, self.now_ns).chance(self.plan.clients.cancels_timed_out)
         {
-            self.add_input(m, Input::Abandon { waiter: WaiterId(u64::from(op)) });
+            self.add_input(m, Input::Abandon { waiter: self.waiter_of(op) });
         }
         self.think(client);
     }
@@ -223,7 +229,7 @@ impl World {
     ) {
         let at = self.moment();
         let run = self.machines[m].run_number();
-        let Some(op) = self.history.ops.get(waiter.0 as usize) else {
+        let Some(op) = self.history.ops.get(op_of(waiter)) else {
             return self.fail("reply", format!("a response to no request: {waiter} {result:?}"));
         };
         if op.response.is_some() || run != Some(op.run) {
@@ -231,13 +237,13 @@ impl World {
             return self.fail("reply", what);
         }
         let client = op.client;
-        self.check_service(m, waiter.0 as usize, &result);
-        self.check_limits(m, waiter.0 as usize, &result);
-        self.check_memory(m, waiter, &result);
+        self.check_reply(m, waiter, &result);
         self.on_admin_response(&result);
+        self.on_maintenance_response(m, &result);
+        self.continue_stream(waiter.0 as u32);
         let deleted = matches!(&result, Ok(Response::DeleteRange(delete)) if delete.deleted >= 1000);
         self.marks.hit_if(Mark::ManyKeysInOneEntry, deleted);
-        let Some(op) = self.history.ops.get(waiter.0 as usize) else { return };
+        let Some(op) = self.history.ops.get(op_of(waiter)) else { return };
         let is_write = goes_through_log(&op.request);
         if result.is_ok() && !self.checker.statuses[m].leads {
             match op.request {
@@ -271,7 +277,7 @@ impl World {
             && (is_lost_by_script
                 || !self.network.reaches_clients(m)
                 || self.rng_for("replies", m as u64, self.now_ns).chance(self.plan.clients.reply_lost));
-        self.history.ops[waiter.0 as usize].response = Some(recorded);
+        self.history.ops[op_of(waiter)].response = Some(recorded);
         if is_lost {
             self.record(|| What::ResponseLost(waiter.0 as u32));
         }
@@ -284,9 +290,21 @@ impl World {
         }
     }
 
+    /// Makes the checks of a response that need more than the history.
+    fn check_reply(&mut self, m: usize, waiter: WaiterId, result: &Result<Response, Status>) {
+        let op = op_of(waiter);
+        self.check_service(m, op, result);
+        self.check_limits(m, op, result);
+        self.check_reason(m, op, result);
+        self.check_verdict(m, op, result);
+        self.check_memory(m, waiter, result);
+        self.check_sliced(m, op, result);
+        self.check_downgrade_response(m, op, result);
+    }
+
     /// Records marks for permissions and logins.
     fn mark_auth_result(&mut self, waiter: WaiterId, response: &RecordedResponse) {
-        let request = &self.history.ops[waiter.0 as usize].request;
+        let request = &self.history.ops[op_of(waiter)].request;
         let mark = match (&response.result, request) {
             (result, Request::Auth(AuthRequest::Authenticate { .. })) => match result {
                 Ok(_) => Mark::LoginDone,
@@ -334,7 +352,7 @@ impl World {
             op.run == run && has_open_request(op)
         });
         for op in open.collect::<BTreeSet<_>>() {
-            self.add_input(m, Input::Abandon { waiter: WaiterId(u64::from(op)) });
+            self.add_input(m, Input::Abandon { waiter: self.waiter_of(op) });
         }
         self.end_connections(m, run);
     }

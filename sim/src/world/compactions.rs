@@ -1,7 +1,6 @@
 //! Checks automatic compactions: leaders must not compact revisions that they have to keep. Also checks the hashes that
-//! members compute when they compact, and reports of different data.
+//! members compute when they compact.
 
-use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{Input, PastRevision};
 use holdfast_core::node::AutoCompaction;
 
@@ -54,6 +53,7 @@ impl World {
     pub(super) fn check_compaction_hash(&mut self, m: usize, compaction: (i64, i64), hash: u32) {
         let known = *self.checker.compaction_hashes.entry(compaction).or_insert(hash);
         if known != hash {
+            self.checker.differing_compaction = Some(compaction.0);
             self.fail(
                 "hash_kv",
                 format!(
@@ -61,17 +61,6 @@ impl World {
                 ),
             );
         }
-    }
-
-    /// A member reports that another one's data differs. This is true only if a planted fault changed that data.
-    // Text only: the report always fails the run.
-    pub(super) fn on_data_differs(&mut self, m: usize, member: MemberId) {
-        // Id 0 means an unknown member, if too few members responded for a majority.
-        let is_reported = |changed: &MemberId| [*changed, MemberId(0)].contains(&member);
-        let is_right = self.injector.changed.as_ref().is_some_and(|(changed, ..)| is_reported(changed));
-        let comment = if is_right { "which is true" } else { "which is wrong" };
-        let differing = self.number_of(member).map_or("an unknown member".to_owned(), |m| format!("m{m}"));
-        self.fail("corruption", format!("m{m} reports that the data of {differing} differs, {comment}"));
     }
 
     /// Checks a compaction that a leader proposes: the revision must be old enough by the leader's own clock, or by the

@@ -2,13 +2,15 @@
 //!
 //! The last append is never damaged, since that cannot be distinguished from a torn write.
 
+use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::Input;
 use holdfast_core::checkpoint::Scrub;
-use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
+use holdfast_core::checkpoint::files::{DIR as CHECKPOINTS, checkpoint_file};
 use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Action, Damage, DamageKind, MemberRef, Part};
 
 use super::event::Event;
+use super::machine::Machine;
 use super::{Phase, World};
 use crate::marks::Mark;
 use crate::plan::SECOND;
@@ -31,7 +33,51 @@ pub struct Scrubbing {
     pub is_completion_in_flight: bool,
 }
 
+/// The contents of a file before its first damage, and after its last.
+#[derive(Debug)]
+pub struct DamagedFile {
+    intact: Option<Vec<u8>>,
+    damaged: Option<Vec<u8>>,
+}
+
 impl World {
+    /// The checkpoints of a running member that are damaged, as the world knows without reading their records.
+    fn damaged_checkpoints(&self, m: usize) -> Vec<LogIndex> {
+        let machine = &self.machines[m];
+        let is_damaged = |index: &LogIndex| {
+            let name = checkpoint_file(*index);
+            // Two flips of a bit cancel each other, and a new checkpoint may have the same name.
+            let file = machine.directory.damaged_checkpoints.get(&name);
+            file.is_some_and(|file| file.damaged != file.intact && file.damaged == machine.disk.read(&name))
+        };
+        machine.process.iter().flat_map(|process| process.checkpoints.indexes()).filter(is_damaged).collect()
+    }
+
+    /// Checks that a scrub has found all damage.
+    pub(super) fn check_scrub(&mut self, m: usize, found: &[LogIndex]) {
+        if let Some(missed) = self.damaged_checkpoints(m).into_iter().find(|index| !found.contains(index)) {
+            self.fail("scrub", format!("m{m} does not find the damage in {}", checkpoint_file(missed)));
+        }
+    }
+
+    /// Checks at the end of the recovery phase that members have replaced their damaged checkpoints. An older one can only
+    /// be replaced after a further entry.
+    pub(super) fn check_repaired(&mut self) {
+        for m in self.healthy().collect::<Vec<_>>() {
+            let newest =
+                self.machines[m].process.as_ref().and_then(|process| process.checkpoints.indexes().last());
+            let has_later_entry = newest.is_some_and(|newest| newest.0 < self.checker.statuses[m].applied);
+            if let Some(kept) =
+                self.damaged_checkpoints(m).pop().filter(|last| has_later_entry || Some(*last) == newest)
+            {
+                self.fail(
+                    "scrub",
+                    format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept)),
+                );
+            }
+        }
+    }
+
     /// Whether the files of a member may be damaged at random now. A majority of the members is never damaged.
     fn may_damage(&self, m: usize) -> bool {
         let size = self.machines.len();
@@ -75,6 +121,7 @@ impl World {
         process.scrubbing =
             Scrubbing { damage_count: disk.counts.damaged, is_damaged: !damaged.is_empty(), ..before };
         self.marks.hit_if(Mark::DamagedCheckpointReplaced, before.is_damaged && damaged.is_empty());
+        let found: Vec<LogIndex> = damaged.iter().map(|damaged| damaged.index).collect();
         damaged.retain(|_| is_new);
         for damaged in &damaged {
             process.checkpoints.on_damaged(damaged.index);
@@ -83,6 +130,7 @@ impl World {
         for damaged in damaged {
             self.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
         }
+        self.check_scrub(m, &found);
     }
 
     /// Damages files before a member restarts.
@@ -131,8 +179,18 @@ impl World {
     }
 
     pub(super) fn damage(&mut self, m: usize, name: &str, offset: u64, damage: Damage) {
-        if !self.machines[m].disk.damage(name, offset, damage) {
+        let Machine { disk, directory, .. } = &mut self.machines[m];
+        let before = name.starts_with(CHECKPOINTS).then(|| disk.read(name));
+        if !disk.damage(name, offset, damage) {
             return;
+        }
+        if let Some(before) = before {
+            let earlier =
+                directory.damaged_checkpoints.remove(name).filter(|earlier| earlier.damaged == before);
+            let intact = earlier.map_or(before, |earlier| earlier.intact);
+            directory
+                .damaged_checkpoints
+                .insert(name.to_owned(), DamagedFile { intact, damaged: disk.read(name) });
         }
         self.counts.flips += 1;
         self.machines[m].directory.damaged.insert(name.to_owned());

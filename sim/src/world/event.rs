@@ -16,6 +16,10 @@ pub enum Event {
     Think {
         client: u32,
     },
+    /// The greedy client writes its keys, does one of the things that it does, or renews its leases.
+    GreedyStart,
+    Greed,
+    GreedyRenewals,
     /// The client of the final reads sends its next request.
     FinalRequest,
     /// A request arrives at its member.
@@ -138,6 +142,9 @@ impl Event {
         matches!(
             self,
             Event::Think { .. }
+                | Event::GreedyStart
+                | Event::Greed
+                | Event::GreedyRenewals
                 | Event::StreamOp { .. }
                 | Event::Progress
                 | Event::Join { .. }
@@ -171,6 +178,9 @@ impl World {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
             Event::Think { client } => self.on_think(client),
+            Event::GreedyStart => self.start_greed(),
+            Event::Greed => self.on_greed(),
+            Event::GreedyRenewals => self.renew_greedily(),
             Event::FinalRequest => self.send_final_request(),
             Event::Arrive { op } => self.on_arrive(op),
             Event::ResponseSent { op } => self.on_response_sent(op),

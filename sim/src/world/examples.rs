@@ -6,6 +6,7 @@
 mod logs;
 mod members;
 mod raft;
+mod reasons;
 mod service;
 
 use std::panic::AssertUnwindSafe;
@@ -37,7 +38,8 @@ fn refused(check: &'static str, name: &'static str, play: fn(&mut World)) -> Wor
 impl WorldExample {
     /// Returns all examples.
     pub fn all() -> Vec<WorldExample> {
-        [logs::examples(), raft::examples(), members::examples(), service::examples()].concat()
+        [logs::examples(), raft::examples(), members::examples(), reasons::examples(), service::examples()]
+            .concat()
     }
 
     /// The check that notices the change. A panic counts as one, too.

@@ -13,6 +13,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::World;
 use super::event::Completion;
+use super::greedy::op_of;
 use super::wipes::reports_data_loss;
 use crate::plan::{Plan, PlantedFault, SECOND};
 
@@ -72,7 +73,7 @@ impl World {
                 vec![effect.clone(), effect]
             }
             (PlantedFault::StaleRange, Effect::Reply { waiter, result: Ok(Response::Range(range)) }) => {
-                let request = self.history.ops.get(waiter.0 as usize).map(|op| &op.request);
+                let request = self.history.ops.get(op_of(waiter)).map(|op| &op.request);
                 let is_plain = matches!(request, Some(Request::Range(range)) if range.revision == 0
                     && !range.serializable && !range.count_only && range.limit == 0);
                 let new_response = Response::Range(range);

@@ -19,6 +19,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::World;
 use super::commands::{change, model_command};
+use super::downgrades::VersionHistory;
 use super::member_log::{LogRecord, MemberLog};
 use super::members::Configs;
 use crate::check::matching::goes_through_log;
@@ -66,6 +67,9 @@ pub struct InvariantChecker {
     pub(super) compactions: BTreeSet<(usize, u64)>,
     /// Hashes that members computed when they compacted, by revision and previous compact revision.
     pub(super) compaction_hashes: BTreeMap<(i64, i64), u32>,
+    /// The last compaction whose hashes were not equal.
+    pub(super) differing_compaction: Option<i64>,
+    pub(super) versions: VersionHistory,
     first_seen: BTreeMap<u64, FirstSeen>,
     pub(super) leaders: BTreeMap<u64, usize>,
     /// The candidate that a member voted for, by term and member.
@@ -218,6 +222,7 @@ impl World {
             self.machines[m].joins && self.checker.statuses[m].applied_before == 0,
         );
         self.checker.statuses[m].snapshots += 1;
+        self.mark_interrupted_work(m);
         if self.slots.iter().any(|slot| slot.is_open_on(m)) {
             self.marks.hit(Mark::SnapshotUnderWatches);
         }

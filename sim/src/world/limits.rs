@@ -9,6 +9,7 @@ use holdfast_core::status::Status;
 
 use super::World;
 use super::boot::REQUEST_BYTES_MAX;
+use super::greedy::op_of;
 
 /// Puts that arrived at members without space, by the number of the request.
 #[derive(Debug, Default)]
@@ -25,7 +26,7 @@ impl World {
             Input::Client { waiter, request: Request::Put(_), credentials }
                 if !matches!(credentials, Credentials::Token(_)) =>
             {
-                Some(waiter.0)
+                Some(op_of(*waiter) as u64)
             }
             _ => None,
         };

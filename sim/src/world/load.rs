@@ -10,6 +10,7 @@ use holdfast_core::boundary::Input;
 use holdfast_core::command::RequestId;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{Request, RequestOp};
+use holdfast_core::sizes::Sizes;
 use raft::eraftpb::MessageType;
 
 use super::World;
@@ -29,6 +30,9 @@ const HELD_MESSAGES_MAX: u64 = 1200;
 
 /// Number of puts from which a transaction counts as large.
 const MANY: usize = 100;
+
+/// A turn does not count if the previous one did so much work. Greedy clients can keep a member busy for any time.
+const USEFUL_UNITS: u64 = 20;
 
 /// Number of turns between two checks of the queues.
 const QUEUE_TURNS: u64 = 16;
@@ -109,8 +113,10 @@ pub struct Load {
     /// Requests and stream operations that members received in this second and in the two before it.
     requests: [u64; 3],
     /// Total size of all requests so far, and number of keys that large transactions put.
-    requested_bytes: u64,
+    pub(super) requested_bytes: u64,
     keys: u64,
+    /// The size of the largest request so far.
+    pub(super) request_bytes_max: u64,
     pub(super) done: Vec<WorkDone>,
     /// A term, and the commands in its log that its leader proposed itself.
     proposed: (u64, BTreeSet<RequestId>),
@@ -125,6 +131,7 @@ impl Load {
             requests: [0; 3],
             requested_bytes: 0,
             keys: 0,
+            request_bytes_max: 0,
             done: vec![WorkDone::default(); members],
             proposed: (0, BTreeSet::new()),
             forwarded: (0, Vec::new()),
@@ -153,6 +160,7 @@ impl World {
                 Input::Client { request, .. } => {
                     self.load.requests[0] += 1;
                     self.load.requested_bytes += request_bytes(request);
+                    self.load.request_bytes_max = self.load.request_bytes_max.max(request_bytes(request));
                     if let Request::Txn(txn) = request
                         && txn.success.len() >= MANY
                     {
@@ -163,7 +171,10 @@ impl World {
                 _ => {}
             }
         }
-        self.count(m, Work::Turn);
+        let process = self.machines[m].process.as_ref().expect("it takes a turn");
+        if process.last_turn.work.total() < USEFUL_UNITS {
+            self.count(m, Work::Turn);
+        }
         if self.counts.turns.is_multiple_of(QUEUE_TURNS) {
             self.check_queues(m);
         }
@@ -244,6 +255,12 @@ impl World {
         let includes_resends = matches!(work, Work::Append | Work::Turn);
         let mut limit = work.limit(others, requests, self.load.keys)
             * if includes_resends { self.resend_factor() } else { 1 };
+        if work == Work::Transfer {
+            // With shorter records, a snapshot has more chunks.
+            let record_bytes = self.plan.all_members().map(|member| member.sizes.record_bytes_max).min();
+            limit *= u64::from(Sizes::default().record_bytes_max / record_bytes.expect("there is a member"))
+                .max(1);
+        }
         if times > limit && work == Work::Request {
             limit += self.repeated_requests(m);
         }
@@ -286,7 +303,7 @@ impl World {
 }
 
 /// Approximate size of a message on the wire.
-fn message_bytes(message: &PeerMessage) -> u64 {
+pub(super) fn message_bytes(message: &PeerMessage) -> u64 {
     let bytes = match message {
         PeerMessage::Raft(raft_message) => {
             raft_message.get_entries().iter().map(|entry| 16 + entry.data.len()).sum()
@@ -299,7 +316,7 @@ fn message_bytes(message: &PeerMessage) -> u64 {
 }
 
 /// Approximate size of a request in the log.
-fn request_bytes(request: &Request) -> u64 {
+pub(super) fn request_bytes(request: &Request) -> u64 {
     100 + match request {
         Request::Put(put) => (put.key.len() + put.value.len()) as u64,
         Request::Txn(txn) => {

@@ -2,19 +2,24 @@
 //!
 //! It does the same as the server, without threads: the same file operations in the same order, on the simulated disk.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use holdfast_core::base::{Instant, LogIndex, Lsn, MemberId};
 use holdfast_core::boundary::{CheckpointStep, Effects, Input};
 use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::Node;
 use holdfast_core::wal::{Layout, Watermark};
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 
-use super::damage::Scrubbing;
+use super::connections::Connections;
+use super::damage::{DamagedFile, Scrubbing};
+use super::greedy::RenewalStream;
+use super::memory::Sending;
 use super::past::Journal;
+use super::work::LastTurn;
 use crate::disk::{DiskError, DiskFaults, SimDisk};
 use crate::disk_ops::Flush;
 use crate::rng::Rng;
@@ -147,6 +152,10 @@ pub struct Machine {
     pub is_off: bool,
     /// Newest state version that any program on this machine supported.
     pub supported_version_max: u32,
+    /// Whether a process has had the release to which the cluster is downgraded.
+    pub has_run_older_release: bool,
+    /// Whether a request may have exceeded its quota.
+    pub may_have_been_full: bool,
     /// It stays down until a script starts it, or until the recovery phase.
     pub stays_down: bool,
     /// How often each event happened after which a process can crash, in the order of `CrashTrigger`.
@@ -183,6 +192,8 @@ pub struct Directory {
     pub copy: Option<SimDisk>,
     /// Files that were damaged.
     pub damaged: BTreeSet<String>,
+    /// The contents of damaged checkpoints, by their names.
+    pub damaged_checkpoints: BTreeMap<String, DamagedFile>,
     /// An operator has removed, renamed or replaced files of the log.
     pub is_mishandled: bool,
     /// A process refused the damaged directory, so the machine stays down.
@@ -206,6 +217,8 @@ impl Machine {
             is_known: true,
             is_off: false,
             supported_version_max: 0,
+            has_run_older_release: false,
+            may_have_been_full: false,
             stays_down: false,
             event_counters: [OccurrenceCounter::default(); 5],
             pending_crashes: Vec::new(),
@@ -267,6 +280,11 @@ impl Machine {
 /// A running process.
 pub struct Process {
     pub node: Node,
+    pub release: ClusterVersion,
+    pub last_turn: LastTurn,
+    pub connections: Connections,
+    pub renewals: RenewalStream,
+    pub sending: Sending,
     pub layout: Layout,
     pub checkpoints: Checkpoints,
     pub log_queue: DiskQueue,
@@ -305,6 +323,8 @@ pub struct Process {
     pub misdirected_from: Vec<MemberId>,
     /// The revision of its state after the last turn.
     pub quota_revision: i64,
+    /// The records that compactions had removed after the last turn.
+    pub removed_count: u64,
     /// Since when the data has exceeded the quota without an alarm.
     pub alarm_due_since: Option<u64>,
     /// It has applied its own removal while it was leader.
@@ -315,6 +335,54 @@ pub struct Process {
 }
 
 impl Process {
+    /// Process run number `run`. Its clock shows `clock_offset_ns` at the true time `started_ns`.
+    pub fn new(
+        node: Node,
+        release: ClusterVersion,
+        (layout, checkpoints): (Layout, Checkpoints),
+        run: usize,
+        (started_ns, clock_offset_ns, clock_rate): (u64, u64, f64),
+    ) -> Process {
+        let revisions = vec![(clock_offset_ns.cast_signed(), node.state().kv.revision())];
+        Process {
+            node,
+            release,
+            last_turn: LastTurn::default(),
+            connections: Connections::default(),
+            renewals: RenewalStream::default(),
+            sending: Sending::default(),
+            layout,
+            checkpoints,
+            log_queue: DiskQueue::default(),
+            log_work: VecDeque::new(),
+            checkpoint_queue: DiskQueue::default(),
+            checkpoint_waiting: None,
+            scrubbing: Scrubbing::default(),
+            append_at: (String::new(), 0),
+            watermark: None,
+            spare_queue: DiskQueue::default(),
+            inbox: Vec::new(),
+            inbox_spare: Vec::new(),
+            tick_is_due: false,
+            append_ticks: None,
+            passwords: Vec::new(),
+            turn_at_ns: None,
+            run,
+            started_ns,
+            clock_offset_ns,
+            clock_rate,
+            revisions,
+            disconnected: Vec::new(),
+            misdirected_from: Vec::new(),
+            required_index: 0,
+            quota_revision: 0,
+            removed_count: 0,
+            alarm_due_since: None,
+            is_leaving: false,
+            effects: Effects::default(),
+        }
+    }
+
     /// The time that the node's own clock shows.
     pub fn clock(&self, now_ns: u64) -> Instant {
         Instant(self.clock_offset_ns + ((now_ns - self.started_ns) as f64 * self.clock_rate) as u64)

@@ -196,7 +196,9 @@ impl World {
                     self.on_members_changed(index, &change, is_bootstrap);
                 }
             }
-            _ => {}
+            ModelCommand::Nothing => self.observe_downgrade(index),
+            ModelCommand::NoSpace(member) => self.check_space_alarm(*member),
+            _ => self.observe_corrupt_alarm(index),
         }
     }
 
@@ -309,6 +311,12 @@ impl World {
         if why.contains(STATE_IS_NEWER) {
             return self.on_newer_state(m, why);
         }
+        if why.contains("invalid downgrade") {
+            return self.on_older_release(m, why);
+        }
+        if why.contains("found data inconsistency") && self.expects_divergence() {
+            return self.on_inconsistent_start(m);
+        }
         if !self.checker.configs.is_removed(self.ids[m]) || !why.contains("permanently removed") {
             return self.fail("halt", format!("m{m} stopped: {why}"));
         }
@@ -348,6 +356,7 @@ impl World {
             Note::Published { .. } => {
                 self.machines[m].is_known = !self.machines[m].directory.is_wiped;
                 self.machines[m].journal.begin(self.now_ns);
+                self.machines[m].process.iter_mut().for_each(|process| process.connections.is_serving = true);
             }
             Note::Removed if self.checker.configs.is_removed(self.ids[m]) => {
                 let led = self.checker.statuses[m].led;
@@ -356,6 +365,7 @@ impl World {
                     process.is_leaving = led;
                 }
             }
+            Note::Downgraded { .. } => self.on_downgraded(m),
             Note::StateVersion { version } => self.observe_version(m, *version),
             Note::DataDiffers { member, .. } => self.on_data_differs(m, *member),
             Note::CompactionHash { revision, compact_revision, hash } => {

@@ -13,18 +13,23 @@ mod clients;
 mod clocks;
 mod commands;
 mod compactions;
+mod connections;
 mod counts;
 mod damage;
 mod disk_queues;
+mod divergence;
+mod downgrades;
 mod event;
 pub mod examples;
 mod fault_injector;
 mod faults;
 mod forged;
+mod greedy;
 mod invariant_checker;
 mod limits;
 mod load;
 pub mod machine;
+mod maintenance;
 mod member_log;
 mod members;
 mod memory;
@@ -37,12 +42,14 @@ mod quotas;
 pub mod recorded_plan;
 mod recording;
 mod recovery;
+mod refusals;
 mod releases;
 mod script;
 mod stalls;
 mod streams;
 mod turn;
 mod wipes;
+mod work;
 
 use std::collections::VecDeque;
 
@@ -53,7 +60,7 @@ use holdfast_scenarios::{FlushFault, Occurrence};
 use crate::check::Violation;
 use crate::history::{History, Moment, RunBounds};
 use crate::marks::Marks;
-use crate::plan::{Plan, PlantedFault, RunProperties};
+use crate::plan::{Plan, PlantedFault, Profile, RunProperties};
 use crate::record::Record;
 use crate::rng::{Rng, derive};
 use crate::script::{Script, Stage};
@@ -65,10 +72,12 @@ pub use counts::Counts;
 use event::{Event, EventQueue};
 use faults::Faults;
 use forged::Forged;
+use greedy::GreedyClient;
 use invariant_checker::InvariantChecker;
 use limits::BeyondQuota;
 use load::Load;
 use machine::Machine;
+use maintenance::Maintenance;
 use network::Network;
 use recorded_plan::PerformedActions;
 use script::Named;
@@ -103,6 +112,8 @@ pub struct World {
     ids: Vec<MemberId>,
     network: Network,
     admin: Admin,
+    maintenance: Maintenance,
+    greedy: GreedyClient,
     /// Number of machines up to the last one that has started, or whose member a client has requested to add.
     announced_count: usize,
     properties: RunProperties,
@@ -119,6 +130,8 @@ pub struct World {
     /// The final requests in their order, each with the member that receives it.
     final_requests_left: VecDeque<(usize, Request)>,
     postponements_left: u32,
+    /// The most leases that a member has had.
+    leases_max: usize,
     history: History,
     /// The original plan, and everything that was done to the world.
     original_plan: Box<Plan>,
@@ -129,6 +142,7 @@ pub struct World {
     injector: fault_injector::FaultInjector,
     load: Load,
     beyond_quota: BeyondQuota,
+    verdicts: connections::Verdicts,
     forged: Forged,
     /// For each member, the number of points in the fault phase at which it could have crashed.
     crash_points: Vec<u64>,
@@ -163,22 +177,6 @@ impl World {
         fault_injector::prepare(&mut plan);
         let (seed, size) = (plan.seed, plan.members.len());
         let properties = plan.properties();
-        let bounds = RunBounds {
-            drift: plan.drift,
-            ttl_min_s: boot::TTL_MIN_S,
-            txn_ops_max: 128,
-            // If the leader was down when the faults stopped, another one may follow, on which all leases begin again.
-            expiry_slack_ns: recovery::expiry_slack_ns(&plan) + plan.crashes.restart_ns.1,
-            election_ns: u64::from(plan.settings.election_ticks) * plan.settings.heartbeat_ns,
-            progress_ns: recovery::progress_ns(&plan),
-            progress_slack_ns: recovery::progress_slack_ns(&plan),
-            token_ttl_ns: plan.settings.auth_token_ttl_ns,
-            token_slack_ns: recovery::token_slack_ns(&plan),
-            is_undisturbed: properties.is_undisturbed,
-            has_quota: plan.all_members().any(|member| member.quota_bytes.is_some()),
-            strict_reconfig: plan.membership.strict_reconfig,
-            learners_max: plan.membership.learners_max,
-        };
         let machines = (0..).zip(&plan.members).map(|(m, member)| {
             // The disk of the first member uses the seed of the run itself.
             let seed = if m == 0 { seed } else { derive(seed, m) };
@@ -195,6 +193,8 @@ impl World {
             ids: boot::ids(size),
             network: Network::new(seed, &plan.network, plan.members_max()),
             admin: Admin::new(seed),
+            maintenance: Maintenance::new(seed),
+            greedy: GreedyClient::new(seed),
             announced_count: size,
             properties,
             faults: Faults::new(&plan),
@@ -207,7 +207,8 @@ impl World {
             faults_are_over: false,
             final_requests_left: VecDeque::new(),
             postponements_left: recovery::POSTPONEMENTS_MAX,
-            history: History::new(bounds),
+            leases_max: 0,
+            history: History::new(bounds_of(&plan)),
             original_plan,
             performed: PerformedActions::default(),
             pace: Rng::named(seed, "pace"),
@@ -215,6 +216,7 @@ impl World {
             injector: fault_injector::FaultInjector::default(),
             load: Load::new(plan.members_max()),
             beyond_quota: BeyondQuota::default(),
+            verdicts: connections::Verdicts::default(),
             forged: Forged::default(),
             crash_points: vec![0; plan.members_max()],
             failed: None,
@@ -259,6 +261,7 @@ impl World {
             self.schedule_at(pause_ns, Event::StreamOp { slot });
         }
         self.schedule_faults();
+        self.schedule_greed();
         self.schedule_at(self.plan.duration.fault_phase_ns, Event::Recovery);
         if !self.script.is_done() {
             self.prepare_next_step();
@@ -300,11 +303,16 @@ impl World {
     }
 
     fn fail(&mut self, check: &'static str, what: String) {
-        if self.plan.planted == Some(PlantedFault::DivergentValue) && check != "corruption" {
+        if self.planted() == Some(PlantedFault::DivergentValue) && check != "corruption" {
             return;
         }
         let at = self.moment();
         self.failed.get_or_insert(Violation { check, what, at });
+    }
+
+    /// The fault that the plan or its profile plants.
+    fn planted(&self) -> Option<PlantedFault> {
+        self.plan.planted.or(self.expects_divergence().then_some(PlantedFault::DivergentValue))
     }
 
     fn draw_pause(&mut self, bounds: (u64, u64)) -> u64 {
@@ -323,7 +331,7 @@ impl World {
             // The run ended in the fault phase, because the only directory was refused.
             self.history.recovery_since = self.history.end;
         }
-        if self.failed.is_none() && self.phase == Phase::Over {
+        if self.failed.is_none() && self.phase == Phase::Over && !self.expects_divergence() {
             self.check_end();
         }
     }
@@ -375,5 +383,29 @@ impl World {
             flush_faults,
             crash_points,
         }
+    }
+}
+
+fn bounds_of(plan: &Plan) -> RunBounds {
+    let is_undisturbed = plan.properties().is_undisturbed;
+    RunBounds {
+        drift: plan.drift,
+        ttl_min_s: boot::TTL_MIN_S,
+        txn_ops_max: 128,
+        // If the leader was down when the faults stopped, another one may follow, on which all leases begin again.
+        expiry_slack_ns: recovery::expiry_slack_ns(plan) + plan.crashes.restart_ns.1,
+        election_ns: u64::from(plan.settings.election_ticks) * plan.settings.heartbeat_ns,
+        progress_ns: recovery::progress_ns(plan),
+        progress_slack_ns: recovery::progress_slack_ns(plan),
+        token_ttl_ns: plan.settings.auth_token_ttl_ns,
+        token_slack_ns: recovery::token_slack_ns(plan),
+        is_undisturbed,
+        is_calm: is_undisturbed && plan.profile == Profile::Greedy,
+        lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
+        // It grows with the number of leases.
+        backlog_ns: 0,
+        has_quota: plan.all_members().any(|member| member.quota_bytes.is_some()),
+        strict_reconfig: plan.membership.strict_reconfig,
+        learners_max: plan.membership.learners_max,
     }
 }

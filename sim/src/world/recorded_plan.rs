@@ -157,6 +157,7 @@ fn without_random_faults(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     (plan.clients.ops_max, plan.clients.count, plan.streams.count, plan.streams.eager_progress) =
         (0, 1, 0, 0.0);
+    plan.greed = None;
     let crashes = &mut plan.crashes;
     (crashes.every_ns, crashes.blackout_every_ns, crashes.flips_max) = (0, 0, 0);
     (crashes.at_effect, crashes.at_disk_op) = (0.0, 0.0);

@@ -75,7 +75,8 @@ fn stall_ns(plan: &Plan) -> u64 {
 impl World {
     fn recovery_ns(&self) -> u64 {
         let ttl_ns = self.plan.duration.ttl_ns_max as f64 / (1.0 - self.plan.drift);
-        (ttl_ns as u64 + expiry_slack_ns(&self.plan)).max(self.plan.duration.recovery_ns_min)
+        (ttl_ns as u64 + expiry_slack_ns(&self.plan) + self.history.bounds.backlog_ns)
+            .max(self.plan.duration.recovery_ns_min)
     }
 
     /// Begins the recovery phase: faults and client requests stop, leases expire, and watches catch up.
@@ -96,6 +97,7 @@ impl World {
         (crashes.at_effect, crashes.at_disk_op) = (0.0, 0.0);
         (crashes.while_dirty, crashes.after_vote, crashes.after_received) = (0.0, 0.0, 0.0);
         self.plan.timing.pause = 0.0;
+        self.plan.timing.work_unit_ns = self.plan.timing.work_unit_ns.min(1_000);
         for (low, high) in [&mut self.plan.timing.turn_ns, &mut self.plan.timing.completion_ns] {
             (*low, *high) = ((*low).min(MS), (*high).min(MS));
         }
@@ -150,8 +152,13 @@ impl World {
         if self.postpone_end(Event::FinalPowerLoss) {
             return;
         }
+        if self.expects_divergence() {
+            return self.end_without_report();
+        }
         self.check_leader();
         self.check_alarms();
+        self.check_repaired();
+        self.check_cluster_version();
         self.check_converged();
         self.phase = Phase::FinalRestart;
         self.black_out("before the final reads");
@@ -194,7 +201,9 @@ impl World {
     }
 
     pub(super) fn on_end(&mut self) {
-        if !self.postpone_end(Event::End) {
+        if self.expects_divergence() {
+            self.end_after_restart();
+        } else if !self.postpone_end(Event::End) {
             self.phase = Phase::Over;
         }
     }
@@ -253,10 +262,15 @@ impl World {
         }
     }
 
+    /// Records the largest size of a member's state, and the largest number of leases.
     pub(super) fn note_state_size(&mut self, m: usize) {
         let Machine { process, state_bytes_max, .. } = &mut self.machines[m];
-        let state_bytes = process.as_ref().map_or(0, |process| process.node.state().kv.bytes());
-        *state_bytes_max = state_bytes.max(*state_bytes_max);
+        let state = process.as_ref().expect("it has just taken a turn").node.state();
+        *state_bytes_max = state.kv.bytes().max(*state_bytes_max);
+        if state.leases.len() > self.leases_max {
+            self.leases_max = state.leases.len();
+            self.history.bounds.backlog_ns = self.leases_max as u64 * self.plan.revocation_ns();
+        }
     }
 
     /// Checks that checkpoints free space of the log, as otherwise restarts take ever longer. Only in runs without

@@ -39,7 +39,9 @@ pub struct Slot {
     /// Whether the first watch of the open stream covers all keys.
     watches_all: bool,
     /// Bytes delivered and not yet returned as credit.
-    unacknowledged_bytes: u64,
+    pub(super) unacknowledged_bytes: u64,
+    /// Whether they include a large revision beyond the member's budget.
+    pub(super) is_exempt: bool,
     /// Credit that the open stream has left, at least: credit in flight counts as arrived.
     pub(super) credit_bytes: i64,
 }
@@ -189,7 +191,7 @@ impl World {
     }
 
     /// The server of a learner refuses watch streams, as in etcd.
-    fn accepts_streams(&self, m: usize) -> bool {
+    pub(super) fn accepts_streams(&self, m: usize) -> bool {
         self.serving_run(m).is_some() && !self.is_learner(m)
     }
 
@@ -226,6 +228,7 @@ impl World {
             created: 0,
             watches_all: is_watch_of_all_keys(&op),
             unacknowledged_bytes: 0,
+            is_exempt: false,
             credit_bytes: self.plan.member(member).limits.watch_credit_bytes as i64,
             ..*state
         };
@@ -271,6 +274,7 @@ impl World {
         let slot = self.slots.iter().position(|slot| slot.open == Some(number));
         if let Some(slot) = slot {
             self.check_credit(slot, &response);
+            self.check_event_memory(m, slot, &response);
             self.take_delivery(slot as u32, &response);
         }
         match self.history.streams.get_mut(number) {
@@ -319,6 +323,7 @@ impl World {
     pub(super) fn on_credit(&mut self, slot: u32) {
         let state = &mut self.slots[slot as usize];
         let bytes = std::mem::take(&mut state.unacknowledged_bytes);
+        state.is_exempt = false;
         if state.open.is_some() && bytes > 0 {
             if self.plan.planted != Some(PlantedFault::IgnoredCredit) {
                 state.credit_bytes += bytes as i64;

@@ -9,7 +9,7 @@ use raft::eraftpb::MessageType;
 use super::event::Event;
 use super::machine::{DiskQueueKind, LogWork};
 use super::network::describe_message;
-use super::{Phase, TURNS_MAX, World};
+use super::{Phase, TURNS_MAX, World, work};
 use crate::marks::Mark;
 use crate::plan::PlantedFault;
 use crate::rng::{Rng, derive, mix};
@@ -40,6 +40,7 @@ impl World {
     pub(super) fn schedule_turn(&mut self, m: usize, at_ns: u64) {
         let at_ns = at_ns.max(self.machines[m].paused_until_ns);
         let Some(process) = &mut self.machines[m].process else { return };
+        let at_ns = at_ns.max(process.last_turn.ends_ns);
         if process.turn_at_ns.is_some_and(|planned| planned <= at_ns) {
             return;
         }
@@ -102,8 +103,14 @@ impl World {
         if self.counts.turns > TURNS_MAX {
             return self.fail("no_progress", format!("the run has not ended after {TURNS_MAX} turns"));
         }
+        self.take_turn(m);
+    }
+
+    fn take_turn(&mut self, m: usize) {
         let mut inputs = self.take_inputs(m);
         let puts = self.puts_beyond_quota(m, &inputs);
+        self.judge_membership_requests(m, &inputs);
+        let input_units = work::units_of_inputs(&inputs);
         let process = self.machines[m].process.as_mut().expect("it is running");
         let (clock, turn) = (process.clock(self.now_ns), self.counts.turns);
         self.trace.fold(clock.0 ^ (m as u64) << 60);
@@ -112,10 +119,10 @@ impl World {
         let mut effects = std::mem::take(&mut process.effects);
         process.node.step(clock, &mut inputs, &mut effects);
         process.inbox_spare = inputs;
-        if let Some(wake_at) = effects.wake_at {
-            let turn_ns = TURN_NS.max(self.plan.timing.turn_ns.0);
-            let at_ns = process.when(wake_at).max(self.now_ns + turn_ns);
-            self.schedule_turn(m, at_ns);
+        let wake_at_ns = effects.wake_at.map(|wake_at| process.when(wake_at));
+        self.spend_time(m, input_units, &effects.list);
+        if let Some(at_ns) = wake_at_ns {
+            self.schedule_turn(m, at_ns.max(self.now_ns + TURN_NS.max(self.plan.timing.turn_ns.0)));
         }
         self.note_state_size(m);
         self.note_revision(m, clock);
@@ -125,8 +132,7 @@ impl World {
         self.note_beyond_quota(m, puts);
         self.record_appends(m, &effects.list);
         self.observe(m);
-        self.observe_quota(m, self.checker.statuses[m].applied_before);
-        self.check_stalled_leader(m);
+        self.check_turn(m);
         self.record_member_state(m);
         self.trace.line(self.now_ns, || {
             let status = self.checker.statuses[m];
@@ -158,6 +164,18 @@ impl World {
         }
     }
 
+    /// Makes the checks of a member's state after a turn, once its status is recorded.
+    fn check_turn(&mut self, m: usize) {
+        if self.failed.is_some() {
+            return;
+        }
+        self.observe_quota(m, self.checker.statuses[m].applied_before);
+        self.note_fullness(m);
+        self.check_stalled_leader(m);
+        self.check_work(m);
+        self.check_versions(m);
+    }
+
     /// Takes the whole inbox, or a part of it. If a tick is due, it comes last, where the batch is closed.
     fn take_inputs(&mut self, m: usize) -> Vec<Input> {
         let machine = &mut self.machines[m];
@@ -171,6 +189,7 @@ impl World {
         } else if std::mem::take(&mut process.tick_is_due) {
             inputs.push(Input::Tick);
         }
+        self.begin_turn(m);
         self.count_append_ticks(m, &inputs);
         self.mark_arrivals(&inputs);
         self.count_turn(m, &inputs);
@@ -187,7 +206,7 @@ impl World {
             }
             self.trace.effect(&effect);
             self.trace.line(self.now_ns, || format!("  -> {}", describe_effect(&effect)));
-            match self.plan.planted {
+            match self.planted() {
                 None => self.perform(m, effect, applied),
                 Some(planted) => {
                     for effect in self.apply_planted_fault(planted, effect) {
@@ -195,7 +214,7 @@ impl World {
                     }
                 }
             }
-            if self.failed.is_some() || self.machines[m].process.is_none() {
+            if self.failed.is_some() || self.phase == Phase::Over || self.machines[m].process.is_none() {
                 return;
             }
             if self.reaches_crash_point(m) {
@@ -267,6 +286,7 @@ impl World {
         };
         self.observe_send(m, &message);
         self.count_send(m, &message);
+        self.check_chunk(m, &message);
         let grants_vote = matches!(&message, PeerMessage::Raft(message)
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject);
         self.send(m, number, message);

@@ -24,8 +24,7 @@ struct Totals {
 
 #[test]
 fn histories_of_ring_1_are_accepted_without_their_log() {
-    // Without the log, the search takes too long for transactions with thousands of keys.
-    let profiles = Profile::ALL.into_iter().filter(|profile| *profile != Profile::Large);
+    let profiles = Profile::ALL.into_iter().filter(|profile| profile.suits_blackbox());
     let runs = (0..).zip(profiles).flat_map(|(p, profile)| (0..SEEDS).map(move |n| (p, profile, n)));
     let totals = Mutex::new(Totals::default());
     threads::map(threads::processor_count(), runs, |(p, profile, n)| check_history(p, profile, n, &totals));
@@ -46,7 +45,7 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
 fn check_history(p: u64, profile: Profile, n: u64, totals: &Mutex<Totals>) {
     let mut plan = Plan::draw_sized(derive(5 + p, n), profile, [1, 3][n as usize % 2]);
     // The checker has no model of users and roles, or of automatic compactions.
-    plan.auth = None;
+    (plan.auth, plan.greed) = (None, None);
     plan.settings.auto_compaction = None;
     let outcome = World::new(plan, false).run();
     assert_eq!(outcome.failed, None, "{profile:?} {n}");

@@ -21,6 +21,8 @@ use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_plan;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim::world::World;
+use holdfast_sim::world::examples::WorldExample;
+use holdfast_sim_tools::examples::Example;
 
 use crate::planted;
 
@@ -30,6 +32,8 @@ enum Canary {
     Fault(PlantedFault),
     /// A corrupted history in checkers.rs that this check refuses.
     Corruption,
+    /// An example (examples.rs) that this check refuses.
+    Example,
     /// A test in this file.
     ThisFile,
     /// A unit test next to the check: file and name.
@@ -41,17 +45,21 @@ enum Canary {
 }
 
 /// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and tested below.
-const TABLE: [(&str, Canary); 42] = [
+const TABLE: [(&str, Canary); 48] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
     ("auto_compaction", Canary::Fault(PlantedFault::EarlyCompaction)),
     ("busy", Canary::Fault(PlantedFault::NeedlessTurns)),
+    ("calm_election", Canary::Example),
+    ("calm_expiry", Canary::Example),
+    ("calm_service", Canary::Example),
     ("codec", Canary::Fault(PlantedFault::GarbledMessage)),
     ("corruption", Canary::Fault(PlantedFault::DivergentValue)),
     (
         "determinism",
         Canary::Untested("compares two runs of one seed: needs a core that is not deterministic"),
     ),
+    ("downgrade", Canary::Example),
     ("durability", Canary::Fault(PlantedFault::EarlyAck)),
     ("election", Canary::Fault(PlantedFault::GrantedVote)),
     ("expect", Canary::Script),
@@ -78,6 +86,7 @@ const TABLE: [(&str, Canary); 42] = [
     ("replay", Canary::ThisFile),
     ("reply", Canary::Fault(PlantedFault::RepeatedResponse)),
     ("script", Canary::Script),
+    ("scrub", Canary::Example),
     ("send", Canary::Fault(PlantedFault::WrongReceiver)),
     (
         "stalled_leader",
@@ -89,6 +98,7 @@ const TABLE: [(&str, Canary); 42] = [
     ("version", Canary::Fault(PlantedFault::FalseVersion)),
     ("watch", Canary::Corruption),
     ("wiped", Canary::Fault(PlantedFault::IgnoresDataLoss)),
+    ("work", Canary::Example),
     ("write", Canary::Corruption),
 ];
 
@@ -120,6 +130,8 @@ fn every_check_has_a_canary() {
     assert_eq!(names, listed);
     assert_eq!(holdfast_sim::check::NAMES.to_vec(), TABLE.map(|(name, _)| name).to_vec());
     let corruptions = concat!(include_str!("checkers.rs"), include_str!("member_checkers.rs"));
+    let mut examples: Vec<_> = Example::all().iter().map(|example| example.refused_by).collect();
+    examples.extend(WorldExample::all().iter().map(|example| example.refused_by));
     for (name, canary) in &TABLE {
         match canary {
             Canary::Corruption => {
@@ -129,6 +141,7 @@ fn every_check_has_a_canary() {
                 );
             }
             Canary::Fault(fault) => assert!(is_detected(*fault, name), "{name}: does not detect {fault:?}"),
+            Canary::Example => assert!(examples.contains(&Some(name)), "{name}: no example"),
             Canary::ThisFile => {}
             Canary::Script => {
                 let scripts = include_str!("../../tests/scenarios.rs");
@@ -149,7 +162,7 @@ fn every_check_has_a_canary() {
 fn every_guarantee_names_existing_checks() {
     let folders = [workspace().join("sim/src"), workspace()];
     let table = include_str!("../../../docs/checks.md").replace("\n  ", " ");
-    for number in 1..=61 {
+    for number in 1..=69 {
         let start = format!("- G{number}: ");
         let rows: Vec<&str> = table.lines().filter(|line| line.starts_with(&start)).collect();
         let [row] = rows[..] else { panic!("G{number} has {} rows", rows.len()) };

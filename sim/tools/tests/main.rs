@@ -20,4 +20,5 @@ mod planted;
 mod porcupine;
 mod recorded_plans;
 mod shrink;
+mod sizes;
 mod transcripts;

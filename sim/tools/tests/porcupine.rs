@@ -36,9 +36,11 @@ fn build_checker() -> Result<PathBuf, String> {
 fn exports() -> Vec<String> {
     let mut texts = Vec::new();
     for n in 0.. {
-        let mut plan = Plan::draw_sized(derive(41, n), Profile::ALL[n as usize % Profile::ALL.len()], 3);
+        let profile =
+            Profile::ALL.into_iter().filter(|profile| profile.suits_blackbox()).cycle().nth(n as usize);
+        let mut plan = Plan::draw_sized(derive(41, n), profile.expect("the cycle has no end"), 3);
         // The exported model has no users and roles.
-        plan.auth = None;
+        (plan.auth, plan.greed) = (None, None);
         plan.settings.auto_compaction = None;
         let outcome = World::new(plan, false).run();
         match export(&ClientHistory::from(&outcome.history), Format::Porcupine) {

@@ -14,6 +14,11 @@ const LEGAL_FOR_LOG_CHECKS: &[Legal] = &[
     ("", ": refused NotSupportedForLearner", CHECKED_DURING_RUN),
     ("", ": accepted, not refused NotSupportedForLearner", CHECKED_DURING_RUN),
     ("", ": accepted, not refused UserEmpty", "auth may have been disabled and enabled again"),
+    (
+        "LeaseKeepAlive: accepted, not refused PermissionDenied",
+        "",
+        "the lease may have had other keys during the call",
+    ),
     ("log: ", " swapped with the next", "the order of independent entries does not matter"),
     ("log: Expire early", "", "some leases have no acknowledged renewal"),
     ("AlarmList.", " -1", CHANGED_DURING_CALL),

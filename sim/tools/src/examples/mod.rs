@@ -3,6 +3,7 @@
 //! Recorded runs (`corrupt`) rarely contain what some conditions of the checks are for. Here the model of a cluster
 //! plays exactly that.
 
+mod calm;
 mod client_watches;
 mod clients;
 pub mod cluster;
@@ -101,6 +102,7 @@ impl Example {
             reads::examples(),
             lists::examples(),
             leases::examples(),
+            calm::examples(),
             users::examples(),
             tokens::examples(),
             members::examples(),

@@ -109,6 +109,14 @@ fn reads() -> Vec<Steps> {
             c.credentials = Credentials::None;
             c.answer(keep_alive(5), result);
         }),
+        refused("read", "a user renews a lease with a key that she may not write", |c| {
+            c.call(grant(5, 10));
+            c.call(put_with("z", 5));
+            let op = c.call(keep_alive(5));
+            let result = c.recorded(op).result.clone();
+            c.credentials = certificate("ann");
+            c.answer(keep_alive(5), result);
+        }),
     ]
 }
 

@@ -10,7 +10,7 @@ use holdfast_sim::plan::{Plan, SECOND};
 
 /// Candidates in each of which one setting is simpler. Candidates that equal the plan are left out.
 pub fn simpler(plan: &Plan) -> Vec<Plan> {
-    let changes: [fn(&mut Plan); 24] = [
+    let changes: [fn(&mut Plan); 26] = [
         |plan| try_fewer_members(plan, 3, usize::MAX),
         |plan| try_fewer_members(plan, 1, usize::MAX),
         |plan| try_fewer_members(plan, usize::MAX, 0),
@@ -30,6 +30,8 @@ pub fn simpler(plan: &Plan) -> Vec<Plan> {
         |plan| plan.network.reports_loss = 0.0,
         |plan| plan.network.passes_bytes = false,
         |plan| (plan.clients.reply_lost, plan.clients.cancels_timed_out) = (0.0, 0.0),
+        |plan| plan.timing.work_unit_ns = 0,
+        |plan| plan.all_members_mut().for_each(|member| member.sizes = Default::default()),
         |plan| plan.timing.split = 0.0,
         |plan| plan.timing.turn_ns = (0, 1),
         |plan| plan.timing.completion_ns = (0, 1),

@@ -55,6 +55,7 @@ impl Many {
         let code = self.report(&results);
         println!("{:?}\n{:?} replayed={}", results.counts, results.checked, results.replayed);
         println!("marks: {}", results.marks.table());
+        println!("requests and commands not reached: {:?}", results.coverage.missing());
         corpus::add_results(&results);
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
         code

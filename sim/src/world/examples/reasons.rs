@@ -1,0 +1,136 @@
+//! Work, refusals, downgrades and scrubs: `work.rs`, `refusals.rs`, `downgrades.rs`, `damage.rs`.
+
+use bytes::Bytes;
+use holdfast_core::base::KeyValue;
+use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::request::{DowngradeAction, Header, PutRequest, RangeResponse, Request, Response};
+use holdfast_core::status::Status;
+use holdfast_core::work::TurnWork;
+use holdfast_scenarios::Damage;
+
+use super::super::World;
+use super::{WorldExample, refused, valid};
+use crate::check::AppliedLog;
+
+pub fn examples() -> Vec<WorldExample> {
+    [work(), refusals(), downgrades(), scrubs()].concat()
+}
+
+/// The first member has counted this work in a turn with 10 units.
+fn count(w: &mut World, change: fn(&mut TurnWork)) {
+    w.plan.members[0].limits.work_max = 10;
+    let work = &mut w.machines[0].process.as_mut().expect("it is running").last_turn.work;
+    *work = TurnWork::default();
+    change(work);
+    w.checker.statuses[0].applied_before = w.checker.statuses[0].applied;
+    w.check_work(0);
+}
+
+/// The first member lists so many keys in the turn in which it has received the request. It has 10 units.
+fn list(w: &mut World, keys: usize) {
+    w.plan.members[0].limits.work_max = 10;
+    let kv: KeyValue = AppliedLog::of(&w.history).model.store.changes(2)[0].kv.clone();
+    let list = RangeResponse { header: Header::default(), count: 0, kvs: vec![kv; keys], more: false };
+    request(w, put());
+    w.note_arrival(0);
+    w.check_sliced(0, 0, &Ok(Response::Range(list)));
+}
+
+fn work() -> Vec<WorldExample> {
+    vec![
+        valid("a turn uses its budget", |w| count(w, |work| (work.applying, work.reading) = (10, 30))),
+        refused("work", "a turn applies too much", |w| count(w, |work| work.applying = 11)),
+        refused("work", "a turn reads too much", |w| count(w, |work| work.reading = 31)),
+        refused("work", "a turn applies many entries, and counts none", |w| {
+            w.plan.members[0].limits.work_max = 10;
+            w.machines[0].process.as_mut().expect("it is running").last_turn.work = TurnWork::default();
+            w.checker.statuses[0].applied_before = 0;
+            w.check_work(0);
+        }),
+        valid("a short list takes one turn", |w| list(w, 10)),
+        refused("work", "a long list takes one turn", |w| list(w, 100)),
+    ]
+}
+
+fn put() -> Request {
+    Request::Put(PutRequest { key: Bytes::from_static(b"a"), ..PutRequest::default() })
+}
+
+/// Makes the first request of the history this one to the first member.
+fn request(w: &mut World, request: Request) {
+    (w.history.ops[0].member, w.history.ops[0].request) = (0, request);
+}
+
+fn refuse(w: &mut World, status: Status) {
+    request(w, put());
+    w.check_reason(0, 0, &Err(status));
+}
+
+fn refusals() -> Vec<WorldExample> {
+    vec![
+        refused("refusal", "a member claims that its disk is stalled", |w| refuse(w, Status::DiskStalled)),
+        valid("a member reports that its disk is stalled", |w| {
+            w.machines[0].process.as_mut().expect("it is running").append_ticks = Some(1000);
+            refuse(w, Status::DiskStalled);
+        }),
+        refused("refusal", "a member claims that a short put is too large", |w| {
+            refuse(w, Status::RequestTooLarge);
+        }),
+        refused("refusal", "an idle member claims to be overloaded", |w| refuse(w, Status::TooManyRequests)),
+        refused("refusal", "a member without a quota has no space", |w| refuse(w, Status::NoSpace)),
+        refused("refusal", "a member without a quota raises NOSPACE", |w| w.check_space_alarm(w.ids[0])),
+        valid("a full member raises NOSPACE, and refuses a put", |w| {
+            w.machines[0].may_have_been_full = true;
+            w.check_space_alarm(w.ids[0]);
+            refuse(w, Status::NoSpace);
+        }),
+    ]
+}
+
+/// The first member responds to the validation of a downgrade: with the cluster version, or with a refusal.
+fn validate(w: &mut World, target: &str, refusal: Option<Status>) {
+    request(w, Request::Downgrade { action: DowngradeAction::Validate, version: target.to_owned() });
+    w.note_arrival(0);
+    let accepted = Response::Downgrade { header: Header::default(), version: ClusterVersion::OURS };
+    w.check_downgrade_response(0, 0, &refusal.map_or(Ok(accepted), Err));
+}
+
+fn downgrades() -> Vec<WorldExample> {
+    vec![
+        valid("a member allows a downgrade by one version", |w| validate(w, "3.6", None)),
+        refused("downgrade", "a member allows a downgrade by two versions", |w| validate(w, "3.5", None)),
+        valid("a member refuses a downgrade by two versions", |w| {
+            validate(w, "3.5", Some(Status::InvalidDowngradeTargetVersion));
+        }),
+        refused("downgrade", "a member claims that a downgrade has begun", |w| {
+            validate(w, "3.6", Some(Status::DowngradeInProcess));
+        }),
+        refused("downgrade", "a member stops because of a downgrade that has not happened", |w| {
+            w.on_older_release(0, "invalid downgrade");
+        }),
+    ]
+}
+
+/// The first member scrubs a checkpoint with a flipped bit.
+fn scrub(w: &mut World, finds_damage: bool) {
+    let written = |w: &World| {
+        let mut indexes = w.machines[0].process.as_ref()?.checkpoints.indexes();
+        indexes.find(|index| w.machines[0].disk.length(&checkpoint_file(*index)).is_some())
+    };
+    w.process_events_until(|w| written(w).is_some());
+    let index = written(w).expect("the run has a checkpoint");
+    w.damage(0, &checkpoint_file(index), 20, Damage::Bit(1));
+    w.check_scrub(0, finds_damage.then_some(index).as_slice());
+}
+
+fn scrubs() -> Vec<WorldExample> {
+    vec![
+        valid("a scrub finds damage", |w| scrub(w, true)),
+        refused("scrub", "a scrub misses damage", |w| scrub(w, false)),
+        refused("scrub", "a member keeps a damaged checkpoint", |w| {
+            scrub(w, true);
+            w.check_repaired();
+        }),
+    ]
+}
