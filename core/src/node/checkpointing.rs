@@ -138,6 +138,9 @@ impl Checkpointing {
     ) {
         let floor_bytes = if state.kv.is_compacting() { self.state_bytes } else { 0 };
         self.state_bytes = state.kv.bytes().max(floor_bytes);
+        if self.incoming().is_some_and(|incoming| incoming.is_overtaken(state.applied)) {
+            self.drop_incoming();
+        }
         if self.is_step_pending {
             return;
         }

@@ -155,6 +155,11 @@ impl SnapshotReceiver {
         !self.waiting.is_empty() || matches!(self.stage, Stage::Attaching(_))
     }
 
+    /// Whether chunks are missing that may never come, since the member has got as far by other means.
+    pub fn is_overtaken(&self, applied: LogIndex) -> bool {
+        matches!(self.stage, Stage::Reading(_)) && self.index <= applied
+    }
+
     /// Whether the file is on disk and the state is decoded.
     fn is_complete(&self) -> bool {
         self.is_on_disk && matches!(self.stage, Stage::Complete(_))

@@ -125,3 +125,23 @@ fn outdated_rejection_causes_no_snapshot() {
     let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
     assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
 }
+
+/// The sender of a snapshot may lose its leadership, and the next leader may still have the entries.
+#[test]
+fn member_writes_checkpoints_after_a_transfer_that_never_ends() {
+    let mut cluster = TestCluster::new(3, tight());
+    let leader = cluster.leader();
+    let receiver = cluster.others(leader)[0];
+    let index = LogIndex(cluster.state(leader).applied.0 + 10);
+    let first = crate::peer::SnapshotChunk { transfer: 1, number: 0, index, bytes: Bytes::new(), last: None };
+    let machine = cluster.machines.get_mut(&receiver).expect("a running member");
+    machine.inputs.push(Input::Peer { from: leader, message: PeerMessage::SnapshotChunk(first) });
+    for n in 0..200u32 {
+        cluster.put(leader, "k", &n.to_le_bytes().repeat(20));
+    }
+    cluster.rounds(1_000);
+    let notes = &cluster.machines[&receiver].notes;
+    let began = notes.iter().position(|note| matches!(note, Note::SnapshotReceiving { .. }));
+    let later = &notes[began.expect("the chunk was accepted")..];
+    assert!(later.iter().any(|note| matches!(note, Note::CheckpointWritten { .. })), "{later:?}");
+}
