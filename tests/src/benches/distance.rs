@@ -15,14 +15,20 @@ const CLIENTS: u32 = 64;
 /// Time for connections and elections before the measurement.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// Sends puts to the leader while messages are delayed by `delay` in each direction: first of one client, then of many,
-/// each for `length`. Returns the median of each minus a round trip, and the number of elections in the meantime.
-async fn puts(program: &Program, parent: &Path, delay: Duration, length: Duration) -> [f64; 3] {
+/// Starts three members whose messages are delayed by `delay` in each direction.
+pub(super) async fn start(program: &Program, parent: &Path, delay: Duration) -> (ProcessCluster, Links) {
     let mut cluster = ProcessCluster::prepare(parent, program.clone(), Schemes::PLAIN, 3, &[]);
     let links = Links::between(&mut cluster.members).await;
     cluster.start_all();
     links.set_all(LinkState::Delayed(delay));
     tokio::time::sleep(SETTLE).await;
+    (cluster, links)
+}
+
+/// Sends puts to the leader while messages are delayed by `delay` in each direction: first of one client, then of many,
+/// each for `length`. Returns the median of each minus a round trip, and the number of elections in the meantime.
+async fn puts(program: &Program, parent: &Path, delay: Duration, length: Duration) -> [f64; 3] {
+    let (cluster, _links) = start(program, parent, delay).await;
     let endpoint = cluster.members[cluster.leader().await].endpoint();
     let before = status(&endpoint).await.expect("served").raft_term;
     let put = |mut client: Client, index| async move {

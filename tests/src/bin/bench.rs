@@ -14,8 +14,8 @@ use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::benches::report::Results;
 use holdfast_tests::benches::{
-    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, joining, kubernetes, large,
-    outage, restart, secure, small,
+    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, greedy, joining, kubernetes,
+    large, leases, outage, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -135,6 +135,14 @@ enum Bench {
     Large,
     /// The writes of 500 nodes and their pods for a minute.
     Kubernetes,
+    /// Leases that one stream keeps alive in a cluster whose members are 80 ms apart.
+    Leases,
+    /// Renewals on ten streams with 1,000 leases each.
+    Renewals,
+    /// 4,000 watchers that resume before 200,000 changes.
+    Resumed,
+    /// 200 lists of 100 MB at once, and the latency of other requests meanwhile.
+    Lists,
 }
 
 impl Bench {
@@ -178,7 +186,11 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Snapshot => snapshot(server, cli).await,
         Bench::Kubernetes => kubernetes::writes(server).await,
         Bench::Large => large::large(server, length).await,
+        Bench::Renewals => leases::renewals(server, length).await,
+        Bench::Resumed => greedy::resumed(server).await,
+        Bench::Lists => greedy::lists(server).await,
         Bench::Core
+        | Bench::Leases
         | Bench::Three
         | Bench::Killed
         | Bench::Stopped
@@ -199,6 +211,7 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Killed => outage::killed(program, parent).await,
         Bench::Stopped => outage::stopped(program, parent).await,
         Bench::Far => distance::far(program, parent, length).await,
+        Bench::Leases => leases::distant(program, parent).await,
         Bench::Joined => joining::joined(program, parent, cli.keys, &[QUOTA]).await,
         Bench::Tls => secure::over_tls(program, parent, length).await,
         _ => {

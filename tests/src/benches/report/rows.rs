@@ -38,10 +38,11 @@ impl Benchmark {
 }
 
 impl Row {
-    /// Whether a higher figure is better: a number of calls per second or for each flush, or a remaining rate.
+    /// Whether a higher figure is better: a number of calls per second or for each flush, or what remains or is served.
     pub fn is_higher_better(self) -> bool {
         self.figure.contains("/s")
-            || ["puts a durable write", "share of the rate alone"].contains(&self.figure)
+            || self.figure.starts_with("alive")
+            || ["puts a durable write", "share of the rate alone", "lists served"].contains(&self.figure)
     }
 }
 
@@ -76,6 +77,7 @@ pub const SECTIONS: &[Section] = &[
         title: "Large operations, and requests meanwhile",
         benchmarks: LARGE_OPERATIONS,
     },
+    Section { name: "greedy-clients", title: "Greedy clients", benchmarks: GREEDY_CLIENTS },
     Section { name: "memory", title: "Memory and restarts", benchmarks: MEMORY },
 ];
 
@@ -297,6 +299,43 @@ const LARGE_OPERATIONS: &[Benchmark] = &[
         name: "logins",
         method: "Eight clients put keys while 1,000 clients log in with a password again and again.",
         figures: &[("put p99 ms, meanwhile", "put latency during 1,000 logins, p99, ms")],
+    },
+];
+
+const GREEDY_CLIENTS: &[Benchmark] = &[
+    Benchmark {
+        name: "leases",
+        method: "Three members are 80 ms apart. One stream renews 20,000 leases of 10 seconds, all at once, three \
+                 times in each TTL. After 20 seconds, every hundredth lease is examined.",
+        figures: &[
+            ("alive, through the leader", "leases kept alive through the leader"),
+            ("alive, through a follower", "leases kept alive through a follower"),
+        ],
+    },
+    Benchmark {
+        name: "renewals",
+        method: "Each of ten streams renews 1,000 leases at once, waits for all responses, and starts again.",
+        figures: &[
+            ("renewals/s", "renewals per second, 1,000 at once"),
+            ("CPU us/renewal", "CPU per renewal, 1,000 at once, µs"),
+        ],
+    },
+    Benchmark {
+        name: "resumed",
+        method: "After 200,000 puts, 4,000 watchers of one key each start at the first revision, and wait for \
+                 their event.",
+        figures: &[("server CPU s", "CPU for 4,000 resumed watchers, s")],
+    },
+    Benchmark {
+        name: "lists",
+        method: "200 clients each list 100 MB at the same time, while another one puts a key and renews a lease. \
+                 The measurement ends early when a server has added 8,000 MB, which etcd does.",
+        figures: &[
+            ("lists served", "lists of 100 MB served, of 200"),
+            ("RSS MB grown by", "extra memory for those lists, MB"),
+            ("put p99 ms", "put latency during those lists, p99, ms"),
+            ("renewal p99 ms", "renewal latency during those lists, p99, ms"),
+        ],
     },
 ];
 
