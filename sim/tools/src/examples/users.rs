@@ -11,7 +11,7 @@ use holdfast_sim::oracle::auth::EntryUser;
 use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
-    let with_users = [reads(), refusals(), queries(), logins(), entries(), shared_entries()];
+    let with_users = [reads(), renewals(), refusals(), queries(), logins(), entries(), shared_entries()];
     let mut examples = play(Checker::Log, ModelCluster::with_users, with_users);
     examples.extend(play(Checker::Log, || ModelCluster::new(2), [without_users(), lagging_members()]));
     examples
@@ -102,6 +102,11 @@ fn reads() -> Vec<Steps> {
                 c.header(op).revision += 1;
             },
         ),
+    ]
+}
+
+fn renewals() -> Vec<Steps> {
+    vec![
         refused("read", "a client without credentials renews a lease", |c| {
             c.call(grant(5, 10));
             let op = c.call(keep_alive(5));
