@@ -332,9 +332,9 @@ const GREEDY_CLIENTS: &[Benchmark] = &[
                  The measurement ends early when a server has added 8,000 MB, which etcd does.",
         figures: &[
             ("lists served", "lists of 100 MB served, of 200"),
-            ("RSS MB grown by", "extra memory for those lists, MB"),
-            ("put p99 ms", "put latency during those lists, p99, ms"),
-            ("renewal p99 ms", "renewal latency during those lists, p99, ms"),
+            ("RSS MB grown by", "extra memory for 200 lists, MB"),
+            ("put p99 ms", "put latency during 200 lists, p99, ms"),
+            ("renewal p99 ms", "renewal latency during 200 lists, p99, ms"),
         ],
     },
 ];
