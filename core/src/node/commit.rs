@@ -103,6 +103,7 @@ impl Node {
         self.watch.on_store_replaced(&self.machine.state.kv);
         turn.note(Note::SnapshotInstalled { index });
         self.detect_newer_run(turn);
+        self.phase.on_state_replaced(turn, &self.config, &self.machine.state, self.requests.epoch());
         self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());
     }
 

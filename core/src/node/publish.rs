@@ -4,6 +4,8 @@ use super::{Config, Proposals, Turn, View};
 use crate::base::Instant;
 use crate::boundary::Note;
 use crate::command::Action;
+use crate::request::Member;
+use crate::state::State;
 
 /// Pause before a publication is proposed again.
 const RETRY_NS: u64 = 1_000_000_000;
@@ -32,6 +34,15 @@ impl Phase {
         let Config { name, client_urls, .. } = view.config;
         let (member, name, client_urls) = (view.config.id(), name.clone(), client_urls.clone());
         proposals.propose_own(turn, Action::Publish { member, name, client_urls });
+    }
+
+    /// A snapshot has replaced the state. If it contains the publication, the member will never apply that entry.
+    pub fn on_state_replaced(&mut self, turn: &mut Turn<'_>, config: &Config, state: &State, epoch: u64) {
+        let is_published = |me: &Member| me.name == config.name && me.client_urls == config.client_urls;
+        if state.seen.epoch(config.id()) == epoch && state.members.get(config.id()).is_some_and(is_published)
+        {
+            self.on_published(turn, config);
+        }
     }
 
     /// The name and the client URLs are in the log. Those of an earlier run do not count.

@@ -145,3 +145,28 @@ fn member_writes_checkpoints_after_a_transfer_that_never_ends() {
     let later = &notes[began.expect("the chunk was accepted")..];
     assert!(later.iter().any(|note| matches!(note, Note::CheckpointWritten { .. })), "{later:?}");
 }
+
+#[test]
+fn member_serves_clients_if_its_publication_arrives_in_a_snapshot() {
+    let mut cluster = TestCluster::new(3, tight());
+    let leader = cluster.leader();
+    let starting = cluster.others(leader)[0];
+    // The member then replays its first publication before it has a leader.
+    cluster.put(starting, "k", b"first");
+    cluster.put(starting, "k", b"second");
+    let disk = lose_power(&mut cluster, starting);
+    let machine = cluster.open(disk, starting, Start::New(cluster.bootstrap_of(0)), 7);
+    cluster.machines.insert(starting, machine);
+    cluster.until("the member installs a snapshot without receiving entries", |cluster| {
+        let (key, value) = ("k".into(), Bytes::from(vec![0; 20]));
+        cluster.send(leader, Request::Put(PutRequest { key, value, ..PutRequest::default() }));
+        let machine = cluster.machines.get_mut(&starting).expect("a running member");
+        machine.inputs.retain(|input| match input {
+            Input::Peer { message: PeerMessage::Raft(raft), .. } => raft.get_entries().is_empty(),
+            _ => true,
+        });
+        let has_published = machine.node.state().seen.epoch(starting) == machine.node.epoch();
+        has_published && machine.notes.iter().any(|note| matches!(note, Note::SnapshotInstalled { .. }))
+    });
+    assert!(cluster.machines[&starting].notes.iter().any(|note| matches!(note, Note::Published { .. })));
+}
