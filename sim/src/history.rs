@@ -3,6 +3,8 @@
 //! The checks read nothing else. `Moment::seq` orders all events of the simulated world, so "before" never depends on
 //! two equal times.
 
+use std::ops::Range;
+
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{StreamOp, WatchResponse};
 use holdfast_core::command::RequestId;
@@ -180,6 +182,8 @@ pub struct History {
     pub streams: Vec<Stream>,
     pub digests: Vec<Digest>,
     pub leaderships: Vec<Leadership>,
+    /// The spans of true time in which the clock of a machine stood still, in ns.
+    pub suspensions: Vec<Range<u64>>,
     /// Ids of the members, by number.
     pub ids: Vec<MemberId>,
     /// When the faults stopped.
@@ -193,6 +197,11 @@ impl History {
         if self.bounds.is_undisturbed { 0 } else { self.recovery_since.at_ns + self.bounds.progress_slack_ns }
     }
 
+    /// For how long clocks have stood still after `since_ns`.
+    pub fn suspended_ns(&self, since_ns: u64) -> u64 {
+        self.suspensions.iter().map(|span| span.end.saturating_sub(span.start.max(since_ns))).sum()
+    }
+
     /// The empty history of a new run.
     pub fn new(bounds: RunBounds) -> History {
         History {
@@ -203,6 +212,7 @@ impl History {
             streams: Vec::new(),
             digests: Vec::new(),
             leaderships: Vec::new(),
+            suspensions: Vec::new(),
             ids: Vec::new(),
             recovery_since: Moment::default(),
             end: Moment::default(),

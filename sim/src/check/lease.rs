@@ -221,7 +221,8 @@ fn check_on_time(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
         let grant = &history.log[from - 1];
         let renewed_ns = last_renewal.unwrap_or(0).max(grant.led_ns.unwrap_or(grant.seen.at_ns));
         let ttl_ns = ttl as f64 * SECOND_NS + history.bounds.election_ns as f64;
-        let due_ns = (renewed_ns as f64 + ttl_ns / (1.0 - history.bounds.drift)).max(settled_ns as f64);
+        let lasts_ns = ttl_ns / (1.0 - history.bounds.drift) + history.suspended_ns(renewed_ns) as f64;
+        let due_ns = (renewed_ns as f64 + lasts_ns).max(settled_ns as f64);
         // A leader cannot revoke leases while it transfers its leadership, which fails after an election timeout.
         let transfers = history.ops.iter().filter(|op| {
             let is_over = op.response.as_ref().is_some_and(|response| response.at.at_ns < renewed_ns);

@@ -31,6 +31,7 @@ impl World {
         let run = process.run as u32;
         machine.paused_until_ns = until_ns;
         self.counts.pauses += 1;
+        self.history.suspensions.push(self.now_ns..until_ns);
         self.record_action(None, Action::Suspend { members: MemberGroup::one(m), lasts_ns });
         self.marks.hit_if(Mark::LeaderSuspended, self.checker.statuses[m].leads);
         self.trace.line(self.now_ns, || format!("m{m} is suspended for {:.3} s", lasts_ns as f64 / 1e9));
