@@ -1,6 +1,7 @@
 //! Converts settings to a configuration. Refuses invalid settings, warns of questionable ones, and adds defaults.
 //! Source: etcd v3.7.4 server/embed/config.go (Validate, UpdateDefaultClusterFromName).
 
+use holdfast_core::lease;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, REVISION_INTERVAL_NS};
 
 use super::auth_token::{self, JwtOptions};
@@ -110,7 +111,7 @@ pub fn resolve(settings: &Settings, default_host: DefaultHost<'_>, report: &mut 
         warning_unary_request_duration: or_default(time(WARNING_UNARY.0), WARNING_UNARY.1),
         jwt: jwt(settings, report),
         max_learners: report.take(check_max_learners(settings), 0),
-        lease_checkpoint: check_lease_gates(settings, report),
+        lease_checkpoint_interval: check_lease_gates(settings, report),
         integrity: integrity_checks(settings, report),
         local_journal: settings.bool("local-journal"),
         feature_gates: gates::all(settings),
@@ -277,9 +278,9 @@ fn check_max_request_bytes(settings: &Settings) -> Result<u64, String> {
     }
 }
 
-/// Returns whether leases are checkpointed. Checkpoints are log entries and always durable, so `LeaseCheckpointPersist`
-/// has no effect. Combinations of the two gates that etcd refuses are refused here too.
-fn check_lease_gates(settings: &Settings, report: &mut Report) -> bool {
+/// Returns how often leases are checkpointed. Checkpoints are log entries and always durable, so
+/// `LeaseCheckpointPersist` has no effect. Combinations of the two gates that etcd refuses are refused here too.
+fn check_lease_gates(settings: &Settings, report: &mut Report) -> Option<Duration> {
     let gates = ["LeaseCheckpoint", "LeaseCheckpointPersist"].map(|gate| settings.is_gate_open(gate));
     match gates {
         [true, false] => report.warnings.push(
@@ -293,7 +294,7 @@ fn check_lease_gates(settings: &Settings, report: &mut Report) -> bool {
         ),
         _ => {}
     }
-    gates[0]
+    gates[0].then_some(Duration::from_nanos(lease::CHECKPOINT_INTERVAL_NS))
 }
 
 /// Returns which comparisons of the members' data are enabled, and their intervals.

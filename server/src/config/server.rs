@@ -73,8 +73,8 @@ pub struct ServerConfig {
     pub max_learners: u32,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
-    /// `--feature-gates=LeaseCheckpoint`
-    pub lease_checkpoint: bool,
+    /// `--feature-gates=LeaseCheckpoint`: how often the leader records the remaining time of a lease.
+    pub lease_checkpoint_interval: Option<Duration>,
     /// `--feature-gates=PriorityRequest`
     pub priority_request: bool,
     /// `--corrupt-check-time`, `--compact-hash-check-time`, and the feature gates of these checks.

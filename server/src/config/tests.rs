@@ -215,11 +215,11 @@ fn refusals_exit_with_1() {
 
 #[test]
 fn leases_are_checkpointed_if_the_flag_is_set() {
-    assert!(!config(&[]).lease_checkpoint);
+    assert_eq!(config(&[]).lease_checkpoint_interval, None);
     let both = config(&["--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"]);
-    assert!(both.lease_checkpoint);
+    assert_eq!(both.lease_checkpoint_interval, Some(Duration::from_secs(300)));
     let one = config(&["--feature-gates=LeaseCheckpoint=true"]);
-    assert!(one.lease_checkpoint);
+    assert_eq!(one.lease_checkpoint_interval, both.lease_checkpoint_interval);
     assert_eq!(one.warnings.len(), both.warnings.len() + 1);
     let warning = "Detected that checkpointing is enabled without persistence. Consider enabling feature gate \
                    LeaseCheckpointPersist";

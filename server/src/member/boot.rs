@@ -16,7 +16,7 @@ use holdfast_core::boundary::Limits;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::lease::{self, ttl_min_s};
+use holdfast_core::lease::ttl_min_s;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, BootError, Config, Node, PastSize, Start};
 use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
@@ -300,7 +300,7 @@ pub fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) ->
         pre_vote: config.pre_vote,
         watch_progress_ns: nanos(config.watch_progress_notify_interval),
         auto_compaction: config.auto_compaction,
-        lease_checkpoint_ns: config.lease_checkpoint.then_some(lease::CHECKPOINT_INTERVAL_NS),
+        lease_checkpoint_ns: config.lease_checkpoint_interval.map(nanos),
         auth_token_ttl_ns: nanos(config.auth_token_ttl),
         state_version_max: STATE_VERSION,
         cluster_version: ClusterVersion::OURS,

@@ -108,7 +108,7 @@ fn parts(plan: &Plan, m: usize, start: &Start) -> Parts {
     let mut config = config(m, start, &[]);
     config.heartbeat_interval = Duration::from_nanos(plan.settings.heartbeat_ns);
     config.election_timeout = config.heartbeat_interval * plan.settings.election_ticks;
-    config.lease_checkpoint = plan.settings.lease_checkpoint_ns.is_some();
+    config.lease_checkpoint_interval = plan.settings.lease_checkpoint_ns.map(Duration::from_nanos);
     config.watch_progress_notify_interval = Duration::from_nanos(plan.settings.watch_progress_ns);
     Parts {
         number: m,
