@@ -13,7 +13,6 @@ mod deadlines_tests;
 pub use deadlines::{Deadlines, Renewal};
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Bound;
 
 use crate::base::{Key, KeyRange, LeaseId, LogIndex};
@@ -65,7 +64,7 @@ struct Lease {
 }
 
 /// A lease without its keys, as checkpoint files and backups contain it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
     pub id: LeaseId,
     pub ttl_s: i64,
@@ -88,16 +87,6 @@ pub struct LeaseCheckpoint {
     pub granted: LogIndex,
     /// Seconds. 0: the lease was renewed and has its full TTL again.
     pub left_s: i64,
-}
-
-/// Prints the former name, because the hashes of simulated runs contain this output.
-impl fmt::Debug for LeaseRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LeaseRecord { id, ttl_s, remaining_s, granted } = self;
-        let mut output = f.debug_struct("Granted");
-        output.field("id", id).field("ttl_s", ttl_s).field("remaining_s", remaining_s);
-        output.field("granted", granted).finish()
-    }
 }
 
 impl Leases {

@@ -47,13 +47,3 @@ pub fn key(current: &str) -> Option<&'static str> {
 pub fn is_value(text: &str, current: &str) -> bool {
     VALUES.contains(&(current, text))
 }
-
-/// The name of the random stream of a key. It contains the former names, so that a seed draws the same values for a
-/// renamed key.
-pub fn random_stream(path: &str) -> String {
-    let parts = path.split('.').map(|part| {
-        let (name, number) = part.split_at(part.find(' ').unwrap_or(part.len()));
-        format!("{}{number}", key(name).unwrap_or(name))
-    });
-    format!("scenario {}", parts.collect::<Vec<_>>().join("."))
-}

@@ -324,7 +324,7 @@ impl<'a> Item<'a> {
     }
 
     fn rng(&self) -> Rng {
-        Rng::named(self.seed, &former_names::random_stream(&self.path))
+        Rng::named(self.seed, &format!("scenario {}", self.path))
     }
 
     /// The bounds of a range, in the file's order; a single value is both.
