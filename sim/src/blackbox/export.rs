@@ -1,8 +1,8 @@
-//! Exports histories for two other checkers: porcupine (Go) and Elle (Clojure).
+//! Exports histories for porcupine, an independent checker of linearizability.
 //!
 //! The effect of a request depends on the state: a transaction has two branches, and a delete removes what it finds.
-//! The models of those checkers are too small for that. So each record contains its effect in the order that the
-//! black-box checker found: the keys that it set and deleted, or the keys that it saw. The other checker then decides
+//! A model for porcupine is too small for that. So each record contains its effect in the order that the
+//! black-box checker found: the keys that it set and deleted, or the keys that it saw. Porcupine then decides
 //! independently whether real time and all reads allow some order of these effects. A write without a response is left
 //! out if the order does not need it. The expiry of a lease is exported as a write of a separate client that never
 //! returned. Ranges with a limit, a filter or an explicit revision, local reads and read-only transactions are not
@@ -23,27 +23,6 @@ use super::{Explanation, Verdict, explain};
 use crate::oracle::store::{Change, Store};
 use crate::rng::mix;
 
-/// The checker that reads the export.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// JSON lines with `client`, `call` and `return` (positions in the order of the simulated world; -1: never),
-    /// `revision`, and either `set` or `saw`, which map keys to numbers. A write makes `revision`, a read sees the
-    /// state at `revision`.
-    Porcupine,
-    /// EDN with one operation per line, for Elle's rw-register: an `:invoke`, and an `:ok` or `:info`.
-    Elle,
-}
-
-impl Format {
-    pub fn by_name(name: &str) -> Result<Format, String> {
-        match name {
-            "porcupine" => Ok(Format::Porcupine),
-            "elle" => Ok(Format::Elle),
-            _ => Err("one of porcupine, elle".to_owned()),
-        }
-    }
-}
-
 /// One operation: what it set, or what it saw. A register without a value has the number 0.
 struct Record {
     client: u64,
@@ -58,19 +37,18 @@ enum Effect {
     Saw(BTreeMap<Key, u64>),
 }
 
-/// Exports a history as text. Errors: the history breaks a guarantee, or the search was undecided.
-pub fn export(history: &ClientHistory, format: Format) -> Result<String, String> {
+/// Exports a history as JSON lines. Errors: the history breaks a guarantee, or the search was undecided.
+///
+/// Shape: `client`, `call` and `return` (positions in the order of the simulated world; -1: never), `revision`, and
+/// either `set` or `saw`, which map keys to numbers. A write makes `revision`, a read sees the state at `revision`.
+pub fn export(history: &ClientHistory) -> Result<String, String> {
     let explanation = match explain(history) {
         (Verdict::Ok(_), Some(explanation)) => explanation,
         (Verdict::Violation(conflict), _) => return Err(conflict.to_string()),
         (Verdict::Undecided { why }, _) => return Err(why),
         (Verdict::Ok(_), None) => unreachable!("a valid history has an order"),
     };
-    let records = records(history, &explanation);
-    Ok(match format {
-        Format::Porcupine => porcupine(&records),
-        Format::Elle => elle(&records),
-    })
+    Ok(json_lines(&records(history, &explanation)))
 }
 
 fn records(history: &ClientHistory, explanation: &Explanation) -> Vec<Record> {
@@ -129,7 +107,7 @@ fn records(history: &ClientHistory, explanation: &Explanation) -> Vec<Record> {
     records
 }
 
-/// Whether a range has no limit, filter, explicit revision or other option that the other checkers do not support.
+/// Whether a range has no limit, filter, explicit revision or other option that the model for porcupine does not support.
 fn can_be_exported(request: &RangeRequest) -> bool {
     let shape = RangeRequest {
         key: request.key.clone(),
@@ -160,7 +138,7 @@ fn last_deletion(store: &Store, key: &Key, revision: i64) -> u64 {
     deletions.next().map_or(0, number)
 }
 
-fn porcupine(records: &[Record]) -> String {
+fn json_lines(records: &[Record]) -> String {
     let mut text = String::new();
     for Record { client, call, until, revision, effect } in records {
         let until = until.map_or(-1, |until| until as i64);
@@ -180,37 +158,4 @@ fn porcupine(records: &[Record]) -> String {
         .expect("writing to a string cannot fail");
     }
     text
-}
-
-/// Invocations and completions, in the order of the simulated world.
-fn elle(records: &[Record]) -> String {
-    let mut lines: Vec<(u64, String)> = Vec::new();
-    for Record { client, call, until, effect, .. } in records {
-        let value = |is_known: bool| {
-            let (verb, registers) = match effect {
-                Effect::Set(registers) => ("w", registers),
-                Effect::Saw(registers) => ("r", registers),
-            };
-            let ops: Vec<String> = registers
-                .iter()
-                .map(|(key, value)| match (verb, is_known, *value) {
-                    ("w", ..) | ("r", true, 1..) => format!("[:{verb} {} {value}]", digest(key)),
-                    _ => format!("[:{verb} {} nil]", digest(key)),
-                })
-                .collect();
-            format!("[{}]", ops.join(" "))
-        };
-        let line = |kind: &str, at: u64, is_known: bool| {
-            format!(":process {client}, :type :{kind}, :f :txn, :time {at}, :value {}", value(is_known))
-        };
-        lines.push((*call, line("invoke", *call, false)));
-        match until {
-            Some(until) => lines.push((*until, line("ok", *until, true))),
-            None => lines.push((u64::MAX, line("info", i64::MAX as u64, true))),
-        }
-    }
-    lines.sort();
-    let numbered =
-        (0..).zip(lines).map(|(index, (_, line)): (u64, _)| format!("{{:index {index}, {line}}}\n"));
-    numbered.collect()
 }

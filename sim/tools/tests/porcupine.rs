@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_sim::blackbox::export::{Format, export};
+use holdfast_sim::blackbox::export::export;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::derive;
@@ -43,7 +43,7 @@ fn exports() -> Vec<String> {
         (plan.auth, plan.greed) = (None, None);
         plan.settings.auto_compaction = None;
         let outcome = World::new(plan, false).run();
-        match export(&ClientHistory::from(&outcome.history), Format::Porcupine) {
+        match export(&ClientHistory::from(&outcome.history)) {
             Ok(text) => texts.push(text),
             Err(why) => assert!(why.starts_with("no order"), "seed {n}: {why}"),
         }
@@ -84,16 +84,4 @@ fn porcupine_accepts_correct_histories_and_refuses_corrupted_ones() {
     let ops: usize = texts.iter().map(|text| text.lines().count()).sum();
     let line = format!("porcupine: {HISTORIES} histories linearizable, 2 not, {ops} operations\n");
     std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
-}
-
-#[test]
-fn elle_export_contains_each_operation_with_its_completion() {
-    let mut plan = Plan::draw_sized(derive(41, 0), Profile::NoFaults, 1);
-    plan.settings.auto_compaction = None;
-    let text =
-        export(&ClientHistory::from(&World::new(plan, false).run().history), Format::Elle).expect("decided");
-    let count = |kind: &str| text.lines().filter(|line| line.contains(&format!(":type :{kind},"))).count();
-    assert!(count("ok") > 100, "{text}");
-    assert_eq!(count("invoke"), count("ok") + count("info"));
-    assert!(text.lines().enumerate().all(|(n, line)| line.starts_with(&format!("{{:index {n}, "))));
 }

@@ -1,8 +1,8 @@
-//! `history`: exports what clients observed, for external checkers.
+//! `history`: exports what clients observed, for porcupine.
 
 use std::process::ExitCode;
 
-use holdfast_sim::blackbox::export::{Format, export};
+use holdfast_sim::blackbox::export::export;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::world::World;
 
@@ -12,9 +12,9 @@ use super::{Seed, refuse};
 pub struct History {
     #[command(flatten)]
     seed: Seed,
-    /// Output format: porcupine (JSON lines) or elle (EDN, rw-register).
-    #[arg(long, value_parser = Format::by_name)]
-    format: Format,
+    /// Output format: JSON lines for porcupine.
+    #[arg(long, default_value = "porcupine", value_parser = ["porcupine"])]
+    format: String,
 }
 
 impl History {
@@ -25,12 +25,12 @@ impl History {
         };
         let seed = plan.seed;
         if plan.auth.is_some() {
-            let why = "the run has users and roles, which the models of these checkers do not support";
+            let why = "the run has users and roles, which the model for porcupine does not support";
             eprintln!("seed {seed:#018x} cannot be exported: {why}");
             return ExitCode::from(11);
         }
         let outcome = World::new(plan, false).run();
-        match export(&ClientHistory::from(&outcome.history), self.format) {
+        match export(&ClientHistory::from(&outcome.history)) {
             Ok(text) => {
                 print!("{text}");
                 ExitCode::SUCCESS
