@@ -5,7 +5,6 @@
 //! tree passes, so each failing seed is repeated there.
 
 mod clauses;
-mod generic;
 mod limits;
 mod patch;
 mod published;

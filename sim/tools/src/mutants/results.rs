@@ -86,11 +86,6 @@ impl Results {
         self.outcomes.get(key)
     }
 
-    /// Removes a result, so that the mutant is tried again.
-    pub fn forget(&mut self, key: &Key) {
-        self.outcomes.remove(key);
-    }
-
     /// Stores a result, also on disk. A mutant has one result for each base seed, so that of an earlier diff is
     /// replaced.
     pub fn record(&mut self, key: Key, outcome: MutantResult) -> Result<(), MutationError> {

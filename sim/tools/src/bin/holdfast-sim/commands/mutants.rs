@@ -15,17 +15,10 @@ pub struct Mutants {
     /// Test the mutants of the server, in ring 2.
     #[arg(long, conflicts_with = "scenarios")]
     ring2: bool,
-    /// Test generic mutants instead: changed operators, function bodies and match arms, which the core's unit tests
-    /// must find. Needs cargo-mutants.
-    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds"])]
-    generic: bool,
     /// Test the checks instead: force each of their conditions to true and to false, and see whether a test fails.
     /// `--only` then takes `FILE` or `FILE:LINE`.
-    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "generic", "table", "fresh"])]
+    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "table", "fresh"])]
     checks: bool,
-    /// Number of generic mutants.
-    #[arg(long, default_value_t = 200, requires = "generic")]
-    count: usize,
     /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
     seeds: Option<u64>,
@@ -66,16 +59,16 @@ impl Mutants {
         if self.list {
             return list(&run);
         }
-        if self.table && !self.generic {
+        if self.table {
             return table(&MutationRun { only: None, ..run }, self.scenarios);
         }
         let print = &mut |line: &str| println!("{line}");
-        let summary = match (self.scenarios, self.generic) {
-            _ if self.checks => run.run_checks(print),
-            (true, _) => run.run_scenarios(print),
-            (_, true) if self.table => run.print_generic_results(self.count, print),
-            (_, true) => run.run_generic(self.count, print),
-            _ => run.run(print),
+        let summary = if self.checks {
+            run.run_checks(print)
+        } else if self.scenarios {
+            run.run_scenarios(print)
+        } else {
+            run.run(print)
         };
         match summary {
             Ok(summary) => {
