@@ -1,12 +1,11 @@
 //! Simulated disk queues: each performs its operations one by one, and the process may crash after any of them.
 
-use holdfast_core::base::Lsn;
-use holdfast_core::boundary::{CheckpointStep, Input};
+use holdfast_core::boundary::CheckpointStep;
 use holdfast_scenarios::CrashTrigger;
 
+use super::World;
 use super::event::{Completion, Event};
-use super::machine::{DiskQueueKind, Done, QueueProgress};
-use super::{Phase, World};
+use super::machines::storage::{DiskQueueKind, Done, QueueProgress};
 use crate::disk::DiskError;
 use crate::marks::Mark;
 use crate::plan::{FULL_DISK_NS_MAX, SECOND};
@@ -22,35 +21,44 @@ impl World {
             let Some(process) = &mut self.machines[m].process else { return };
             match kind {
                 DiskQueueKind::Log => {
-                    let was_idle = process.log_queue.is_idle();
-                    process.feed_log_queue();
-                    if was_idle && !process.log_queue.is_idle() && self.drops_append() {
-                        self.machines[m].process.as_mut().expect("it is running").log_queue.skip_rest();
+                    let was_idle = process.storage.log_queue.is_idle();
+                    process.storage.feed_log_queue();
+                    if was_idle
+                        && !process.storage.log_queue.is_idle()
+                        && self.faults.drops_append(&self.env, &self.machines)
+                    {
+                        self.machines[m]
+                            .process
+                            .as_mut()
+                            .expect("it is running")
+                            .storage
+                            .log_queue
+                            .skip_rest();
                     }
                 }
-                DiskQueueKind::Checkpoint => process.feed_checkpoint_queue(),
+                DiskQueueKind::Checkpoint => process.storage.feed_checkpoint_queue(),
                 DiskQueueKind::Spare => {}
             }
             let machine = &mut self.machines[m];
-            machine.disk.now_ns = self.now_ns;
+            machine.disk.now_ns = self.env.clock.now_ns;
             let process = machine.process.as_mut().expect("it is running");
-            match process.queue(kind).step(&mut machine.disk) {
+            match process.storage.queue(kind).step(&mut machine.disk) {
                 QueueProgress::Idle => return,
                 QueueProgress::Performed => {
-                    if self.reaches_crash_point(m) {
+                    if self.machines.reaches_crash_point(&self.env, m) {
                         return self.crash_at_point(m);
                     }
-                    let probability = self.plan.crashes.at_disk_op;
+                    let probability = self.env.plan.crashes.at_disk_op;
                     if self.crash_after(m, CrashTrigger::DiskOp, probability, "after a disk operation") {
                         return;
                     }
                 }
                 QueueProgress::Waits(takes_ns) => {
                     let run = process.run as u32;
-                    if self.reaches_crash_point(m) {
+                    if self.machines.reaches_crash_point(&self.env, m) {
                         return self.crash_at_point(m);
                     }
-                    return self.schedule_after(takes_ns, Event::DiskQueue { run, kind });
+                    return self.env.clock.schedule_after(takes_ns, Event::DiskQueue { run, kind });
                 }
                 QueueProgress::Finished(done) => self.on_done(m, done),
                 QueueProgress::Failed(done, error) => return self.on_failed(m, kind, done, error),
@@ -64,22 +72,23 @@ impl World {
     fn on_full(&mut self, m: usize, kind: DiskQueueKind) {
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
-        if kind != DiskQueueKind::Log || !self.checker.logs[m].is_booted() {
-            let done = process.queue(kind).fail();
+        if kind != DiskQueueKind::Log || !self.checks.logs[m].is_booted() {
+            let done = process.storage.queue(kind).fail();
             return self.on_failed(m, kind, done, DiskError::NoSpace);
         }
         let run = process.run as u32;
-        self.marks.hit(Mark::LogWaitedForSpace);
+        self.env.marks.hit(Mark::LogWaitedForSpace);
         let space_at_ns = self.machines[m].space_at_ns.unwrap_or_else(|| {
-            let waits_ns = self.rng_for("room", m as u64, self.now_ns).below(FULL_DISK_NS_MAX);
-            self.now_ns + waits_ns
+            let waits_ns =
+                self.env.random.rng_for("room", m as u64, self.env.clock.now_ns).below(FULL_DISK_NS_MAX);
+            self.env.clock.now_ns + waits_ns
         });
         let machine = &mut self.machines[m];
-        machine.space_at_ns = Some(space_at_ns).filter(|at_ns| *at_ns > self.now_ns);
+        machine.space_at_ns = Some(space_at_ns).filter(|at_ns| *at_ns > self.env.clock.now_ns);
         if machine.space_at_ns.is_none() {
             machine.disk.faults.capacity_bytes *= 2;
         }
-        self.schedule_after(FULL_DISK_PAUSE_NS, Event::DiskQueue { run, kind });
+        self.env.clock.schedule_after(FULL_DISK_PAUSE_NS, Event::DiskQueue { run, kind });
     }
 
     fn on_done(&mut self, m: usize, done: Done) {
@@ -87,82 +96,44 @@ impl World {
         let process = machine.process.as_mut().expect("it is running");
         match done {
             Done::Appended { through } => {
-                machine.directory.last_append.clone_from(&process.append_at);
-                let watermark = process.layout.watermark([0; 2]).expect("an append was planned");
-                if watermark.is_due_after(process.watermark.replace(watermark).as_ref()) {
+                machine.directory.last_append.clone_from(&process.storage.append_at);
+                let watermark = process.storage.layout.watermark([0; 2]).expect("an append was planned");
+                if watermark.is_due_after(process.storage.watermark.replace(watermark).as_ref()) {
                     machine.directory.watermark = Some(watermark);
                 }
-                process.feed_spare_queue();
-                self.checker.logs[m].on_durable(through.0);
-                self.complete(m, Completion::Persisted(through.0));
+                process.storage.feed_spare_queue();
+                self.checks.logs[m].on_durable(through.0);
+                self.machines.complete(&mut self.env, m, Completion::Persisted(through.0));
                 self.run_queue(m, DiskQueueKind::Spare);
             }
-            Done::Checkpointed => self.complete(m, Completion::Checkpointed(true)),
-            Done::Prepared => process.layout.prepared(true),
+            Done::Checkpointed => self.machines.complete(&mut self.env, m, Completion::Checkpointed(true)),
+            Done::Prepared => process.storage.layout.prepared(true),
             Done::Nothing => {}
         }
     }
 
     fn on_failed(&mut self, m: usize, kind: DiskQueueKind, done: Done, error: DiskError) {
-        self.log(Some(m), Class::Disk, || format!("m{m}: {done:?} fails: {error:?}"));
+        self.env.log(Some(m), Class::Disk, || format!("m{m}: {done:?} fails: {error:?}"));
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
         match done {
-            Done::Prepared => process.layout.prepared(false),
+            Done::Prepared => process.storage.layout.prepared(false),
             Done::Checkpointed => {
-                self.counts.checkpoints_failed += 1;
-                let ops = process.checkpoints.plan(CheckpointStep::Abort);
-                process.queue(kind).start(ops, Done::Nothing);
-                self.complete(m, Completion::Checkpointed(false));
+                self.env.counts.checkpoints_failed += 1;
+                let ops = process.storage.checkpoints.plan(CheckpointStep::Abort);
+                process.storage.queue(kind).start(ops, Done::Nothing);
+                self.machines.complete(&mut self.env, m, Completion::Checkpointed(false));
                 self.run_queue(m, kind);
             }
             Done::Appended { .. } | Done::Nothing => {
                 // The process ends. If the disk was full, an operator enlarges it.
-                self.counts.stopped_by_disk_error += 1;
-                self.marks.hit(Mark::StoppedByDiskError);
+                self.env.counts.stopped_by_disk_error += 1;
+                self.env.marks.hit(Mark::StoppedByDiskError);
                 if error == DiskError::NoSpace {
                     machine.disk.faults.capacity_bytes *= 2;
                 }
                 self.crash(m, "because of its disk");
             }
         }
-    }
-
-    /// Sends a completion to the node. Later completions may arrive first.
-    pub(super) fn complete(&mut self, m: usize, completion: Completion) {
-        let process = self.machines[m].process.as_mut().expect("it is running");
-        process.scrubbing.is_completion_in_flight |= matches!(completion, Completion::Checkpointed(_));
-        let run = process.run as u32;
-        let (low, high) = self.plan.timing.completion_ns;
-        let pause_ns = self.machines[m].completion_rng.between(low, high);
-        self.schedule_after(pause_ns, Event::Complete { run, completion });
-    }
-
-    pub(super) fn on_complete(&mut self, m: usize, completion: Completion) {
-        let input = match completion {
-            Completion::Persisted(through) => Input::Persisted { through: Lsn(through) },
-            Completion::Checkpointed(ok) => {
-                let process = self.machines[m].process.as_mut().expect("it is running");
-                process.scrubbing.is_completion_in_flight = false;
-                Input::Checkpointed { ok }
-            }
-            Completion::Password(slot) => return self.on_password(m, slot),
-        };
-        self.add_input(m, input);
-    }
-
-    /// Counts one more point at which the member can crash. Returns whether the plan names this one.
-    pub(super) fn reaches_crash_point(&mut self, m: usize) -> bool {
-        if self.phase != Phase::Faults {
-            return false;
-        }
-        let index = self.crash_points[m];
-        self.crash_points[m] += 1;
-        self.plan.crashes.exactly.is_some_and(|point| point.member == m && point.index == index)
-    }
-
-    pub(super) fn crash_at_point(&mut self, m: usize) {
-        let is_power = self.plan.crashes.exactly.is_some_and(|point| point.is_power);
-        self.end_run(m, is_power, "at the planned point");
     }
 }

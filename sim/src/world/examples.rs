@@ -52,7 +52,7 @@ impl WorldExample {
         let mut world = clause::suspended(settled);
         let play = || (self.play)(&mut world);
         match std::panic::catch_unwind(AssertUnwindSafe(play)) {
-            Ok(()) => world.failed.map(|violation| (violation.check, violation.what)),
+            Ok(()) => world.env.failed.map(|violation| (violation.check, violation.what)),
             Err(panic) => Some(("panic", crate::threads::panic_message(&*panic))),
         }
     }
@@ -68,27 +68,27 @@ fn settled() -> World {
     let mut world = World::new(plan, false);
     world.schedule_first_events();
     world.process_events_until(|world| {
-        let last = world.history.log.len();
+        let last = world.env.history.log.len();
         let is_settled = |m: usize| {
-            let log = &world.checker.logs[m];
-            let applied = world.checker.statuses[m].applied;
+            let log = &world.checks.logs[m];
+            let applied = world.checks.statuses[m].applied;
             applied == last as u64 && log.last() == applied && log.is_durable(applied)
         };
-        last >= ENTRIES_MIN && world.checker.leader().is_some() && (0..3).all(is_settled)
+        last >= ENTRIES_MIN && world.checks.leader().is_some() && (0..3).all(is_settled)
     });
-    assert_eq!(world.failed, None, "the cluster settles");
+    assert_eq!(world.env.failed, None, "the cluster settles");
     world
 }
 
 impl World {
     /// The leader, and another member.
     fn pair(&self) -> (usize, usize) {
-        let leader = self.checker.leader().expect("the cluster has settled");
+        let leader = self.checks.leader().expect("the cluster has settled");
         (leader, (leader + 1) % 3)
     }
 
     /// The last entry of all logs.
-    fn last(&self) -> u64 {
-        self.history.log.len() as u64
+    pub(super) fn last(&self) -> u64 {
+        self.env.history.log.len() as u64
     }
 }

@@ -3,19 +3,38 @@
 //! A partition blocks what is sent while it lasts. Messages in flight still arrive. A message is addressed to a
 //! machine, not to a run of its process: it is lost if the machine is down, and a late copy may reach the next run.
 
+mod filter;
+
 use std::collections::BTreeMap;
 
-use holdfast_core::boundary::Input;
 use holdfast_core::peer::PeerMessage;
 use holdfast_scenarios::FilterAction;
 
-use super::World;
+use super::environment::Environment;
 use super::event::Event;
-use super::message_filter::{ActiveFilter, FilteredMessage};
+use super::machines::Machines;
 use crate::marks::Mark;
-use crate::plan::{NetworkPlan, PlantedFault};
+use crate::plan::NetworkPlan;
 use crate::record::DeliveryResult;
 use crate::rng::{Rng, derive};
+use filter::{ActiveFilter, FilteredMessage};
+
+/// All links, and the messages on them.
+#[derive(Debug)]
+pub struct Network {
+    pub plan: NetworkPlan,
+    size: usize,
+    /// Sorted by sender, then by receiver.
+    links: Vec<Link>,
+    sent_messages: Vec<Option<MessageInFlight>>,
+    free: Vec<u32>,
+    /// For each link, when the newest message that has arrived was sent.
+    arrived_sent_ns: Vec<u64>,
+    /// The last snapshot transfer on each link.
+    transfers: BTreeMap<(usize, usize), u64>,
+    /// The message filters of a script.
+    pub filters: Vec<ActiveFilter>,
+}
 
 /// One direction between two members.
 #[derive(Clone, Debug)]
@@ -34,38 +53,19 @@ struct Link {
 
 /// A message in flight.
 #[derive(Debug)]
-struct MessageInFlight {
-    from: usize,
-    to: usize,
-    message: PeerMessage,
+pub struct MessageInFlight {
+    pub from: usize,
+    pub to: usize,
+    pub message: PeerMessage,
     /// Process runs of sender and receiver when it was sent.
     from_run: usize,
     to_run: Option<usize>,
-    sent_ns: u64,
+    pub sent_ns: u64,
     is_late: bool,
     /// Whether it is a late copy that had not arrived when the faults stopped, and is dropped.
-    is_ended: bool,
+    pub is_ended: bool,
     /// Its number in the record of the run, if there is one.
-    recorded: Option<usize>,
-}
-
-/// All links, and the messages on them.
-#[derive(Debug)]
-pub struct Network {
-    pub plan: NetworkPlan,
-    size: usize,
-    /// Sorted by sender, then by receiver.
-    links: Vec<Link>,
-    sent_messages: Vec<Option<MessageInFlight>>,
-    free: Vec<u32>,
-    /// For each member, the number of partitions that cut it off from its clients.
-    clients_cut: Vec<u32>,
-    /// For each link, when the newest message that has arrived was sent.
-    arrived_sent_ns: Vec<u64>,
-    /// The last snapshot transfer on each link.
-    transfers: BTreeMap<(usize, usize), u64>,
-    /// The message filters of a script.
-    pub(super) filters: Vec<ActiveFilter>,
+    pub recorded: Option<usize>,
 }
 
 impl Network {
@@ -93,7 +93,6 @@ impl Network {
             links,
             sent_messages: Vec::new(),
             free: Vec::new(),
-            clients_cut: vec![0; size],
             arrived_sent_ns: vec![0; size * size],
             transfers: BTreeMap::new(),
             filters: Vec::new(),
@@ -104,16 +103,6 @@ impl Network {
     pub fn cut(&mut self, from: usize, to: usize, on: bool) {
         let cuts = &mut self.links[from * self.size + to].cuts;
         *cuts = if on { *cuts + 1 } else { *cuts - 1 };
-    }
-
-    /// Begins or ends a partition between a member and its clients.
-    pub fn cut_clients(&mut self, member: usize, on: bool) {
-        let cuts = &mut self.clients_cut[member];
-        *cuts = if on { *cuts + 1 } else { *cuts - 1 };
-    }
-
-    pub fn reaches_clients(&self, member: usize) -> bool {
-        self.clients_cut[member] == 0
     }
 
     pub fn reaches(&self, from: usize, to: usize) -> bool {
@@ -166,78 +155,83 @@ impl Network {
         }
     }
 
-    fn take(&mut self, index: u32) -> MessageInFlight {
+    pub fn take(&mut self, index: u32) -> MessageInFlight {
         self.free.push(index);
         self.sent_messages[index as usize].take().expect("a message arrives once")
     }
-}
 
-impl World {
     /// Sends a message from one member to another.
-    pub(super) fn send(&mut self, from: usize, to: usize, message: PeerMessage) {
-        self.counts.messages += 1;
+    pub fn send(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        from: usize,
+        to: usize,
+        message: PeerMessage,
+    ) {
+        env.counts.messages += 1;
         if let PeerMessage::SnapshotChunk(chunk) = &message
-            && let Some(before) = self.network.transfers.insert((from, to), chunk.transfer)
+            && let Some(before) = self.transfers.insert((from, to), chunk.transfer)
             && before != chunk.transfer
         {
-            self.marks.hit(Mark::SnapshotRepeated);
+            env.marks.hit(Mark::SnapshotRepeated);
         }
-        let (sender, receiver) = (&self.machines[from], self.ids[to]);
-        if sender.process.as_ref().is_some_and(|process| process.has_disconnected(receiver)) {
-            self.record_unsent((from, to), &message, DeliveryResult::Disconnected);
-            return self.lose(from, to, &message);
+        let receiver = machines[to].id;
+        if machines[from].process.as_ref().is_some_and(|process| process.has_disconnected(receiver)) {
+            env.record_unsent((from, to), &message, DeliveryResult::Disconnected);
+            return self.lose(env, machines, from, to, &message);
         }
-        let Network { plan, links, size, .. } = &mut self.network;
+        let Network { plan, links, size, .. } = self;
         let late = if message.is_bulk() { plan.late.max(plan.late_chunks) } else { plan.late };
         let link = &mut links[from * *size + to];
         let is_cut = link.cuts > 0;
         if is_cut || link.fault_rng.chance(plan.loss) {
-            self.record_unsent(
+            env.record_unsent(
                 (from, to),
                 &message,
                 if is_cut { DeliveryResult::Cut } else { DeliveryResult::Lost },
             );
-            return self.lose(from, to, &message);
+            return self.lose(env, machines, from, to, &message);
         }
         let repeats = link.fault_rng.chance(plan.duplicate);
         let is_late = link.fault_rng.chance(late);
         let late_ns = if is_late { link.fault_rng.log_between(plan.late_ns.0, plan.late_ns.1) } else { 0 };
-        let from_run = self.machines[from].run_number().expect("it sends");
+        let from_run = machines[from].run_number().expect("it sends");
         let sent = FilteredMessage { from, to, from_run, message };
-        if self.network.has_filters() {
-            match self.network.apply_filters(&sent) {
+        if self.has_filters() {
+            match self.apply_filters(&sent) {
                 Some(FilterAction::Hold) => {
-                    return self.record_unsent((from, to), &sent.message, DeliveryResult::Held);
+                    return env.record_unsent((from, to), &sent.message, DeliveryResult::Held);
                 }
                 Some(FilterAction::Drop) => {
-                    self.record_unsent((from, to), &sent.message, DeliveryResult::Lost);
-                    return self.lose(from, to, &sent.message);
+                    env.record_unsent((from, to), &sent.message, DeliveryResult::Lost);
+                    return self.lose(env, machines, from, to, &sent.message);
                 }
                 Some(FilterAction::Copy) | None => {}
             }
         }
         if repeats {
-            self.counts.messages_repeated += 1;
-            self.dispatch(sent.clone(), 0);
-            self.record_copy();
+            env.counts.messages_repeated += 1;
+            self.dispatch(env, machines, sent.clone(), 0);
+            env.record_copy();
         }
         if is_late {
-            self.counts.messages_repeated += 1;
-            self.dispatch(sent.clone(), late_ns);
+            env.counts.messages_repeated += 1;
+            self.dispatch(env, machines, sent.clone(), late_ns);
         }
-        self.dispatch(sent, 0);
+        self.dispatch(env, machines, sent, 0);
     }
 
-    pub(super) fn dispatch(&mut self, sent: FilteredMessage, late_ns: u64) {
-        let now_ns = self.now_ns;
+    fn dispatch(&mut self, env: &mut Environment, machines: &Machines, sent: FilteredMessage, late_ns: u64) {
+        let now_ns = env.clock.now_ns;
         let FilteredMessage { from, to, from_run, message } = sent;
-        let to_run = self.machines[to].run_number();
+        let to_run = machines[to].run_number();
         let at_ns = match late_ns {
-            0 => self.network.arrival(from, to, now_ns, message.is_bulk()),
+            0 => self.arrival(from, to, now_ns, message.is_bulk()),
             late_ns => now_ns + late_ns,
         };
-        let recorded = self.record_sent((from, to), &message, late_ns > 0);
-        let index = self.network.put(MessageInFlight {
+        let recorded = env.record_sent((from, to), &message, late_ns > 0);
+        let index = self.put(MessageInFlight {
             from,
             to,
             message,
@@ -248,112 +242,53 @@ impl World {
             is_ended: false,
             recorded,
         });
-        self.schedule_at(at_ns, Event::Message { index });
+        env.clock.schedule_at(at_ns, Event::Message { index });
     }
 
     /// Loses a message. Its sender may be notified.
-    fn lose(&mut self, from: usize, to: usize, message: &PeerMessage) {
-        self.counts.messages_lost += 1;
+    pub fn lose(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        from: usize,
+        to: usize,
+        message: &PeerMessage,
+    ) {
+        env.counts.messages_lost += 1;
         if matches!(message, PeerMessage::Forward { .. }) {
-            self.marks.hit(Mark::ForwardLost);
+            env.marks.hit(Mark::ForwardLost);
         }
-        self.trace.line(self.now_ns, || format!("m{from} => m{to} is lost: {}", describe_message(message)));
-        let reports = self.network.plan.reports_loss;
-        let link = &mut self.network.links[from * self.network.size + to];
-        if let Some(run) = self.machines[from].run_number()
+        env.trace
+            .line(env.clock.now_ns, || format!("m{from} => m{to} is lost: {}", describe_message(message)));
+        let reports = self.plan.reports_loss;
+        let link = &mut self.links[from * self.size + to];
+        if let Some(run) = machines[from].run_number()
             && link.fault_rng.chance(reports)
         {
             let pause_ns = link.fault_rng.between(100_000, 10_000_000);
-            self.schedule_after(pause_ns, Event::Lost { run: run as u32, to: to as u32 });
+            env.clock.schedule_after(pause_ns, Event::Lost { run: run as u32, to: to as u32 });
         }
     }
 
-    pub(super) fn on_lost(&mut self, m: usize, to: usize) {
-        let member = self.ids[to];
-        self.add_input(m, Input::Unreachable { member });
-    }
-
-    pub(super) fn on_message(&mut self, index: u32) {
-        let sent = self.network.take(index);
-        let (from, to) = (sent.from, sent.to);
-        if sent.is_ended {
-            return self.record_end(sent.recorded, DeliveryResult::Lost);
-        }
-        let Some(process) = &self.machines[to].process else {
-            if let Some(successor) = self.admin.successor(to) {
-                return self.deliver_to_successor(sent, successor);
-            }
-            self.record_end(sent.recorded, DeliveryResult::NotRunning);
-            return self.lose(from, to, &sent.message);
-        };
-        // Messages sent after the end of the connection are lost. Those that were already in flight may still arrive.
-        if process.disconnected.iter().any(|(id, since)| *id == self.ids[from] && *since <= sent.sent_ns) {
-            self.record_end(sent.recorded, DeliveryResult::Disconnected);
-            return self.lose(from, to, &sent.message);
-        }
-        self.marks.hit_if(Mark::MessageOfRemovedMember, self.checker.configs.is_removed(self.ids[from]));
-        let run = process.run;
-        if self.machines[to].directory.is_wiped && !self.may_reach_wiped(to, &sent.message) {
-            self.record_end(sent.recorded, DeliveryResult::NotRunning);
-            return self.lose(from, to, &sent.message);
-        }
-        self.mark_arrival(&sent, run);
-        self.record_end(sent.recorded, DeliveryResult::Arrived);
-        let MessageInFlight { message, sent_ns, .. } = sent;
-        self.trace.fold(sent_ns);
-        self.trace.line(self.now_ns, || format!("m{from} => m{to} {}", describe_message(&message)));
-        let Some(message) = self.transport(message) else { return };
-        self.forge(from, to, &message);
-        self.add_input(to, Input::Peer { from: self.ids[from], message });
-    }
-
-    /// Delivers a message for a removed member to the one that took over its address. Connections authenticate the
-    /// sender. Only raft messages contain their receiver; all others belong to a connection that has ended.
-    fn deliver_to_successor(&mut self, sent: MessageInFlight, successor: usize) {
-        let MessageInFlight { from, to, message, .. } = sent;
-        let id = self.ids[from];
-        let Some(process) = self.machines[successor].process.as_mut() else {
-            return self.lose(from, to, &message);
-        };
-        if from == successor || process.has_disconnected(id) || !matches!(message, PeerMessage::Raft(_)) {
-            return self.lose(from, to, &message);
-        }
-        process.misdirected_from.push(id);
-        self.marks.hit(Mark::MessageForFormerMember);
-        self.trace.line(self.now_ns, || {
-            format!("m{from} => m{successor}, addressed to m{to}: {}", describe_message(&message))
-        });
-        self.add_input(successor, Input::Peer { from: id, message });
-    }
-
-    /// Encodes and decodes a message again, if the plan requires that.
-    fn transport(&mut self, message: PeerMessage) -> Option<PeerMessage> {
-        if !self.network.plan.passes_bytes {
-            return Some(message);
-        }
-        let bytes = self.garbled(PlantedFault::GarbledMessage, message.encode());
-        match PeerMessage::decode(bytes) {
-            Ok(decoded) if decoded == message => Some(decoded),
-            other => {
-                self.fail("codec", format!("{message:?} is decoded as {other:?}"));
-                None
-            }
-        }
-    }
-
-    fn mark_arrival(&mut self, message: &MessageInFlight, to_run: usize) {
+    pub fn mark_arrival(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        message: &MessageInFlight,
+        to_run: usize,
+    ) {
         if message.is_late {
-            self.marks.hit(Mark::LateMessage);
+            env.marks.hit(Mark::LateMessage);
         }
         if message.to_run.is_some_and(|run| run != to_run) {
-            self.marks.hit(Mark::MessageToNextRun);
+            env.marks.hit(Mark::MessageToNextRun);
         }
-        if self.machines[message.from].run_number() != Some(message.from_run) {
-            self.marks.hit(Mark::MessageOfEarlierRun);
+        if machines[message.from].run_number() != Some(message.from_run) {
+            env.marks.hit(Mark::MessageOfEarlierRun);
         }
-        let newest = &mut self.network.arrived_sent_ns[message.from * self.network.size + message.to];
+        let newest = &mut self.arrived_sent_ns[message.from * self.size + message.to];
         if message.sent_ns < *newest && !message.is_late {
-            self.marks.hit(Mark::MessageOvertaken);
+            env.marks.hit(Mark::MessageOvertaken);
         }
         *newest = message.sent_ns.max(*newest);
     }

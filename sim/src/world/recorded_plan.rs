@@ -12,10 +12,10 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::request::{AuthRequest, AuthResponse, Credentials, Request, Response, Secret};
+use holdfast_core::request::{AuthResponse, Credentials, Response, Secret};
 use holdfast_scenarios::{Action, MemberRef, Occurrence, ScenarioStep, StepRequest, StepUser, When};
 
-use super::{Phase, RunOutput, World};
+use super::RunOutput;
 use crate::history::{History, Moment};
 use crate::plan::{DurationPlan, MemberMachine, Plan, Recording, ReleasePlan, WipePlan};
 
@@ -24,7 +24,7 @@ use crate::plan::{DurationPlan, MemberMachine, Plan, Recording, ReleasePlan, Wip
 pub struct PerformedAction {
     pub at: Moment,
     /// Number of the cluster's events that preceded it at its instant.
-    events_before: u64,
+    pub events_before: u64,
     pub name: Option<String>,
     pub action: Action,
 }
@@ -38,33 +38,8 @@ pub struct PerformedActions {
     pub known_members: Vec<MemberMachine>,
 }
 
-impl World {
-    /// Records an action on the world during the fault phase.
-    pub(super) fn record_action(&mut self, name: Option<String>, action: Action) {
-        if self.phase == Phase::Faults {
-            let at = self.moment();
-            let events_before = self.event_queue.position(self.now_ns).nth;
-            self.performed.done.push(PerformedAction { at, events_before, name, action });
-        }
-    }
-
-    /// Records a request that is about to be sent. `call` contains its expected result and its timeout.
-    pub(super) fn record_call(&mut self, m: usize, call: StepRequest, credentials: &Credentials) {
-        let is_login = matches!(call.request, Request::Auth(AuthRequest::Authenticate { .. }));
-        let name = is_login.then(|| login_name(self.history.ops.len()));
-        let call = StepRequest { by: self.user_of(credentials), subject: None, waits: false, ..call };
-        self.record_action(name, Action::Call { to: MemberRef::Number(m), call });
-    }
-
-    /// The user of a step that sends these credentials.
-    pub(super) fn user_of(&self, credentials: &Credentials) -> StepUser {
-        if *credentials == self.own_credentials() {
-            StepUser::Root
-        } else {
-            StepUser::Is(credentials.clone())
-        }
-    }
-}
+/// For each token, the number of the request that received it, and the moment of the response.
+type Logins<'a> = BTreeMap<&'a Secret, (usize, Moment)>;
 
 /// The plan of a run, with everything that happened in it as a script.
 pub fn recorded_plan(output: &RunOutput) -> Plan {
@@ -125,12 +100,9 @@ fn step_at(at_ns: u64, name: Option<String>, action: Action) -> ScenarioStep {
     ScenarioStep { when: When::At(at_ns), action, name, line: 0 }
 }
 
-fn login_name(number: usize) -> String {
+pub fn login_name(number: usize) -> String {
     format!("login{number}")
 }
-
-/// For each token, the number of the request that received it, and the moment of the response.
-type Logins<'a> = BTreeMap<&'a Secret, (usize, Moment)>;
 
 fn logins(history: &History) -> Logins<'_> {
     let tokens = history.ops.iter().enumerate().filter_map(|(number, op)| {

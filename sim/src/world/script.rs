@@ -10,9 +10,14 @@ use holdfast_scenarios::{
     ScenarioStep, StepRequest, StepUser, request_about,
 };
 
+use super::World;
+use super::environment::Phase;
 use super::event::Event;
-use super::machine::{Machine, PendingCrash};
-use super::{Phase, World};
+use super::faults::accidents::mishandle;
+use super::faults::damage::{damage_file, damage_part};
+use super::faults::partitions::clog;
+use super::faults::pauses::{pause, suspend};
+use super::machines::machine::{Machine, PendingCrash};
 use crate::record::Class;
 use crate::script::{Script, Stage};
 
@@ -36,15 +41,15 @@ impl Cluster for World {
     }
 
     fn leader(&self) -> Option<usize> {
-        self.checker.leader()
+        self.checks.leader()
     }
 
     fn old_leader(&self) -> Option<usize> {
-        self.checker.old_leader()
+        self.checks.old_leader()
     }
 
     fn follower(&self) -> Option<usize> {
-        let is_follower = |m: &usize| self.machines[*m].process.is_some() && !self.checker.statuses[*m].leads;
+        let is_follower = |m: &usize| self.machines[*m].process.is_some() && !self.checks.statuses[*m].leads;
         (0..self.machines.len()).find(is_follower)
     }
 
@@ -54,16 +59,16 @@ impl Cluster for World {
 
     fn has_caught_up(&self, m: usize) -> bool {
         self.machines[m].process.is_none()
-            || self.checker.statuses[m].applied == self.history.log.len() as u64
+            || self.checks.statuses[m].applied == self.env.history.log.len() as u64
     }
 
     fn has_response(&self, name: &str) -> bool {
         let Some(Named::Op(Some(op))) = self.script.names.get(name) else { return false };
-        self.history.ops[*op as usize].response.is_some()
+        self.env.history.ops[*op as usize].response.is_some()
     }
 
     fn has_installed_snapshot(&self, m: usize) -> bool {
-        self.checker.statuses[m].snapshots > 0
+        self.checks.statuses[m].snapshots > 0
     }
 
     fn held_messages(&self, name: &str) -> usize {
@@ -84,48 +89,62 @@ impl Stage for World {
     }
 
     fn now_ns(&self) -> u64 {
-        self.now_ns
+        self.env.clock.now_ns
     }
 
     fn accepts_steps(&self) -> bool {
-        self.failed.is_none() && self.phase == Phase::Faults
+        self.env.failed.is_none() && self.env.phase == Phase::Faults
     }
 
     fn schedule_step(&mut self, number: u32, at_ns: u64) {
-        match self.plan.events_before(number as usize) {
-            Some(nth) => self.event_queue.place(Occurrence { at_ns, nth }, Event::Step { number }),
-            None => self.schedule_at(at_ns, Event::Step { number }),
+        match self.env.plan.events_before(number as usize) {
+            Some(nth) => self.env.clock.queue.place(Occurrence { at_ns, nth }, Event::Step { number }),
+            None => self.env.clock.schedule_at(at_ns, Event::Step { number }),
         }
     }
 
     /// The next step must not be performed in the middle of a turn.
     fn schedule_next_step(&mut self, number: u32) {
-        self.schedule_at(self.now_ns, Event::NextStep { number });
+        self.env.clock.schedule_at(self.env.clock.now_ns, Event::NextStep { number });
     }
 
     /// If the fault phase was only waiting for the script, it ends. The last step of a recorded plan is that end.
     fn on_end_of_script(&mut self) {
-        if self.plan.recording.is_some() {
-            self.event_queue.place(Occurrence { at_ns: self.now_ns, nth: 0 }, Event::Recovery);
-        } else if self.faults_are_over {
-            self.schedule_at(self.now_ns, Event::Recovery);
+        if self.env.plan.recording.is_some() {
+            self.env.clock.queue.place(Occurrence { at_ns: self.env.clock.now_ns, nth: 0 }, Event::Recovery);
+        } else if self.ending.faults_are_over {
+            self.env.clock.schedule_at(self.env.clock.now_ns, Event::Recovery);
         }
     }
 
     fn member_states(&self) -> String {
-        format!("{:?}", self.checker.statuses)
+        format!("{:?}", self.checks.statuses)
     }
 
     fn fail(&mut self, check: &'static str, what: String) {
-        World::fail(self, check, what);
+        self.env.fail(check, what);
     }
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {
-        self.log(None, Class::Step, || format!("step of line {}: {:?}", step.line, step.action));
+        self.env.log(None, Class::Step, || format!("step of line {}: {:?}", step.line, step.action));
         Ok(match step.action.resolved(self)? {
             Action::Member(member) => Some(Named::Member(member.number())),
-            Action::CutLinks(links) => Some(Named::Cut(self.begin_cut(links, Vec::new()))),
-            Action::CutClients(members) => Some(Named::Cut(self.begin_cut(Vec::new(), members.numbers()))),
+            Action::CutLinks(links) => Some(Named::Cut(self.faults.begin_cut(
+                &mut self.env,
+                &mut self.machines,
+                &mut self.network,
+                &self.checks,
+                links,
+                Vec::new(),
+            ))),
+            Action::CutClients(members) => Some(Named::Cut(self.faults.begin_cut(
+                &mut self.env,
+                &mut self.machines,
+                &mut self.network,
+                &self.checks,
+                Vec::new(),
+                members.numbers(),
+            ))),
             // Members have no connections here: messages pass if one of two members can connect to the other.
             Action::Firewall { .. } => Some(Named::Firewall),
             Action::Filter { action, filter } => Some(self.add_filter(action, filter)),
@@ -134,7 +153,7 @@ impl Stage for World {
                 let revision = process.map_or(0, |process| process.node.state().kv.revision());
                 let compact = CompactRequest { revision, physical: true };
                 let call = StepRequest::new(Request::Compact(compact));
-                let credentials = self.own_credentials();
+                let credentials = self.clients.own_credentials();
                 Some(Named::Op(self.send_step_request(number, to.number(), credentials, &call)))
             }
             Action::Call { to, call } => {
@@ -147,7 +166,14 @@ impl Stage for World {
                     Some(Named::Slot(slot)) => Some(*slot),
                     _ => None,
                 };
-                let opened = self.open_scripted(slot, to.number(), (credentials, op), reads);
+                let opened = self.clients.open_scripted(
+                    &mut self.env,
+                    &mut self.machines,
+                    slot,
+                    to.number(),
+                    (credentials, op),
+                    reads,
+                );
                 opened.or(slot).map(Named::Slot)
             }
             Action::Crash { members, power, down } => {
@@ -170,23 +196,31 @@ impl World {
             Action::Wait => {}
             Action::CloseConnections(members) => {
                 members.numbers().into_iter().for_each(|m| self.close_connections(m));
-                self.record_action(None, Action::CloseConnections(members));
+                self.env.record_action(None, Action::CloseConnections(members));
             }
             Action::LoseReplies(count) => {
                 self.faults.replies_to_lose = count;
-                self.record_action(None, Action::LoseReplies(count));
+                self.env.record_action(None, Action::LoseReplies(count));
             }
             Action::Heal(name) => self.heal(name.as_deref())?,
             Action::CrashAfter { member, trigger, occurrence, skip, power } => {
                 let pending_crash = PendingCrash { trigger, occurrence, skip, power };
                 self.machines[member.number()].pending_crashes.push(pending_crash);
             }
-            Action::Start(members) => members.numbers().into_iter().for_each(|m| self.start_machine(m)),
+            Action::Start(members) => {
+                members.numbers().into_iter().for_each(|m| self.machines.start_machine(&mut self.env, m))
+            }
             Action::Pause { members, lasts_ns } => {
-                members.numbers().into_iter().for_each(|m| self.pause(m, lasts_ns));
+                members
+                    .numbers()
+                    .into_iter()
+                    .for_each(|m| pause(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns));
             }
             Action::Suspend { members, lasts_ns } => {
-                members.numbers().into_iter().for_each(|m| self.suspend(m, lasts_ns));
+                members
+                    .numbers()
+                    .into_iter()
+                    .for_each(|m| suspend(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns));
             }
             Action::Wipe { member, returns_ns } => self.wipe_for(member.number(), returns_ns)?,
             Action::ChangeRelease { member, state_version } => {
@@ -199,21 +233,31 @@ impl World {
                 for m in members.numbers() {
                     self.machines[m].disk.faults.sync_ns = (sync_ns, sync_ns);
                 }
-                self.record_action(None, Action::SlowDisk { members, sync_ns });
+                self.env.record_action(None, Action::SlowDisk { members, sync_ns });
             }
             Action::FillDisk(members) => {
                 members.numbers().into_iter().for_each(|m| self.machines[m].fill_disk());
-                self.record_action(None, Action::FillDisk(members));
+                self.env.record_action(None, Action::FillDisk(members));
             }
             Action::Damage { member, file, offset, damage } => {
-                self.damage(member.number(), &file, offset, damage);
+                damage_file(&mut self.env, &mut self.machines, member.number(), &file, offset, damage);
             }
-            Action::DamagePart { member, part, kind } => self.damage_part(member.number(), part, kind)?,
-            Action::Mishandle { member, accident } => self.mishandle(member.number(), accident)?,
-            Action::Clog { from, to, lasts_ns } => self.clog(from.number(), to.number(), lasts_ns),
+            Action::DamagePart { member, part, kind } => {
+                damage_part(&mut self.env, &mut self.machines, member.number(), part, kind)?
+            }
+            Action::Mishandle { member, accident } => {
+                mishandle(&mut self.env, &mut self.machines, member.number(), accident)?
+            }
+            Action::Clog { from, to, lasts_ns } => {
+                clog(&mut self.env, &mut self.network, from.number(), to.number(), lasts_ns)
+            }
             Action::Release { name, count, times } => self.release(&name, count, times)?,
-            Action::Clock { member, rate } => self.set_clock_rate(member.number(), rate),
-            Action::WallClock { member, ahead_s } => self.set_wall_clock(member.number(), ahead_s),
+            Action::Clock { member, rate } => {
+                self.machines.set_clock_rate(&mut self.env, member.number(), rate)
+            }
+            Action::WallClock { member, ahead_s } => {
+                self.machines.set_wall_clock(&mut self.env, member.number(), ahead_s)
+            }
             Action::Stream { name, op } => self.send_on_stream(&name, op)?,
             Action::Cut { .. } | Action::Advance(_) => {
                 unreachable!(
@@ -227,7 +271,7 @@ impl World {
 
     /// Whether the fault phase may end now. If not, it ends with the script.
     pub(super) fn may_end_faults(&mut self) -> bool {
-        self.faults_are_over = true;
+        self.ending.faults_are_over = true;
         self.script.is_done()
     }
 
@@ -235,7 +279,7 @@ impl World {
         let MessageFilter { kind, from, to, count } = &filter;
         let numbers = |members: &Option<MemberGroup>| members.as_ref().map(MemberGroup::numbers);
         let number = self.network.add_filter(action, *kind, (numbers(from), numbers(to)), *count);
-        self.record_action(Some(format!("filter{number}")), Action::Filter { action, filter });
+        self.env.record_action(Some(format!("filter{number}")), Action::Filter { action, filter });
         Named::Filter(number)
     }
 
@@ -243,8 +287,8 @@ impl World {
         let Some(&Named::Filter(number)) = self.script.names.get(name) else {
             return Err(format!("`{name}` is not a message filter"));
         };
-        self.record_action(None, Action::Release { name: format!("filter{number}"), count, times });
-        self.release_messages(number, count, times);
+        self.env.record_action(None, Action::Release { name: format!("filter{number}"), count, times });
+        self.network.release_messages(&mut self.env, &self.machines, number, count, times);
         Ok(())
     }
 
@@ -254,14 +298,14 @@ impl World {
         }
         let mut numbers = members.numbers();
         // As in a random blackout, a removed leader is not stopped while it notifies the others.
-        numbers.retain(|m| !is_of_all || !self.is_leaving(*m));
+        numbers.retain(|m| !is_of_all || !self.machines.is_leaving(*m));
         // In a recorded plan, `all` would also keep those machines down that this run has not added yet.
         let members = if is_of_all && down != Down::UntilStarted {
             MemberGroup::All
         } else {
             MemberGroup::Of(numbers.iter().copied().map(MemberRef::Number).collect())
         };
-        self.record_action(None, Action::Crash { members, power, down });
+        self.env.record_action(None, Action::Crash { members, power, down });
         numbers.into_iter().for_each(|m| self.crash_for(m, power, down));
     }
 
@@ -271,8 +315,8 @@ impl World {
         let Some(&Named::Slot(slot)) = self.script.names.get(name) else {
             return Err(format!("`{name}` is not a stream"));
         };
-        if self.slots[slot as usize].is_open() {
-            self.perform_stream_op(slot, op);
+        if self.clients.slots[slot as usize].is_open() {
+            self.clients.perform_stream_op(&mut self.env, &mut self.machines, slot, op);
         }
         Ok(())
     }
@@ -280,35 +324,37 @@ impl World {
     /// The credentials of a user at this moment. Errors: a name that refers to no request.
     fn credentials_of(&self, by: &StepUser) -> Result<Credentials, String> {
         let name = match by {
-            StepUser::Root => return Ok(self.own_credentials()),
+            StepUser::Root => return Ok(self.clients.own_credentials()),
             StepUser::Is(credentials) => return Ok(credentials.clone()),
             StepUser::TokenOf(name) => name,
         };
         let Some(Named::Op(op)) = self.script.names.get(name) else {
             return Err(format!("`{name}` is not a request"));
         };
-        let response = op.and_then(|op| self.history.ops[op as usize].response.as_ref());
+        let response = op.and_then(|op| self.env.history.ops[op as usize].response.as_ref());
         Ok(Credentials::Token(match response.map(|response| &response.result) {
             Some(Ok(Response::Auth { answer: AuthResponse::Token { token, .. }, .. })) => token.clone(),
             _ => Secret::new("no token, since the login failed"),
         }))
     }
 
-    fn heal(&mut self, name: Option<&str>) -> Result<(), String> {
+    pub(super) fn heal(&mut self, name: Option<&str>) -> Result<(), String> {
         match name.map(|name| (name, self.script.names.get(name))) {
             None => {
-                self.heal_cuts();
+                self.faults.heal_cuts(&mut self.env, &mut self.machines, &mut self.network);
                 self.network.end_filters();
                 self.machines.iter_mut().for_each(Machine::free_disk);
                 self.faults.replies_to_lose = 0;
-                self.record_action(None, Action::Heal(None));
+                self.env.record_action(None, Action::Heal(None));
             }
-            Some((_, Some(Named::Cut(cut)))) => self.end_cut(*cut),
+            Some((_, Some(Named::Cut(cut)))) => {
+                self.faults.end_cut(&mut self.env, &mut self.machines, &mut self.network, &self.checks, *cut)
+            }
             Some((_, Some(Named::Firewall))) => {}
             Some((_, Some(Named::Filter(number)))) => {
                 let number = *number;
                 self.network.end_filter(number);
-                self.record_action(None, Action::Heal(Some(format!("filter{number}"))));
+                self.env.record_action(None, Action::Heal(Some(format!("filter{number}"))));
             }
             Some((name, _)) => return Err(format!("`{name}` is neither a partition nor a message filter")),
         }
@@ -323,23 +369,31 @@ impl World {
         credentials: Credentials,
         call: &StepRequest,
     ) -> Option<u32> {
-        let request =
-            request_about(&call.request, call.subject.as_ref().map(|member| self.ids[member.number()]));
-        self.record_call(m, StepRequest { request: request.clone(), ..call.clone() }, &credentials);
-        let Some(run) = self.machines[m].run_number() else {
+        let request = request_about(
+            &call.request,
+            call.subject.as_ref().map(|member| self.machines[member.number()].id),
+        );
+        self.clients.record_call(
+            &mut self.env,
+            m,
+            StepRequest { request: request.clone(), ..call.clone() },
+            &credentials,
+        );
+        if self.machines[m].process.is_none() {
             self.check_outcome(step, &RequestOutcome::NoConnection);
             return None;
-        };
-        let client = self.add_scripted_client();
-        let op = self.send_request(client, m, run, (request, credentials));
-        self.schedule_after(call.timeout_ns, Event::RequestTimeout { op });
+        }
+        let client = self.clients.add_scripted_client();
+        let op =
+            self.clients.send_request(&mut self.env, &mut self.machines, client, m, (request, credentials));
+        self.env.clock.schedule_after(call.timeout_ns, Event::RequestTimeout { op });
         self.script.add_request(step, op);
         Some(op)
     }
 
     /// The client received the response to a step's request.
     pub(super) fn on_scripted_response(&mut self, op: u32) {
-        let response = self.history.ops[op as usize].response.as_ref();
+        let response = self.env.history.ops[op as usize].response.as_ref();
         let outcome = response.map(|response| RequestOutcome::Responded(response.result.clone()));
         self.on_request_outcome(op, &outcome.expect("the response was just recorded"));
     }

@@ -72,7 +72,10 @@ const TABLE: [(&str, Canary); 48] = [
     ("lease_early", Canary::Corruption),
     ("lease_late", Canary::Corruption),
     ("lease_remaining", Canary::ThisFile),
-    ("log_matching", Canary::Unit("world/member_log.rs", "logs_that_diverge_and_converge_do_not_match")),
+    (
+        "log_matching",
+        Canary::Unit("world/checks/member_log.rs", "logs_that_diverge_and_converge_do_not_match"),
+    ),
     ("members", Canary::Corruption),
     ("memory", Canary::Fault(PlantedFault::IgnoredCredit)),
     ("no_progress", Canary::ThisFile),
@@ -90,7 +93,7 @@ const TABLE: [(&str, Canary); 48] = [
     ("send", Canary::Fault(PlantedFault::WrongReceiver)),
     (
         "stalled_leader",
-        Canary::Unit("world/stalls.rs", "a_leader_may_wait_for_its_disk_for_two_election_timeouts"),
+        Canary::Unit("world/checks/stalls.rs", "a_leader_may_wait_for_its_disk_for_two_election_timeouts"),
     ),
     ("state_hash", Canary::Corruption),
     ("state_machine", Canary::Fault(PlantedFault::DivergentEntry)),

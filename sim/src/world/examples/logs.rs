@@ -1,4 +1,4 @@
-//! What a member writes to its log, and finds there after a restart: `member_log.rs`, `releases.rs`.
+//! What a member writes to its log, and finds there after a restart.
 
 use bytes::{Bytes, BytesMut};
 use holdfast_core::base::{LogIndex, Lsn, MemberId, Term};
@@ -7,8 +7,8 @@ use holdfast_core::command::{Action, Command, CommandHeader};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
 
-use super::super::World;
 use super::{WorldExample, refused, valid};
+use crate::world::World;
 
 pub fn examples() -> Vec<WorldExample> {
     [entries(), states(), restarts(), versions()].concat()
@@ -27,7 +27,7 @@ fn ready() -> Frame {
 
 /// A member appends an entry of the current term.
 fn append_entry(world: &mut World, m: usize, number: u64, index: u64, data: Bytes) {
-    let term = Term(world.checker.statuses[m].term);
+    let term = Term(world.checks.statuses[m].term);
     let entry = Entry { index: LogIndex(index), term, kind: EntryKind::Normal, data };
     append(world, m, number, Frame { entries: vec![entry], ..ready() });
 }
@@ -56,12 +56,12 @@ fn entries() -> Vec<WorldExample> {
         }),
         valid("a leader of an earlier term overwrites an entry that was committed later", |w| {
             let ((_, m), last) = (w.pair(), w.last());
-            w.history.log[last as usize - 1].committed_in += 1;
+            w.env.history.log[last as usize - 1].committed_in += 1;
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a snapshot replaces a log", |w| {
             let ((_, m), last) = (w.pair(), w.last());
-            let term = Term(w.history.log[last as usize - 1].term);
+            let term = Term(w.env.history.log[last as usize - 1].term);
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), term)), ..ready() });
         }),
         refused("append", "a snapshot is of another term than the entry", |w| {
@@ -78,10 +78,10 @@ fn entries() -> Vec<WorldExample> {
 /// A follower appends its term, vote and commit index with a change.
 fn append_hard(w: &mut World, change: fn(&mut HardState)) {
     let (_, m) = w.pair();
-    let mut hard = w.checker.logs[m].newest;
+    let mut hard = w.checks.logs[m].newest;
     if hard.vote == MemberId(0) {
         hard.vote = MemberId(5);
-        w.checker.logs[m].newest = hard;
+        w.checks.logs[m].newest = hard;
     }
     change(&mut hard);
     append(w, m, NUMBER, Frame { hard: Some(hard), ..ready() });
@@ -118,26 +118,26 @@ fn restarts() -> Vec<WorldExample> {
         valid("a member finds its log", |w| restart(w, |_, _| {})),
         refused("recovery", "a member lacks its last entry", |w| {
             restart(w, |w, m| {
-                let log = &mut w.checker.logs[m];
+                let log = &mut w.checks.logs[m];
                 log.entries.push(log.entries[0].clone());
             });
         }),
         refused("recovery", "an entry has another term", |w| {
-            restart(w, |w, m| w.checker.logs[m].entries.last_mut().expect("it has entries").term += 1);
+            restart(w, |w, m| w.checks.logs[m].entries.last_mut().expect("it has entries").term += 1);
         }),
         refused("recovery", "an entry has other data", |w| {
             restart(w, |w, m| {
-                w.checker.logs[m].entries.last_mut().expect("it has entries").data = Bytes::from_static(b"?");
+                w.checks.logs[m].entries.last_mut().expect("it has entries").data = Bytes::from_static(b"?");
             });
         }),
         refused("recovery", "a member lacks its term", |w| {
-            restart(w, |w, m| w.checker.logs[m].hard.term.0 += 1);
+            restart(w, |w, m| w.checks.logs[m].hard.term.0 += 1);
         }),
         refused("recovery", "a member lacks its vote", |w| {
-            restart(w, |w, m| w.checker.logs[m].hard.vote = MemberId(5));
+            restart(w, |w, m| w.checks.logs[m].hard.vote = MemberId(5));
         }),
         valid("a member that has not voted finds a vote that was not flushed", |w| {
-            restart(w, |w, m| w.checker.logs[m].hard.vote = MemberId(0));
+            restart(w, |w, m| w.checks.logs[m].hard.vote = MemberId(0));
         }),
         refused("recovery", "a member finds an empty directory", |w| {
             restart(w, |w, m| w.machines[m].disk = crate::disk::SimDisk::new(1, Default::default()));
@@ -145,7 +145,7 @@ fn restarts() -> Vec<WorldExample> {
         refused("recovery", "a member lacks a snapshot that it had installed", |w| {
             restart(w, |w, m| {
                 let last = w.last();
-                let log = &mut w.checker.logs[m];
+                let log = &mut w.checks.logs[m];
                 log.entries.clear();
                 log.base = (last + 5, 1, 0);
             });
@@ -185,7 +185,7 @@ fn versions() -> Vec<WorldExample> {
         }),
         valid("a member stops for a later state version", |w| {
             let (_, m) = w.pair();
-            w.checker.state_version = STATE_VERSION + 1;
+            w.checks.versions.state_version = STATE_VERSION + 1;
             w.on_newer_state(m, "");
         }),
         valid("a member stops before an entry that raises the state version", |w| {

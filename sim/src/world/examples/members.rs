@@ -1,4 +1,4 @@
-//! The membership, and members that stop: `members.rs`, `quorum.rs`, `wipes.rs`, `recovery.rs`.
+//! The membership, and members that stop.
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Note;
@@ -6,11 +6,11 @@ use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
 
-use super::super::World;
-use super::super::members::Config;
 use super::{WorldExample, refused, valid};
 use crate::history::RecordedResponse;
 use crate::oracle::members::{Change, MemberTable};
+use crate::world::World;
+use crate::world::checks::members::MemberConfig;
 
 pub fn examples() -> Vec<WorldExample> {
     [configurations(), learners(), halts(), losses(), convergence(), final_responses()].concat()
@@ -19,11 +19,11 @@ pub fn examples() -> Vec<WorldExample> {
 /// The world knows another membership from the last entry on, and checks that of the first member.
 fn configure(w: &mut World, change: fn(&mut MemberTable)) {
     let last = w.last();
-    let config = w.checker.configs.list.last().expect("there is always one").clone();
+    let config = w.checks.configs.list.last().expect("there is always one").clone();
     let mut member_table = config.member_table;
     change(&mut member_table);
-    w.checker.configs.list.push(Config { from: last, member_table, voters: config.voters });
-    w.check_configuration(0);
+    w.checks.configs.list.push(MemberConfig { from: last, member_table, voters: config.voters });
+    w.checks.check_configuration(&mut w.env, &w.machines, 0);
 }
 
 fn add(id: u64, is_learner: bool) -> Change {
@@ -44,42 +44,42 @@ fn configurations() -> Vec<WorldExample> {
             configure(w, |member_table| member_table.change(&add(u64::MAX, true)).expect("it is new"));
         }),
         refused("members", "a member applies its first entries, and has another peer URL", |w| {
-            let id = w.ids[0];
+            let id = w.machines[0].id;
             let update = Change::Update { id, peer_urls: vec!["http://new:1".to_owned()] };
-            for config in &mut w.checker.configs.list {
+            for config in &mut w.checks.configs.list {
                 config.member_table.change(&update).expect("the member exists");
             }
-            w.checker.statuses[0].applied = 0;
-            w.observe(0);
+            w.checks.statuses[0].applied = 0;
+            w.checks.observe(&mut w.env, &w.machines, 0);
         }),
         refused("members", "a member reports that it was removed, but it was not", |w| {
-            w.observe_member_note(0, &Note::Removed);
+            w.checks.observe_member_note(&mut w.env, &w.machines, 0, &Note::Removed);
         }),
         refused("members", "a learner is promoted without the log", |w| {
-            w.checker.promotions.insert(0, 1000);
-            w.check_caught_up(w.ids[0]);
+            w.checks.members[0].promotion_floor = Some(1000);
+            w.checks.check_caught_up(&mut w.env, &w.machines, w.machines[0].id);
         }),
         valid("a learner is promoted with nine tenths of the log", |w| {
             let last = w.last();
-            w.checker.promotions.insert(0, last + 1);
-            w.check_caught_up(w.ids[0]);
+            w.checks.members[0].promotion_floor = Some(last + 1);
+            w.checks.check_caught_up(&mut w.env, &w.machines, w.machines[0].id);
         }),
         valid("a learner that was promoted has lost its disk since", |w| {
-            w.checker.promotions.insert(0, 1000);
+            w.checks.members[0].promotion_floor = Some(1000);
             w.machines[0].directory.is_wiped = true;
-            w.check_caught_up(w.ids[0]);
+            w.checks.check_caught_up(&mut w.env, &w.machines, w.machines[0].id);
         }),
     ]
 }
 
 /// The first member is a learner, and responds to the first request.
 fn serve_as_learner(w: &mut World, request: Request, result: Result<Response, Status>) {
-    let id = w.ids[0];
+    let id = w.machines[0].id;
     let mut member_table = MemberTable::default();
     member_table.change(&add(id.0, true)).expect("it is new");
-    w.checker.configs.list = vec![Config { from: 0, member_table, voters: vec![1, 2] }];
-    w.history.ops[0].request = request;
-    w.check_service(0, 0, &result);
+    w.checks.configs.list = vec![MemberConfig { from: 0, member_table, voters: vec![1, 2] }];
+    w.env.history.ops[0].request = request;
+    w.checks.check_service(&mut w.env, &w.machines, 0, 0, &result);
 }
 
 fn learners() -> Vec<WorldExample> {
@@ -101,13 +101,14 @@ fn learners() -> Vec<WorldExample> {
             serve_as_learner(w, Request::Status, Err(Status::NotSupportedForLearner));
         }),
         refused("learner", "a voter refuses a request as a learner would", |w| {
-            w.history.ops[0].request = Request::LeaseLeases;
-            w.check_service(0, 0, &Err(Status::NotSupportedForLearner));
+            w.env.history.ops[0].request = Request::LeaseLeases;
+            w.checks.check_service(&mut w.env, &w.machines, 0, 0, &Err(Status::NotSupportedForLearner));
         }),
     ]
 }
 
 const REMOVED: &str = "permanently removed";
+
 const LOST: &str = "the data directory was lost or replaced";
 
 fn halts() -> Vec<WorldExample> {
@@ -115,13 +116,13 @@ fn halts() -> Vec<WorldExample> {
         refused("halt", "a member stops without a reason", |w| w.on_halt(0, "")),
         refused("halt", "a member stops because it was removed, but it was not", |w| w.on_halt(0, REMOVED)),
         valid("a removed member stops", |w| {
-            let id = w.ids[0];
-            w.checker.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
+            let id = w.machines[0].id;
+            w.checks.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
             w.on_halt(0, REMOVED);
         }),
         refused("halt", "a removed member stops for another reason", |w| {
-            let id = w.ids[0];
-            w.checker.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
+            let id = w.machines[0].id;
+            w.checks.configs.member_table.change(&Change::Remove(id)).expect("it is a member");
             w.on_halt(0, "");
         }),
         refused("halt", "a member stops because its disk was lost, but it was not", |w| w.on_halt(0, LOST)),
@@ -142,41 +143,41 @@ fn halts() -> Vec<WorldExample> {
 /// The first member has lost its disk, and a message has shown that it had this entry.
 fn lose_disk(w: &mut World, required_index: u64) {
     let process = w.machines[0].process.as_mut().expect("it is running");
-    process.inbox.clear();
-    process.required_index = required_index;
+    process.inbox.inputs.clear();
+    w.checks.runs[0].required_index = required_index;
 }
 
 fn losses() -> Vec<WorldExample> {
     vec![
         valid("no message shows that a member has lost entries", |w| {
             lose_disk(w, 1);
-            w.check_wiped_member(0);
+            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
         refused("wiped", "a member that has lost entries continues", |w| {
             lose_disk(w, 1000);
-            w.check_wiped_member(0);
+            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
         valid("a member has not read the message yet that shows its loss", |w| {
             lose_disk(w, 1000);
             let process = w.machines[0].process.as_mut().expect("it is running");
-            process.inbox.push(holdfast_core::boundary::Input::Tick);
-            w.check_wiped_member(0);
+            process.inbox.inputs.push(holdfast_core::boundary::Input::Tick);
+            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
         refused("wiped", "a member continues after an entry of a later run of its own", |w| {
             lose_disk(w, 1);
-            let id = w.ids[0];
-            w.checker.statuses[0].applied_before -= 1;
-            let last = w.history.log.last_mut().expect("it has entries");
+            let id = w.machines[0].id;
+            w.checks.statuses[0].applied_before -= 1;
+            let last = w.env.history.log.last_mut().expect("it has entries");
             last.id = Some(holdfast_core::command::RequestId { member: id, epoch: u64::MAX, counter: 1 });
-            w.check_wiped_member(0);
+            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
         valid("a member continues after an entry of a later run of another one", |w| {
             lose_disk(w, 1);
-            let id = w.ids[1];
-            w.checker.statuses[0].applied_before -= 1;
-            let last = w.history.log.last_mut().expect("it has entries");
+            let id = w.machines[1].id;
+            w.checks.statuses[0].applied_before -= 1;
+            let last = w.env.history.log.last_mut().expect("it has entries");
             last.id = Some(holdfast_core::command::RequestId { member: id, epoch: u64::MAX, counter: 1 });
-            w.check_wiped_member(0);
+            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
     ]
 }
@@ -184,56 +185,56 @@ fn losses() -> Vec<WorldExample> {
 fn convergence() -> Vec<WorldExample> {
     vec![
         valid("all members have the whole log", |w| {
-            w.check_leader();
-            w.check_converged();
+            w.checks.check_leader(&mut w.env);
+            w.checks.check_converged(&mut w.env, &w.machines);
         }),
         refused("no_progress", "the cluster has no leader", |w| {
-            w.checker.statuses.iter_mut().for_each(|status| status.leads = false);
-            w.check_leader();
+            w.checks.statuses.iter_mut().for_each(|status| status.leads = false);
+            w.checks.check_leader(&mut w.env);
         }),
         refused("no_progress", "a member lacks an entry", |w| {
-            let last = w.history.log.last().expect("it has entries").clone();
-            w.history.log.push(last);
-            w.check_converged();
+            let last = w.env.history.log.last().expect("it has entries").clone();
+            w.env.history.log.push(last);
+            w.checks.check_converged(&mut w.env, &w.machines);
         }),
         refused("no_progress", "a member does not run", |w| {
             w.machines[0].process = None;
-            w.check_converged();
+            w.checks.check_converged(&mut w.env, &w.machines);
         }),
         refused("memory", "a member keeps too much of its log", |w| {
-            for member in &mut w.plan.members {
+            for member in &mut w.env.plan.members {
                 (member.limits.checkpoint_log_bytes_min, member.layout.segment_bytes) = (1, 1);
             }
-            w.check_converged();
+            w.checks.check_converged(&mut w.env, &w.machines);
         }),
         valid("with stalled disks, a member keeps more of its log", |w| {
-            for member in &mut w.plan.members {
+            for member in &mut w.env.plan.members {
                 (member.limits.checkpoint_log_bytes_min, member.layout.segment_bytes) = (1, 1);
             }
-            w.plan.profile = crate::plan::Profile::Standard;
-            w.check_converged();
+            w.env.plan.profile = crate::plan::Profile::Standard;
+            w.checks.check_converged(&mut w.env, &w.machines);
         }),
         refused("no_progress", "a member has reached its quota without an alarm", |w| {
-            w.history.recovery_since.at_ns = w.now_ns;
-            w.machines[0].process.as_mut().expect("it is running").alarm_due_since = Some(1);
-            w.check_alarms();
+            w.env.history.recovery_since.at_ns = w.env.clock.now_ns;
+            w.checks.runs[0].quota.alarm_due_since = Some(1);
+            w.checks.check_alarms(&mut w.env, &w.machines);
         }),
         valid("a member has reached its quota after the faults", |w| {
-            w.history.recovery_since.at_ns = 1;
-            w.machines[0].process.as_mut().expect("it is running").alarm_due_since = Some(w.now_ns);
-            w.check_alarms();
+            w.env.history.recovery_since.at_ns = 1;
+            w.checks.runs[0].quota.alarm_due_since = Some(w.env.clock.now_ns);
+            w.checks.check_alarms(&mut w.env, &w.machines);
         }),
     ]
 }
 
 /// The last request has this result at the end of the run, and the others were successful.
 fn end_with(w: &mut World, request: Request, result: Result<Response, Status>) {
-    for op in &mut w.history.ops {
+    for op in &mut w.env.history.ops {
         let response =
             RecordedResponse { at: op.call, result: Ok(Response::Defragment), applied: 1, committed: 1 };
         op.response = Some(response);
     }
-    let op = w.history.ops.last_mut().expect("clients sent requests");
+    let op = w.env.history.ops.last_mut().expect("clients sent requests");
     op.request = request;
     op.response.as_mut().expect("just set").result = result;
     w.check_end();
@@ -260,24 +261,24 @@ fn final_responses() -> Vec<WorldExample> {
             end_with(w, put(), Err(Status::TooManyRequests));
         }),
         valid("a member that installed a snapshot does not know the result of a write", |w| {
-            w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
+            w.checks.statuses.iter_mut().for_each(|status| status.snapshots = 1);
             end_with(w, put(), Err(Status::Timeout));
         }),
         refused("no_progress", "a member that installed a snapshot does not respond to a read", |w| {
-            w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
+            w.checks.statuses.iter_mut().for_each(|status| status.snapshots = 1);
             end_with(w, Request::LeaseLeases, Err(Status::Timeout));
         }),
         refused("no_progress", "a member that installed a snapshot is overloaded at the end", |w| {
-            w.checker.statuses.iter_mut().for_each(|status| status.snapshots = 1);
+            w.checks.statuses.iter_mut().for_each(|status| status.snapshots = 1);
             end_with(w, put(), Err(Status::TooManyRequests));
         }),
         refused("no_progress", "a final request was not sent", |w| {
-            w.final_requests_left.push_back((0, put()));
+            w.clients.final_requests_left.push_back((0, put()));
             w.check_end();
         }),
         refused("no_progress", "a final request was not sent, and a directory was refused", |w| {
             w.machines[0].directory.is_refused = true;
-            w.final_requests_left.push_back((0, put()));
+            w.clients.final_requests_left.push_back((0, put()));
             w.check_end();
         }),
     ]

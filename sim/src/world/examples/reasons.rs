@@ -1,4 +1,4 @@
-//! Work, refusals, downgrades and scrubs: `work.rs`, `refusals.rs`, `downgrades.rs`, `damage.rs`.
+//! Work, refusals, downgrades and scrubs.
 
 use bytes::Bytes;
 use holdfast_core::base::KeyValue;
@@ -9,9 +9,11 @@ use holdfast_core::status::Status;
 use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
 
-use super::super::World;
 use super::{WorldExample, refused, valid};
 use crate::check::AppliedLog;
+use crate::world::World;
+use crate::world::checks::damage::check_scrub;
+use crate::world::faults::damage::damage_file;
 
 pub fn examples() -> Vec<WorldExample> {
     [work(), refusals(), downgrades(), scrubs()].concat()
@@ -19,22 +21,22 @@ pub fn examples() -> Vec<WorldExample> {
 
 /// The first member has counted this work in a turn with 10 units.
 fn count(w: &mut World, change: fn(&mut TurnWork)) {
-    w.plan.members[0].limits.work_max = 10;
-    let work = &mut w.machines[0].process.as_mut().expect("it is running").last_turn.work;
+    w.env.plan.members[0].limits.work_max = 10;
+    let work = &mut w.checks.runs[0].last_turn.work;
     *work = TurnWork::default();
     change(work);
-    w.checker.statuses[0].applied_before = w.checker.statuses[0].applied;
-    w.check_work(0);
+    w.checks.statuses[0].applied_before = w.checks.statuses[0].applied;
+    w.checks.check_work(&mut w.env, 0);
 }
 
 /// The first member lists so many keys in the turn in which it has received the request. It has 10 units.
 fn list(w: &mut World, keys: usize) {
-    w.plan.members[0].limits.work_max = 10;
-    let kv: KeyValue = AppliedLog::of(&w.history).model.store.changes(2)[0].kv.clone();
+    w.env.plan.members[0].limits.work_max = 10;
+    let kv: KeyValue = AppliedLog::of(&w.env.history).model.store.changes(2)[0].kv.clone();
     let list = RangeResponse { header: Header::default(), count: 0, kvs: vec![kv; keys], more: false };
     request(w, put());
-    w.note_arrival(0);
-    w.check_sliced(0, 0, &Ok(Response::Range(list)));
+    w.checks.note_arrival(&w.env, &w.machines, 0);
+    w.checks.check_sliced(&mut w.env, 0, 0, &Ok(Response::Range(list)));
 }
 
 fn work() -> Vec<WorldExample> {
@@ -43,10 +45,10 @@ fn work() -> Vec<WorldExample> {
         refused("work", "a turn applies too much", |w| count(w, |work| work.applying = 11)),
         refused("work", "a turn reads too much", |w| count(w, |work| work.reading = 31)),
         refused("work", "a turn applies many entries, and counts none", |w| {
-            w.plan.members[0].limits.work_max = 10;
-            w.machines[0].process.as_mut().expect("it is running").last_turn.work = TurnWork::default();
-            w.checker.statuses[0].applied_before = 0;
-            w.check_work(0);
+            w.env.plan.members[0].limits.work_max = 10;
+            w.checks.runs[0].last_turn.work = TurnWork::default();
+            w.checks.statuses[0].applied_before = 0;
+            w.checks.check_work(&mut w.env, 0);
         }),
         valid("a short list takes one turn", |w| list(w, 10)),
         refused("work", "a long list takes one turn", |w| list(w, 100)),
@@ -59,19 +61,19 @@ fn put() -> Request {
 
 /// Makes the first request of the history this one to the first member.
 fn request(w: &mut World, request: Request) {
-    (w.history.ops[0].member, w.history.ops[0].request) = (0, request);
+    (w.env.history.ops[0].member, w.env.history.ops[0].request) = (0, request);
 }
 
 fn refuse(w: &mut World, status: Status) {
     request(w, put());
-    w.check_reason(0, 0, &Err(status));
+    w.checks.check_reason(&mut w.env, 0, 0, &Err(status));
 }
 
 fn refusals() -> Vec<WorldExample> {
     vec![
         refused("refusal", "a member claims that its disk is stalled", |w| refuse(w, Status::DiskStalled)),
         valid("a member reports that its disk is stalled", |w| {
-            w.machines[0].process.as_mut().expect("it is running").append_ticks = Some(1000);
+            w.checks.runs[0].append_ticks = Some(1000);
             refuse(w, Status::DiskStalled);
         }),
         refused("refusal", "a member claims that a short put is too large", |w| {
@@ -79,10 +81,12 @@ fn refusals() -> Vec<WorldExample> {
         }),
         refused("refusal", "an idle member claims to be overloaded", |w| refuse(w, Status::TooManyRequests)),
         refused("refusal", "a member without a quota has no space", |w| refuse(w, Status::NoSpace)),
-        refused("refusal", "a member without a quota raises NOSPACE", |w| w.check_space_alarm(w.ids[0])),
+        refused("refusal", "a member without a quota raises NOSPACE", |w| {
+            w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id)
+        }),
         valid("a full member raises NOSPACE, and refuses a put", |w| {
-            w.machines[0].may_have_been_full = true;
-            w.check_space_alarm(w.ids[0]);
+            w.checks.members[0].may_have_been_full = true;
+            w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id);
             refuse(w, Status::NoSpace);
         }),
     ]
@@ -91,9 +95,9 @@ fn refusals() -> Vec<WorldExample> {
 /// The first member responds to the validation of a downgrade: with the cluster version, or with a refusal.
 fn validate(w: &mut World, target: &str, refusal: Option<Status>) {
     request(w, Request::Downgrade { action: DowngradeAction::Validate, version: target.to_owned() });
-    w.note_arrival(0);
+    w.checks.note_arrival(&w.env, &w.machines, 0);
     let accepted = Response::Downgrade { header: Header::default(), version: ClusterVersion::OURS };
-    w.check_downgrade_response(0, 0, &refusal.map_or(Ok(accepted), Err));
+    w.checks.check_downgrade_response(&mut w.env, 0, 0, &refusal.map_or(Ok(accepted), Err));
 }
 
 fn downgrades() -> Vec<WorldExample> {
@@ -115,13 +119,13 @@ fn downgrades() -> Vec<WorldExample> {
 /// The first member scrubs a checkpoint with a flipped bit.
 fn scrub(w: &mut World, finds_damage: bool) {
     let written = |w: &World| {
-        let mut indexes = w.machines[0].process.as_ref()?.checkpoints.indexes();
+        let mut indexes = w.machines[0].process.as_ref()?.storage.checkpoints.indexes();
         indexes.find(|index| w.machines[0].disk.length(&checkpoint_file(*index)).is_some())
     };
     w.process_events_until(|w| written(w).is_some());
     let index = written(w).expect("the run has a checkpoint");
-    w.damage(0, &checkpoint_file(index), 20, Damage::Bit(1));
-    w.check_scrub(0, finds_damage.then_some(index).as_slice());
+    damage_file(&mut w.env, &mut w.machines, 0, &checkpoint_file(index), 20, Damage::Bit(1));
+    check_scrub(&mut w.env, &w.machines, 0, finds_damage.then_some(index).as_slice());
 }
 
 fn scrubs() -> Vec<WorldExample> {
@@ -130,7 +134,7 @@ fn scrubs() -> Vec<WorldExample> {
         refused("scrub", "a scrub misses damage", |w| scrub(w, false)),
         refused("scrub", "a member keeps a damaged checkpoint", |w| {
             scrub(w, true);
-            w.check_repaired();
+            w.checks.check_repaired(&mut w.env, &w.machines);
         }),
     ]
 }

@@ -1,5 +1,4 @@
-//! Load, quotas, compactions, streams and stalled disks: `load.rs`, `limits.rs`, `compactions.rs`, `streams.rs`,
-//! `stalls.rs`.
+//! Load, quotas, compactions, streams and stalled disks.
 
 use std::sync::Arc;
 
@@ -12,10 +11,11 @@ use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{PutRequest, Request, Response};
 use holdfast_core::status::Status;
 
-use super::super::World;
 use super::{WorldExample, refused, valid};
 use crate::check::AppliedLog;
 use crate::plan::SECOND;
+use crate::world::World;
+use crate::world::checks::past::check_past;
 
 pub fn examples() -> Vec<WorldExample> {
     [load(), commands(), limits(), compactions(), past_revisions(), streams(), stalls()].concat()
@@ -24,44 +24,44 @@ pub fn examples() -> Vec<WorldExample> {
 fn load() -> Vec<WorldExample> {
     vec![
         valid("a member sends a message, and writes to its log", |w| {
-            w.count_send(0, &PeerMessage::Ping);
-            w.count_append(0, 100);
-            w.count_turn(0, &[]);
+            w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Ping);
+            w.checks.count_append(&mut w.env, 0, 100);
+            w.checks.count_turn(&mut w.env, &w.machines, 0, &[]);
         }),
         refused("busy", "a member sends too many bytes", |w| {
-            w.load.done[0].sent_bytes = 1 << 50;
-            w.count_send(0, &PeerMessage::Ping);
+            w.checks.load.done[0].sent_bytes = 1 << 50;
+            w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Ping);
         }),
-        refused("busy", "a member writes too many bytes", |w| w.count_append(0, 1 << 50)),
+        refused("busy", "a member writes too many bytes", |w| w.checks.count_append(&mut w.env, 0, 1 << 50)),
         refused("busy", "a member sends too many messages", |w| {
             for _ in 0..100 {
-                w.count_send(0, &PeerMessage::Ping);
+                w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Ping);
             }
         }),
         refused("busy", "a member sends too many messages over a network that loses some", |w| {
-            w.plan.network.loss = 0.1;
+            w.env.plan.network.loss = 0.1;
             for _ in 0..100 {
-                w.count_send(0, &PeerMessage::Ping);
+                w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Ping);
             }
         }),
         refused("memory", "a member keeps too much of its log in memory", |w| {
             let (m, _) = w.pair();
-            let limits = &mut w.plan.members[m].limits;
+            let limits = &mut w.env.plan.members[m].limits;
             (limits.log_tail_bytes_max, limits.log_lag_bytes_max) = (0, 0);
             let holds_log = |w: &World| {
                 let process = w.machines[m].process.as_ref();
                 process.is_some_and(|process| process.node.queues().tail_bytes > 0)
             };
             w.process_events_until(holds_log);
-            w.counts.turns = 16;
-            w.count_turn(m, &[]);
+            w.env.counts.turns = 16;
+            w.checks.count_turn(&mut w.env, &w.machines, m, &[]);
         }),
     ]
 }
 
 fn forward(w: &mut World, text: &'static str) {
     let commands = vec![Proposal::Command(Bytes::from_static(text.as_bytes()))];
-    w.count_send(0, &PeerMessage::Forward { commands });
+    w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Forward { commands });
 }
 
 fn commands() -> Vec<WorldExample> {
@@ -69,7 +69,7 @@ fn commands() -> Vec<WorldExample> {
         valid("a member forwards a command again in another turn", |w| {
             forward(w, "one");
             forward(w, "two");
-            w.counts.turns += 1;
+            w.env.counts.turns += 1;
             forward(w, "one");
         }),
         refused("busy", "a member forwards a command twice in a turn", |w| {
@@ -78,16 +78,26 @@ fn commands() -> Vec<WorldExample> {
         }),
         valid("the log has a command of a follower twice", |w| {
             let (leader, other) = w.pair();
-            let (term, member) = (w.checker.statuses[leader].term, w.ids[other]);
+            let (term, member) = (w.checks.statuses[leader].term, w.machines[other].id);
             for _ in 0..2 {
-                w.check_proposal(term, RequestId { member, epoch: 9, counter: 1 });
+                w.checks.check_proposal(
+                    &mut w.env,
+                    &w.machines,
+                    term,
+                    RequestId { member, epoch: 9, counter: 1 },
+                );
             }
         }),
         refused("busy", "the log has a command of the leader twice", |w| {
             let (leader, _) = w.pair();
-            let (term, member) = (w.checker.statuses[leader].term, w.ids[leader]);
+            let (term, member) = (w.checks.statuses[leader].term, w.machines[leader].id);
             for _ in 0..2 {
-                w.check_proposal(term, RequestId { member, epoch: 9, counter: 1 });
+                w.checks.check_proposal(
+                    &mut w.env,
+                    &w.machines,
+                    term,
+                    RequestId { member, epoch: 9, counter: 1 },
+                );
             }
         }),
     ]
@@ -96,13 +106,14 @@ fn commands() -> Vec<WorldExample> {
 /// The first member responds to a put of this size, which it received with or without space.
 fn put(w: &mut World, bytes: usize, had_space: bool, result: Result<Response, Status>) {
     let value = Bytes::from(vec![0; bytes]);
-    w.history.ops[0].request =
+    w.env.history.ops[0].request =
         Request::Put(PutRequest { key: Bytes::from_static(b"a"), value, ..PutRequest::default() });
     if !had_space {
-        w.plan.members[0].quota_bytes = Some(0);
-        w.note_beyond_quota(0, vec![0]);
+        w.env.plan.members[0].quota_bytes = Some(0);
+        w.checks.runs[0].quota.turn_puts = vec![0];
+        w.checks.note_beyond_quota(&w.env, &w.machines, 0);
     }
-    w.check_limits(0, 0, &result);
+    w.checks.check_limits(&mut w.env, 0, 0, &result);
 }
 
 const TOO_LARGE: usize = 100 << 20;
@@ -122,21 +133,21 @@ fn limits() -> Vec<WorldExample> {
 
 /// The plan has automatic compactions by revision: the last five are kept.
 fn compact(w: &mut World, m: usize, age: i64) {
-    w.plan.settings.auto_compaction = Some(AutoCompaction::Revision { retention: 5, every_ns: SECOND });
+    w.env.plan.settings.auto_compaction = Some(AutoCompaction::Revision { retention: 5, every_ns: SECOND });
     let revision = w.machines[m].process.as_ref().expect("it is running").node.state().kv.revision();
-    w.on_auto_compaction(m, revision - age, 1);
+    w.checks.on_auto_compaction(&mut w.env, &w.machines, m, revision - age, 1);
 }
 
 /// The plan has periodic compactions. The leader compacts at the last revision, which it has had for ever by its own
 /// clock. `reached`: the revision that the cluster really had then.
 fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
-    w.plan.settings.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
+    w.env.plan.settings.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
     let (m, _) = w.pair();
-    let process = w.machines[m].process.as_mut().expect("it is running");
+    let process = w.machines[m].process.as_ref().expect("it is running");
     let revision = process.node.state().kv.revision();
-    process.revisions = vec![(i64::MIN, revision)];
-    w.machines.iter_mut().for_each(|machine| machine.revision_history = vec![(1, reached(revision))]);
-    w.on_auto_compaction(m, revision, 1);
+    w.checks.runs[m].revisions = vec![(i64::MIN, revision)];
+    w.checks.members.iter_mut().for_each(|member| member.revision_history = vec![(1, reached(revision))]);
+    w.checks.on_auto_compaction(&mut w.env, &w.machines, m, revision, 1);
 }
 
 fn compactions() -> Vec<WorldExample> {
@@ -148,7 +159,7 @@ fn compactions() -> Vec<WorldExample> {
         refused("auto_compaction", "a follower compacts", |w| compact(w, w.pair().1, 5)),
         valid("a leader that lost its leadership in this turn compacts", |w| {
             let (m, _) = w.pair();
-            (w.checker.statuses[m].leads, w.checker.statuses[m].led) = (false, true);
+            (w.checks.statuses[m].leads, w.checks.statuses[m].led) = (false, true);
             compact(w, m, 5);
         }),
         valid("a leader compacts a revision that is old enough", |w| compact_after(w, 1000, |last| last)),
@@ -163,7 +174,7 @@ fn compactions() -> Vec<WorldExample> {
 
 /// A message with or without an event.
 fn message(w: &World, has_event: bool) -> WatchResponse {
-    let applied_log = AppliedLog::of(&w.history);
+    let applied_log = AppliedLog::of(&w.env.history);
     let kv = applied_log.model.store.changes(2)[0].kv.clone();
     let event = Event { kind: EventKind::Put, kv, prev_kv: None };
     WatchResponse {
@@ -181,39 +192,47 @@ fn message(w: &World, has_event: bool) -> WatchResponse {
 
 /// Opens a stream on the first member.
 fn open(w: &mut World) -> StreamId {
-    w.slots[0].open = None;
-    w.open_stream(0, 0, (w.own_credentials(), StreamOp::Progress), true);
-    StreamId(w.history.streams.len() as u64 - 1)
+    w.clients.slots[0].open = None;
+    let credentials = w.clients.own_credentials();
+    w.clients.open_stream(&mut w.env, &mut w.machines, 0, 0, (credentials, StreamOp::Progress), true);
+    StreamId(w.env.history.streams.len() as u64 - 1)
+}
+
+fn deliver(w: &mut World, m: usize, stream: StreamId) {
+    let message = message(w, true);
+    w.clients.on_deliver(&mut w.env, &w.machines, m, stream, message, 1);
 }
 
 fn streams() -> Vec<WorldExample> {
     vec![
         valid("a member sends a message on a stream", |w| {
             let stream = open(w);
-            w.on_deliver(0, stream, message(w, true), 1);
+            deliver(w, 0, stream);
         }),
         refused("watch", "a member sends a message on a stream of another one", |w| {
             let stream = open(w);
-            w.on_deliver(1, stream, message(w, true), 1);
+            deliver(w, 1, stream);
         }),
         refused("watch", "a member sends a message on a stream that does not exist", |w| {
-            w.on_deliver(0, StreamId(99), message(w, true), 1);
+            deliver(w, 0, StreamId(99));
         }),
         refused("memory", "a member sends an event without credit", |w| {
-            w.slots[0].credit_bytes = 0;
-            w.check_credit(0, &message(w, true));
+            w.clients.slots[0].credit_bytes = 0;
+            let message = message(w, true);
+            w.clients.check_credit(&mut w.env, 0, &message);
         }),
         valid("a member sends a message without an event and without credit", |w| {
-            w.slots[0].credit_bytes = 0;
-            w.check_credit(0, &message(w, false));
+            w.clients.slots[0].credit_bytes = 0;
+            let message = message(w, false);
+            w.clients.check_credit(&mut w.env, 0, &message);
         }),
     ]
 }
 
 /// The disk of a member has not responded for so many ticks.
 fn stall(w: &mut World, m: usize, ticks: u64) {
-    w.machines[m].process.as_mut().expect("it is running").append_ticks = Some(ticks);
-    w.check_stalled_leader(m);
+    w.checks.runs[m].append_ticks = Some(ticks);
+    w.checks.check_stalled_leader(&mut w.env, &w.machines, m);
 }
 
 /// The first member reports the revisions that it recorded, which differ from the true ones by this.
@@ -223,8 +242,8 @@ fn report_past(w: &mut World, difference: i64, ahead_ms: i64) {
     journal.recorded.iter_mut().for_each(|(_, revision)| *revision += difference);
     // The times in question are random.
     for _ in 0..20 {
-        w.now_ns += 1;
-        w.check_past(0);
+        w.env.clock.now_ns += 1;
+        check_past(&mut w.env, &w.machines, 0);
     }
 }
 

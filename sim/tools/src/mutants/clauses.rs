@@ -25,7 +25,7 @@ const NOTICED_SHARE_MIN: f64 = 0.9;
 const TIME_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// Sources of the checks. Other files in these folders do not check anything: they search, generate or print.
-const FILES: [&str; 29] = [
+const FILES: [&str; 32] = [
     "sim/src/blackbox/response.rs",
     "sim/src/blackbox/facts.rs",
     "sim/src/blackbox/constraints.rs",
@@ -40,20 +40,23 @@ const FILES: [&str; 29] = [
     "sim/src/check/order.rs",
     "sim/src/check/tokens.rs",
     "sim/src/check/watch.rs",
+    "sim/src/world/checks.rs",
+    "sim/src/world/checks/compactions.rs",
+    "sim/src/world/checks/damage.rs",
+    "sim/src/world/checks/liveness.rs",
+    "sim/src/world/checks/load.rs",
+    "sim/src/world/checks/member_log.rs",
+    "sim/src/world/checks/members.rs",
+    "sim/src/world/checks/past.rs",
+    "sim/src/world/checks/quorum.rs",
+    "sim/src/world/checks/quotas.rs",
+    "sim/src/world/checks/raft.rs",
+    "sim/src/world/checks/releases.rs",
+    "sim/src/world/checks/stalls.rs",
+    "sim/src/world/clients/streams.rs",
+    "sim/src/world/crashes.rs",
     "sim/src/world/recovery.rs",
-    "sim/src/world/compactions.rs",
-    "sim/src/world/limits.rs",
-    "sim/src/world/load.rs",
-    "sim/src/world/members.rs",
-    "sim/src/world/past.rs",
-    "sim/src/world/quorum.rs",
-    "sim/src/world/quotas.rs",
-    "sim/src/world/invariant_checker.rs",
     "sim/src/world/releases.rs",
-    "sim/src/world/stalls.rs",
-    "sim/src/world/streams.rs",
-    "sim/src/world/member_log.rs",
-    "sim/src/world/wipes.rs",
     "sim/src/replay.rs",
 ];
 

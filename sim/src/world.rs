@@ -1,0 +1,233 @@
+//! The simulated world around the members of a cluster: virtual time, disks, a network, clients, and faults.
+//!
+//! One queue contains all events, ordered by time and then by the order of their creation. Nothing else determines
+//! what happens next; `recorded_plan` has the rules that make a run repeatable from its actions.
+//!
+//! Each part of the world owns its data in one folder, and its methods take what they need from the others. `World`
+//! passes events and results between the parts. The checks can read the machines, but never change them.
+//!
+//! A run has four phases: requests and faults; recovery, in which faults stop, leases expire and watches catch up; a
+//! power loss of all members; and final reads of all data on every member.
+
+pub(crate) mod boot;
+mod checks;
+mod clients;
+mod crashes;
+mod disk_queues;
+mod environment;
+mod event;
+pub mod examples;
+mod faults;
+mod machines;
+mod messages;
+mod network;
+pub mod recorded_plan;
+mod recovery;
+mod releases;
+mod requests;
+mod script;
+mod turn;
+mod wipes;
+
+use holdfast_scenarios::{FlushFault, Occurrence};
+
+use crate::check::Violation;
+use crate::history::{History, Moment};
+use crate::marks::Marks;
+use crate::plan::{MemberMachine, Plan};
+use crate::record::Record;
+use crate::script::{Script, Stage};
+use crate::trace::Trace;
+use checks::Checks;
+use clients::Clients;
+use clients::greedy::schedule_greed;
+pub use environment::counts::Counts;
+use environment::{Environment, Phase};
+use event::Event;
+use faults::planted::plant_in_plan;
+use faults::{Faults, schedule_faults};
+use machines::Machines;
+use network::Network;
+use recorded_plan::PerformedActions;
+use recovery::Ending;
+use script::Named;
+
+/// A run in progress.
+pub struct World {
+    /// The plan, the clock, random numbers, and the trace. Every other part needs them.
+    env: Environment,
+    machines: Machines,
+    network: Network,
+    clients: Clients,
+    faults: Faults,
+    script: Script<Named>,
+    checks: Checks,
+    ending: Ending,
+    /// The plan before planted faults, steps and phases changed it.
+    original_plan: Box<Plan>,
+}
+
+/// The results of a run.
+pub struct RunOutput {
+    pub history: History,
+    pub failed: Option<Violation>,
+    pub trace: Trace,
+    pub record: Option<Box<Record>>,
+    pub marks: Marks,
+    pub counts: Counts,
+    /// The original plan.
+    pub plan: Box<Plan>,
+    pub performed: PerformedActions,
+    /// The faults of each member's disk.
+    pub flush_faults: Vec<Vec<(Occurrence, FlushFault)>>,
+    /// For each member, the number of points in the fault phase at which it could have crashed.
+    pub crash_points: Vec<u64>,
+}
+
+impl World {
+    pub fn new(mut plan: Plan, keeps_lines: bool) -> World {
+        let original_plan = Box::new(plan.clone());
+        plant_in_plan(&mut plan);
+        let mut world = World {
+            machines: Machines::new(&plan),
+            network: Network::new(plan.seed, &plan.network, plan.members_max()),
+            clients: Clients::new(&plan),
+            faults: Faults::new(&plan),
+            script: Script::new(plan.script.clone()),
+            checks: Checks::new(&plan),
+            ending: Ending::default(),
+            original_plan,
+            env: Environment::new(plan, keeps_lines),
+        };
+        world.add_known_machines();
+        world
+    }
+
+    /// Turns on the record.
+    pub fn with_record(mut self) -> World {
+        self.env.record = Some(Box::new(Record::new(self.machines.ids())));
+        self
+    }
+
+    /// The plan of the run, including planted faults.
+    pub fn plan(&self) -> &Plan {
+        &self.env.plan
+    }
+
+    /// Runs to the end, or to the first broken guarantee that the world itself detects.
+    pub fn run(mut self) -> RunOutput {
+        self.process_events();
+        self.into_outcome()
+    }
+
+    /// Runs without returning the results, for callers that need them even after a panic.
+    pub fn process_events(&mut self) {
+        self.schedule_first_events();
+        self.process_events_until(|_| false);
+        self.close();
+    }
+
+    fn schedule_first_events(&mut self) {
+        for member in 0..self.env.plan.members.len() as u32 {
+            self.env.clock.schedule_at(0, Event::Start { member });
+        }
+        self.clients.schedule_clients(&mut self.env);
+        schedule_faults(&mut self.env);
+        schedule_greed(&mut self.env);
+        self.env.clock.schedule_at(self.env.plan.duration.fault_phase_ns, Event::Recovery);
+        if !self.script.is_done() {
+            self.prepare_next_step();
+        }
+    }
+
+    /// Runs until a condition is met, the run is over, or a guarantee is broken.
+    fn process_events_until(&mut self, is_reached: impl Fn(&World) -> bool) {
+        while self.env.failed.is_none() && self.env.phase != Phase::Over && !is_reached(self) {
+            // 1. The time advances to the next event.
+            let Some(event) = self.env.clock.advance() else { break };
+            self.env.counts.events += 1;
+            // 2. The part that it concerns handles it.
+            self.on_event(event);
+            self.env.clock.queue.count_handled(self.env.clock.now_ns, event);
+            // 3. The script continues if the event has met its condition.
+            if self.script.waits_for_condition() {
+                self.check_condition();
+            }
+        }
+    }
+
+    fn close(&mut self) {
+        self.env.history.end = self.env.moment();
+        if self.env.history.recovery_since.at_ns == 0 {
+            // The run ended in the fault phase, because the only directory was refused.
+            self.env.history.recovery_since = self.env.history.end;
+        }
+        if self.env.failed.is_none() && self.env.phase == Phase::Over && !self.env.expects_divergence() {
+            self.check_end();
+        }
+    }
+
+    /// The results of the run. They are also available after a failure.
+    pub fn into_outcome(mut self) -> RunOutput {
+        if self.env.history.end == Moment::default() {
+            self.env.history.end = self.env.moment();
+        }
+        let counts = &mut self.env.counts;
+        counts.virtual_ns = self.env.clock.now_ns;
+        counts.faults = counts.crashes + counts.pauses + counts.flips + counts.partitions + counts.clogs;
+        for machine in self.machines.iter() {
+            let disk = machine.disk.counts;
+            counts.faults += disk.syncs_failed + disk.stalls + disk.refused_for_space;
+        }
+        self.env.performed.known_members = self.known_members();
+        if let Some(record) = &mut self.env.record {
+            // Members that were added during the run are missing in the record so far.
+            record.members = self.machines.ids();
+        }
+        self.env.history.ids = self.machines.ids();
+        let flush_faults =
+            self.machines.iter_mut().map(|machine| std::mem::take(&mut machine.disk.flush_faults)).collect();
+        let mut crash_points: Vec<u64> =
+            self.machines.iter().map(|machine| machine.crash_point_count).collect();
+        crash_points.resize(self.env.plan.members_max(), 0);
+        let Environment { history, failed, trace, record, marks, counts, performed, .. } = self.env;
+        RunOutput {
+            plan: self.original_plan,
+            history,
+            failed,
+            trace,
+            record,
+            marks,
+            counts,
+            performed,
+            flush_faults,
+            crash_points,
+        }
+    }
+
+    /// Adds the machines of members that are known from the beginning of the run.
+    fn add_known_machines(&mut self) {
+        for MemberMachine { id, takes_address_of } in
+            std::mem::take(&mut self.env.plan.membership.known_members)
+        {
+            let m = self
+                .machines
+                .add_machine(&self.env, id)
+                .expect("the plan has machines for all of these members");
+            if let Some(former) = takes_address_of {
+                self.clients.admin.set_successor(former, m);
+            }
+        }
+    }
+
+    /// The members that were added during the run, with their machines.
+    fn known_members(&self) -> Vec<MemberMachine> {
+        let joining_members = self.env.plan.members.len()..self.machines.len();
+        joining_members
+            .map(|m| MemberMachine {
+                id: self.machines[m].id,
+                takes_address_of: self.clients.admin.successor_of(m),
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,74 @@
+//! Checks that members notice damaged checkpoints and lost disks.
+
+use holdfast_core::base::LogIndex;
+use holdfast_core::checkpoint::files::checkpoint_file;
+
+use super::Checks;
+use super::members::is_quorum;
+use crate::history::LogEntry;
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+
+impl Checks {
+    /// Checks at the end of the recovery phase that members have replaced their damaged checkpoints. An older one can only
+    /// be replaced after a further entry.
+    pub fn check_repaired(&self, env: &mut Environment, machines: &Machines) {
+        for m in self.healthy(machines).collect::<Vec<_>>() {
+            let newest =
+                machines[m].process.as_ref().and_then(|process| process.storage.checkpoints.indexes().last());
+            let has_later_entry = newest.is_some_and(|newest| newest.0 < self.statuses[m].applied);
+            if let Some(kept) =
+                machines.damaged_checkpoints(m).pop().filter(|last| has_later_entry || Some(*last) == newest)
+            {
+                env.fail(
+                    "scrub",
+                    format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept)),
+                );
+            }
+        }
+    }
+
+    /// Whether the cluster survives the loss of this disk: the voters that still have their disks must be a quorum.
+    /// This must hold for the current membership, for older ones to which a member may fall back if it loses unflushed
+    /// data, and for the one after a promotion that is in progress.
+    pub fn may_be_wiped(&self, env: &Environment, machines: &Machines, m: usize) -> bool {
+        let has_disk = |other: usize| {
+            let machine = &machines[other];
+            other != m && !machine.is_off && !machine.directory.is_wiped
+        };
+        let known = |other: usize| self.logs[other].durable_hard().commit.0;
+        let others = (0..machines.len()).filter(|other| has_disk(*other));
+        let members = others.filter(|other| self.configs.member_table().get(machines[*other].id).is_some());
+        let floor = members.map(known).min().unwrap_or(0);
+        let newest = env.history.log.len() as u64;
+        let mut configs = self.configs.voters_within(floor.min(newest), newest);
+        let has_disk_in_use = machines[m].run_count > 0 && self.healthy(machines).any(|healthy| healthy == m);
+        let member_table = self.configs.member_table();
+        let promoted: Vec<usize> =
+            member_table.list().iter().filter_map(|member| machines.number_of(member.id)).collect();
+        has_disk_in_use && configs.all(|voters| is_quorum(voters, has_disk)) && is_quorum(&promoted, has_disk)
+    }
+
+    /// Checks that a member stopped after a message showed that it lost entries.
+    pub fn check_wiped_member(&self, env: &mut Environment, machines: &Machines, m: usize) {
+        let Some(process) = &machines[m].process else { return };
+        if process.inbox.inputs.is_empty() && self.runs[m].required_index > process.node.gauges().last_index {
+            return env.fail("wiped", format!("m{m} lost its disk and continues, although a message showed which entries it had acknowledged"));
+        }
+        let epoch = process.node.epoch();
+        let status = self.statuses[m];
+        let applied = &env.history.log[status.applied_before as usize..status.applied as usize];
+        let is_of_later_run =
+            |entry: &LogEntry| entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch);
+        if applied.iter().any(is_of_later_run) {
+            env.fail("wiped", format!("m{m} lost its disk and continues, although it received an entry of a later run of its own"));
+        }
+    }
+}
+
+/// Checks that a scrub has found all damage.
+pub fn check_scrub(env: &mut Environment, machines: &Machines, m: usize, found: &[LogIndex]) {
+    if let Some(missed) = machines.damaged_checkpoints(m).into_iter().find(|index| !found.contains(index)) {
+        env.fail("scrub", format!("m{m} does not find the damage in {}", checkpoint_file(missed)));
+    }
+}

@@ -1,0 +1,71 @@
+//! Checks that a member refuses each forged message, and no valid one.
+
+use holdfast_core::base::MemberId;
+use holdfast_core::boundary::Input;
+use holdfast_core::peer::PeerMessage;
+
+use super::Checks;
+use crate::marks::Mark;
+use crate::plan::PlantedFault;
+use crate::world::environment::Environment;
+use crate::world::faults::forgeries::FORGED;
+use crate::world::machines::Machines;
+
+/// Forged messages that a member received in the current turn, and how many it refused.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Forged {
+    received: u64,
+    refused: u64,
+}
+
+impl Forged {
+    /// Whether the member has to refuse more messages in this turn.
+    pub fn has_unrefused(&self) -> bool {
+        self.refused < self.received
+    }
+}
+
+impl Checks {
+    /// Counts the forged messages among the inputs that a member must refuse: those whose sender, like the receiver,
+    /// has not been removed.
+    pub fn count_forged(&mut self, env: &Environment, machines: &Machines, m: usize, inputs: &[Input]) {
+        self.runs[m].forged = Forged::default();
+        if env.plan.network.hostile == 0.0 || env.plan.planted == Some(PlantedFault::UncountedForgery) {
+            return;
+        }
+        let process = machines[m].process.as_ref().expect("it is running");
+        let members = &process.node.state().members;
+        let must_be_refused = |input: &&Input| match input {
+            Input::Peer { from, message: PeerMessage::Raft(message) } => {
+                message.priority == FORGED
+                    && !members.is_removed(*from)
+                    && !members.is_removed(machines[m].id)
+            }
+            _ => false,
+        };
+        self.runs[m].forged.received = inputs.iter().filter(must_be_refused).count() as u64;
+    }
+
+    pub fn on_refused(&mut self, env: &mut Environment, m: usize, what: String) {
+        self.runs[m].forged.refused += 1;
+        env.marks.hit(Mark::InvalidMessageRefused);
+        if self.runs[m].forged.refused > self.runs[m].forged.received {
+            env.fail("peer", format!("m{m} refuses a valid message: {what}"));
+        }
+    }
+
+    /// Checks after a turn that the member refused all forged messages.
+    pub fn check_forged(&self, env: &mut Environment, m: usize) {
+        let Forged { received, refused } = self.runs[m].forged;
+        if self.runs[m].forged.has_unrefused() {
+            env.fail("peer", format!("m{m} received {received} forged messages and refused {refused}"));
+        }
+    }
+
+    /// Whether a member reports a message that was meant for another one.
+    pub fn is_misdirected(&mut self, m: usize, from: MemberId) -> bool {
+        let senders = &mut self.runs[m].misdirected_from;
+        let index = senders.iter().position(|stray| *stray == from);
+        index.map(|index| senders.remove(index)).is_some()
+    }
+}

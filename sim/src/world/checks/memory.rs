@@ -1,0 +1,110 @@
+//! Checks a member's budget for the memory of responses, and the refusals that follow from it.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::base::{KeyValue, WaiterId};
+use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
+use holdfast_core::request::{Request, Response, ResponseOp};
+use holdfast_core::status::Status;
+
+use super::Checks;
+use crate::check::matching::goes_through_log;
+use crate::marks::Mark;
+use crate::plan::SECOND;
+use crate::world::environment::{Environment, op_of};
+use crate::world::machines::Machines;
+
+/// A member lets a request wait for memory for longer than this, even if its clock is fast.
+const PATIENCE_NS_MIN: u64 = 2 * SECOND;
+
+/// A larger response counts against any budget.
+const SMALL_BYTES_MAX: u64 = 16 << 10;
+
+/// The bytes of keys and values in the large responses that a process is sending.
+#[derive(Debug, Default)]
+pub struct Sending(BTreeMap<WaiterId, u64>);
+
+impl Checks {
+    /// Checks that a request is refused for lack of memory only after it has waited, unless it is a txn,
+    /// whose ranges may together exceed any budget.
+    pub fn check_memory(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        m: usize,
+        waiter: WaiterId,
+        result: &Result<Response, Status>,
+    ) {
+        let has_budget = env.plan.member(m).client_memory_bytes.is_some();
+        if let Ok(response) = result {
+            return self.check_response_memory(env, machines, m, waiter, listed_bytes(response).iter().sum());
+        }
+        let op = &env.history.ops[op_of(waiter)];
+        let refusal = if goes_through_log(&op.request) { WRITE_WITHOUT_MEMORY } else { READ_WITHOUT_MEMORY };
+        let has_waited =
+            matches!(op.request, Request::Txn(_)) || env.clock.now_ns - op.call.at_ns >= PATIENCE_NS_MIN;
+        if *result == Err(refusal) && may_wait_for_memory(&op.request) && !(has_budget && has_waited) {
+            env.fail("refusal", format!("m{m} claims to have no memory for {:?}", op.request));
+        }
+    }
+
+    /// Checks that a large response counts against the budget, and that all except for the largest one fit into it.
+    fn check_response_memory(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        m: usize,
+        waiter: WaiterId,
+        bytes: u64,
+    ) {
+        let Some(budget_bytes) = env.plan.member(m).client_memory_bytes else { return };
+        let Some(process) = &machines[m].process else { return };
+        env.marks.hit_if(Mark::ReadWaitedForMemory, process.node.response_memory().waiting_count > 0);
+        if !process.node.holds_response(waiter) {
+            if bytes > SMALL_BYTES_MAX {
+                env.fail(
+                    "memory",
+                    format!("m{m} does not count a response of {bytes} bytes against its budget"),
+                );
+            }
+            return;
+        }
+        let Sending(sending) = &mut self.runs[m].sending;
+        sending.retain(|waiter, _| process.node.holds_response(*waiter));
+        sending.insert(waiter, bytes);
+        let held_bytes = sending.values().sum::<u64>() - sending.values().max().unwrap_or(&0);
+        if held_bytes > budget_bytes {
+            env.fail(
+                "memory",
+                format!("m{m} holds responses of {held_bytes} bytes, more than {budget_bytes}"),
+            );
+        }
+    }
+}
+
+/// Whether the size of the response depends on the data.
+pub fn may_wait_for_memory(request: &Request) -> bool {
+    use Request::{DeleteRange, LeaseLeases, LeaseTimeToLive, Range, Txn};
+    matches!(request, Range(_) | Txn(_) | DeleteRange(_) | LeaseLeases | LeaseTimeToLive { keys: true, .. })
+}
+
+/// The length of each key with its value that a response lists.
+pub fn listed_bytes(response: &Response) -> Vec<u64> {
+    let bytes = |kv: &KeyValue| (kv.key.len() + kv.value.len()) as u64;
+    let mut open: Vec<&ResponseOp> = match response {
+        Response::Range(range) => return range.kvs.iter().map(bytes).collect(),
+        Response::DeleteRange(delete) => return delete.prev_kvs.iter().map(bytes).collect(),
+        Response::Txn(txn) => txn.responses.iter().collect(),
+        _ => Vec::new(),
+    };
+    let mut lengths = Vec::new();
+    while let Some(op) = open.pop() {
+        match op {
+            ResponseOp::Range(range) => lengths.extend(range.kvs.iter().map(bytes)),
+            ResponseOp::DeleteRange(delete) => lengths.extend(delete.prev_kvs.iter().map(bytes)),
+            ResponseOp::Txn(txn) => open.extend(&txn.responses),
+            ResponseOp::Put(_) => {}
+        }
+    }
+    lengths
+}

@@ -1,0 +1,140 @@
+//! Checks `--quota-backend-bytes` and `--max-request-bytes`.
+//!
+//! No other check detects a write that a member wrongly accepted, since all members apply it alike. Each member has its
+//! own quota, and raises an alarm when its data reaches it, even if another member received the write.
+
+use std::collections::BTreeSet;
+
+use holdfast_core::base::MemberId;
+use holdfast_core::boundary::Input;
+use holdfast_core::request::{Alarm, Credentials, Request, Response};
+use holdfast_core::status::Status;
+
+use super::Checks;
+use crate::oracle::model::ModelCommand;
+use crate::world::boot::REQUEST_BYTES_MAX;
+use crate::world::environment::{Environment, op_of};
+use crate::world::machines::Machines;
+
+/// A request counts against a quota with at most this many times its size.
+const COST_PER_BYTE_MAX: u64 = 3;
+
+/// What a process has done with its quota.
+#[derive(Debug, Default)]
+pub struct QuotaUse {
+    /// The puts of the current turn, if the member had no space before it.
+    pub turn_puts: Vec<u64>,
+    /// Puts that arrived while it had no space, by the number of the request.
+    beyond: BTreeSet<u64>,
+    /// The revision of its state after the last turn.
+    revision: i64,
+    /// The records that compactions had removed after the last turn.
+    removed_count: u64,
+    /// Since when the data has exceeded the quota without an alarm.
+    pub alarm_due_since: Option<u64>,
+}
+
+impl Checks {
+    /// Records the puts among the inputs of this turn, if the member has no space. Requests with a token are left out,
+    /// since checking the token may take more turns.
+    pub fn note_puts(&mut self, env: &Environment, machines: &Machines, m: usize, inputs: &[Input]) {
+        if !has_no_space(env, machines, m) {
+            return;
+        }
+        let put = |input: &Input| match input {
+            Input::Client { waiter, request: Request::Put(_), credentials }
+                if !matches!(credentials, Credentials::Token(_)) =>
+            {
+                Some(op_of(*waiter) as u64)
+            }
+            _ => None,
+        };
+        self.runs[m].quota.turn_puts = inputs.iter().filter_map(put).collect();
+    }
+
+    /// The puts of this turn must be refused if the member still has no space.
+    pub fn note_beyond_quota(&mut self, env: &Environment, machines: &Machines, m: usize) {
+        let puts = std::mem::take(&mut self.runs[m].quota.turn_puts);
+        if has_no_space(env, machines, m) {
+            self.runs[m].quota.beyond.extend(puts);
+        }
+    }
+
+    /// Checks the response to a put that the member may have had to refuse.
+    pub fn check_limits(
+        &mut self,
+        env: &mut Environment,
+        m: usize,
+        op: usize,
+        result: &Result<Response, Status>,
+    ) {
+        let Request::Put(put) = &env.history.ops[op].request else { return };
+        let bytes = put.key.len() + put.value.len();
+        let had_space = !self.runs[m].quota.beyond.remove(&(op as u64));
+        if result.is_ok() && (!had_space || bytes > REQUEST_BYTES_MAX) {
+            // Text only: both are wrong.
+            let why = if had_space { "which is too large" } else { "although it has no space" };
+            env.fail("refusal", format!("m{m} accepts a put of {bytes} bytes, {why}"));
+        }
+    }
+
+    /// Records after a turn whether the member has to raise its alarm: the only entry of the turn was a put that took
+    /// effect, and the data has reached the quota with it. `applied`: the index before the turn.
+    pub fn observe_quota(&mut self, env: &Environment, machines: &Machines, m: usize, applied: u64) {
+        let Some(quota) = env.plan.member(m).quota_bytes else { return };
+        let Some(process) = &machines[m].process else { return };
+        let state = process.node.state();
+        let quota_use = &mut self.runs[m].quota;
+        let revision = state.kv.revision();
+        let has_grown = std::mem::replace(&mut quota_use.revision, revision) < revision;
+        if state.kv.bytes() < quota || state.alarms.contains(&(machines[m].id, Alarm::NoSpace)) {
+            quota_use.alarm_due_since = None;
+        } else if has_grown && applied + 1 == state.applied.0 && !process.node.is_replaying() {
+            let entry = env.history.log.get(applied as usize);
+            if entry.is_some_and(|entry| matches!(entry.command, ModelCommand::Request(Request::Put(_)))) {
+                quota_use.alarm_due_since.get_or_insert(env.clock.now_ns);
+            }
+        }
+    }
+
+    /// Checks at the end of the recovery phase that all alarms from the fault phase were raised.
+    pub fn check_alarms(&self, env: &mut Environment, machines: &Machines) {
+        let recovery_ns = env.history.recovery_since.at_ns;
+        let is_late = |m: &usize| {
+            let since_ns = self.runs[*m].quota.alarm_due_since;
+            machines[*m].process.is_some() && since_ns.is_some_and(|since_ns| since_ns < recovery_ns)
+        };
+        let late = self.healthy(machines).find(is_late);
+        if let Some(m) = late {
+            env.fail("no_progress", format!("m{m} has reached its quota, but does not raise the alarm"));
+        }
+    }
+
+    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn may
+    /// have removed records since.
+    pub fn note_fullness(&mut self, env: &Environment, machines: &Machines, m: usize) {
+        let Some(quota) = env.plan.member(m).quota_bytes else { return };
+        let process = machines[m].process.as_ref().expect("it has just taken a turn");
+        let removed_count = process.node.state().kv.compacted_records();
+        let removed_now = removed_count
+            .saturating_sub(std::mem::replace(&mut self.runs[m].quota.removed_count, removed_count));
+        let cost_max = COST_PER_BYTE_MAX * self.load.request_bytes_max;
+        let member = &mut self.members[m];
+        member.may_have_been_full |= member.state_bytes_max + (1 + removed_now) * cost_max >= quota;
+    }
+
+    /// Checks a newly committed NOSPACE alarm.
+    pub fn check_space_alarm(&self, env: &mut Environment, machines: &Machines, member: MemberId) {
+        if !machines.number_of(member).is_some_and(|m| self.members[m].may_have_been_full) {
+            env.fail("refusal", format!("member {member:x} raises NOSPACE, but was never close to a quota"));
+        }
+    }
+}
+
+/// A member that still repeats the log of earlier runs does not enforce its quota, because it has not repeated their
+/// compactions yet.
+fn has_no_space(env: &Environment, machines: &Machines, m: usize) -> bool {
+    let Some(quota) = env.plan.member(m).quota_bytes else { return false };
+    let node = machines[m].process.as_ref().map(|process| &process.node);
+    node.is_some_and(|node| !node.is_replaying() && node.state().kv.bytes() >= quota)
+}

@@ -1,0 +1,65 @@
+//! Checks that a member refuses requests only for a reason. The history alone would allow refusals at any time.
+
+use holdfast_core::node::DISK_STALLED;
+use holdfast_core::request::{Request, Response};
+use holdfast_core::status::Status;
+
+use super::Checks;
+use super::load::request_bytes;
+use super::memory::may_wait_for_memory;
+use crate::check::matching::goes_through_log;
+use crate::check::members::is_about_members;
+use crate::world::boot::REQUEST_BYTES_MAX;
+use crate::world::environment::Environment;
+
+/// What a command may have in addition to `request_bytes`: a user, compares, and the keys of ranges.
+const COMMAND_BYTES_MAX: u64 = 16 << 10;
+
+impl Checks {
+    pub fn check_reason(
+        &self,
+        env: &mut Environment,
+        m: usize,
+        op: usize,
+        result: &Result<Response, Status>,
+    ) {
+        let request = &env.history.ops[op].request;
+        let has_reason = match result {
+            Err(Status::DiskStalled) => self.is_stalled(env, m),
+            Ok(Response::Status(status)) if status.errors.iter().any(|error| error == DISK_STALLED) => {
+                self.is_stalled(env, m)
+            }
+            Err(Status::RequestTooLarge) => {
+                request_bytes(request) + COMMAND_BYTES_MAX > REQUEST_BYTES_MAX as u64
+            }
+            Err(Status::NoSpace) => self.members.iter().any(|member| member.may_have_been_full),
+            Err(Status::TooManyRequests) => self.may_be_overloaded(env, m, request),
+            _ => true,
+        };
+        if !has_reason {
+            let what = format!(
+                "m{m} answers {} with {result:?} without a reason",
+                crate::describe::request(request)
+            );
+            env.fail("refusal", what);
+        }
+    }
+
+    /// Whether the disk of a member had not responded for an election timeout at some moment of its last turn.
+    fn is_stalled(&self, env: &Environment, m: usize) -> bool {
+        let run = &self.runs[m];
+        let ticks = run.last_turn.stalled_ticks.max(run.append_ticks.unwrap_or(0));
+        ticks >= env.plan.settings.election_ticks.into()
+    }
+
+    fn may_be_overloaded(&self, env: &Environment, m: usize, request: &Request) -> bool {
+        // `check_memory` checks the refusals of reads. A membership change is also refused while another one is open.
+        if (may_wait_for_memory(request) && !goes_through_log(request)) || is_about_members(request) {
+            return true;
+        }
+        let status = self.statuses[m];
+        let limits = &env.plan.member(m).limits;
+        status.committed - status.applied_before > limits.proposals_max as u64
+            || self.load.requested_bytes >= limits.proposals_bytes_max / 2
+    }
+}

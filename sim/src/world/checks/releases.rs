@@ -1,0 +1,67 @@
+//! Checks that the state version rises only when every member supports it, and that it does then.
+
+use holdfast_core::command::Command;
+use holdfast_core::state::STATE_VERSION;
+
+use super::Checks;
+use crate::marks::Mark;
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+
+impl Checks {
+    pub fn observe_release(&mut self, env: &mut Environment, m: usize) {
+        let version = env.plan.member(m).state_version;
+        let newest = &mut self.members[m].supported_version_max;
+        env.marks.hit_if(Mark::MemberDowngraded, version < *newest);
+        *newest = version.max(*newest);
+    }
+
+    /// Checks an entry that raises the state version: every member must have run a program that supports it.
+    pub fn check_raised(&self, env: &mut Environment, machines: &Machines, m: usize, index: u64) {
+        let Some(record) = self.logs[m].at(index) else { return };
+        let Some(version) = Command::state_version_of(&record.data) else { return };
+        let status = self.statuses[m];
+        // An entry of another leader is either old or was checked there.
+        if !status.leads || record.term != status.term {
+            return;
+        }
+        // The leader proposed the entry between these two indexes, as it may have waited for the disk. It could not
+        // wait for members that it had not learned about yet, or that it knew to be removed.
+        let applied = machines[m].process.as_ref().expect("it is running").node.gauges().applied;
+        let configs = &self.configs;
+        let current = configs.members_at(applied);
+        let mut members = configs.members_at(status.applied_when_written).into_iter();
+        let lagging = members.find(|id| {
+            current.contains(id)
+                && machines.number_of(*id).is_some_and(|m| self.members[m].supported_version_max < version)
+        });
+        if let Some(lagging) = lagging.and_then(|id| machines.number_of(id)) {
+            let what =
+                format!("m{m} raises the state version to {version}, which m{lagging} never supported");
+            env.fail("version", what);
+        }
+    }
+
+    /// Records the state version of a member.
+    pub fn observe_version(&mut self, env: &mut Environment, version: u32) {
+        self.versions.state_version = self.versions.state_version.max(version);
+        env.marks.hit_if(Mark::StateVersionRaised, self.versions.began_mixed);
+    }
+
+    /// Checks that in the end the state has the newest version, if all members run the newest release.
+    pub fn check_version(&self, env: &mut Environment, machines: &Machines) {
+        let all_healthy = self.configs.member_table().list().len() == self.healthy(machines).count();
+        let outdated = self.healthy(machines).find(|m| {
+            let process = machines[*m].process.as_ref();
+            process.is_some_and(|process| process.node.state().version < STATE_VERSION)
+        });
+        if let Some(m) = outdated.filter(|_| all_healthy) {
+            env.fail(
+                "no_progress",
+                format!(
+                    "all members support state version {STATE_VERSION}, but m{m} still uses an earlier one"
+                ),
+            );
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The work of turns: it takes time, and it has a budget.
+//!
+//! A node counts its own work, but a bug may be exactly that it does not count something. So the checks also measure what
+//! the turns have achieved: applied entries, responses, and chunks of snapshots.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::peer::PeerMessage;
+use holdfast_core::raft::Payload;
+use holdfast_core::request::{Request, Response};
+use holdfast_core::status::Status;
+use holdfast_core::work::{BYTES_PER_UNIT, TurnWork};
+
+use super::memory::listed_bytes;
+use super::{Checks, RunObservations};
+use crate::marks::Mark;
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+
+/// The reads of one request may have this many times `work_max` in a turn: as a new and as a long read, and each slice
+/// may take twice its work, since it ends after a key.
+const READ_BUDGETS: u64 = 4;
+
+/// The last turn of a process.
+#[derive(Debug, Default)]
+pub struct LastTurn {
+    /// The turns of the process so far.
+    count: u64,
+    pub work: TurnWork,
+    /// The ticks for which the disk had not responded when it began.
+    pub stalled_ticks: u64,
+    /// What was unfinished when it began.
+    was_applying: bool,
+    was_reading: bool,
+    was_compacting: bool,
+    /// By request.
+    arrivals: BTreeMap<usize, Arrival>,
+}
+
+/// The state of a member before the turn in which it received a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrival {
+    turn_count: u64,
+    pub applied: u64,
+    /// The size of its data; 0 if a compaction is removing some.
+    data_bytes: u64,
+}
+
+impl Checks {
+    pub fn begin_turn(&mut self, env: &Environment, machines: &Machines, m: usize) {
+        let work_max = u64::from(env.plan.member(m).limits.work_max);
+        let process = machines[m].process.as_ref().expect("it takes a turn");
+        let RunObservations { last_turn: turn, append_ticks, .. } = &mut self.runs[m];
+        turn.count += 1;
+        turn.stalled_ticks = append_ticks.unwrap_or(0);
+        turn.was_applying = process.node.is_applying();
+        turn.was_reading = turn.work.reading >= work_max;
+        turn.was_compacting = process.node.state().kv.is_compacting();
+    }
+
+    pub fn note_arrival(&mut self, env: &Environment, machines: &Machines, op: usize) {
+        let m = env.history.ops[op].member;
+        let state = machines[m].process.as_ref().expect("it takes a turn").node.state();
+        let turn = &mut self.runs[m].last_turn;
+        let data_bytes = if turn.was_compacting { 0 } else { state.kv.bytes() };
+        turn.arrivals
+            .insert(op, Arrival { turn_count: turn.count - 1, applied: state.applied.0, data_bytes });
+    }
+
+    pub fn arrival(&self, env: &Environment, op: usize) -> Arrival {
+        self.runs[env.history.ops[op].member].last_turn.arrivals.get(&op).copied().unwrap_or_default()
+    }
+
+    /// Records the work that the node has counted in its turn.
+    pub fn note_work(&mut self, machines: &Machines, m: usize) {
+        let process = machines[m].process.as_ref().expect("it has just taken a turn");
+        self.runs[m].last_turn.work = process.node.turn_work();
+    }
+
+    /// Checks the work that the node has counted, and the entries that it has applied.
+    pub fn check_work(&self, env: &mut Environment, m: usize) {
+        let work_max = u64::from(env.plan.member(m).limits.work_max);
+        let work = self.runs[m].last_turn.work;
+        let parts = [(work.applying, 1), (work.reading, 3), (work.watching, 1), (work.maintaining, 4)];
+        if parts.into_iter().any(|(units, budgets)| units > budgets * work_max) {
+            return env
+                .fail("work", format!("m{m} does {work:?} in a turn, although `work_max` is {work_max}"));
+        }
+        let status = self.statuses[m];
+        // A snapshot has replaced the entries up to the start of the log.
+        let first = status.applied_before.max(self.logs[m].base().0);
+        let entries = env.history.log.get(first as usize..status.applied as usize);
+        // The first entry may have begun in an earlier turn, and the last one may cost more than was left.
+        let Some([_, entries @ .., _]) = entries else { return };
+        let length =
+            |payload: &Payload| if let Payload::Command(bytes) = payload { bytes.len() as u64 } else { 0 };
+        let units: u64 = entries.iter().map(|entry| 1 + length(&entry.payload) / BYTES_PER_UNIT).sum();
+        if units > work_max {
+            env.fail(
+                "work",
+                format!("m{m} applies entries of {units} units in a turn, although `work_max` is {work_max}"),
+            );
+        }
+    }
+
+    /// Checks that a member has taken enough turns for the keys and bytes that a response has needed.
+    pub fn check_sliced(
+        &self,
+        env: &mut Environment,
+        m: usize,
+        op: usize,
+        result: &Result<Response, Status>,
+    ) {
+        let arrival = self.arrival(env, op);
+        let member = env.plan.member(m);
+        let work_max = u64::from(member.limits.work_max);
+        // A key counts only as far as its slice has work.
+        let key_units_max =
+            work_max.min(member.sizes.first_slice_work_max.min(member.sizes.slice_work_max).into());
+        let units = match (&env.history.ops[op].request, result) {
+            (Request::Hash, Ok(_)) => {
+                let longest_units = 1 + self.load.request_bytes_max / BYTES_PER_UNIT;
+                arrival.data_bytes / BYTES_PER_UNIT * key_units_max.min(longest_units) / longest_units
+            }
+            (_, Ok(response)) => listed_bytes(response)
+                .into_iter()
+                .map(|bytes| key_units_max.min(1 + bytes / BYTES_PER_UNIT))
+                .sum(),
+            _ => 0,
+        };
+        let turns = self.runs[m].last_turn.count - arrival.turn_count;
+        if units > turns * READ_BUDGETS * work_max {
+            let what =
+                format!("m{m} reads {units} units in {turns} turns, although `work_max` is {work_max}");
+            env.fail("work", what);
+        }
+    }
+
+    /// Checks that a chunk of a snapshot ends with the record that reaches its limit. The first one has no history.
+    pub fn check_chunk(&self, env: &mut Environment, m: usize, message: &PeerMessage) {
+        let PeerMessage::SnapshotChunk(chunk) = message else { return };
+        let member = env.plan.member(m);
+        let record_bytes =
+            u64::from(member.sizes.record_bytes_max) + self.load.request_bytes_max + BYTES_PER_UNIT;
+        let bytes_max = member.limits.checkpoint_piece_bytes_max as u64 + record_bytes;
+        if chunk.number > 0 && chunk.bytes.len() as u64 > bytes_max {
+            env.fail(
+                "work",
+                format!("m{m} sends a chunk of {} bytes, more than {bytes_max}", chunk.bytes.len()),
+            );
+        }
+    }
+
+    /// Records which long work a snapshot has interrupted.
+    pub fn mark_interrupted_work(&self, env: &mut Environment, m: usize) {
+        let last_turn = &self.runs[m].last_turn;
+        env.marks.hit_if(Mark::SnapshotDuringApply, last_turn.was_applying);
+        env.marks.hit_if(Mark::SnapshotDuringRead, last_turn.was_reading);
+        env.marks.hit_if(Mark::SnapshotDuringCompaction, last_turn.was_compacting);
+    }
+}

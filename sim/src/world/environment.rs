@@ -1,0 +1,159 @@
+//! The environment of all parts of the world: the plan, the time, random numbers, and what is written down about a run.
+
+mod clock;
+pub mod counts;
+mod random;
+mod recording;
+
+use holdfast_core::base::WaiterId;
+use holdfast_scenarios::Action;
+
+use super::boot::TTL_MIN_S;
+use super::event::Event;
+use super::recorded_plan::{PerformedAction, PerformedActions};
+use super::recovery::{expiry_slack_ns, progress_ns, progress_slack_ns, token_slack_ns};
+use crate::check::Violation;
+use crate::history::{History, Moment, RunBounds};
+use crate::marks::Marks;
+use crate::plan::{Plan, PlantedFault, Profile, RunProperties};
+use crate::record::Record;
+use crate::rng::{Rng, derive, mix};
+use crate::trace::Trace;
+use crate::workload::greedy;
+use clock::Clock;
+use counts::Counts;
+use random::Random;
+
+/// What every part of the world needs: the plan, the time, random numbers, and what is written down about the run.
+pub struct Environment {
+    pub plan: Plan,
+    pub properties: RunProperties,
+    pub phase: Phase,
+    pub clock: Clock,
+    pub random: Random,
+    pub history: History,
+    pub trace: Trace,
+    /// `None`, unless the run is to be displayed.
+    pub record: Option<Box<Record>>,
+    /// Everything that was done to the world.
+    pub performed: PerformedActions,
+    pub marks: Marks,
+    pub counts: Counts,
+    pub failed: Option<Violation>,
+}
+
+/// Phase of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Faults,
+    Recovery,
+    /// All members lost power once more, and restart.
+    FinalRestart,
+    FinalReads,
+    /// All final reads have responses. Watches receive the last writes.
+    Settling,
+    Over,
+}
+
+impl Environment {
+    pub fn new(plan: Plan, keeps_lines: bool) -> Environment {
+        Environment {
+            properties: plan.properties(),
+            phase: Phase::Faults,
+            clock: Clock::default(),
+            random: Random::new(plan.seed),
+            history: History::new(bounds_of(&plan)),
+            trace: Trace::new(keeps_lines),
+            record: None,
+            performed: PerformedActions::default(),
+            marks: Marks::default(),
+            counts: Counts::default(),
+            failed: None,
+            plan,
+        }
+    }
+
+    /// The current moment for the history. All moments are different.
+    pub fn moment(&mut self) -> Moment {
+        self.clock.seq += 1;
+        Moment { seq: self.clock.seq, at_ns: self.clock.now_ns, turn: self.counts.turns }
+    }
+
+    /// Ends the run, since a guarantee is broken. Only the first failure is kept.
+    pub fn fail(&mut self, check: &'static str, what: String) {
+        if self.planted() == Some(PlantedFault::DivergentValue) && check != "corruption" {
+            return;
+        }
+        let at = self.moment();
+        self.failed.get_or_insert(Violation { check, what, at });
+    }
+
+    /// The fault that the plan or its profile plants.
+    pub fn planted(&self) -> Option<PlantedFault> {
+        self.plan.planted.or(self.expects_divergence().then_some(PlantedFault::DivergentValue))
+    }
+
+    pub fn expects_divergence(&self) -> bool {
+        self.plan.profile == Profile::Divergence && self.plan.planted.is_none()
+    }
+
+    pub fn schedule_fault(&mut self, mean_ns: u64, event: Event) {
+        if mean_ns > 0 && self.phase == Phase::Faults {
+            let pause_ns = self.random.faults.between((mean_ns / 10).max(1), 2 * mean_ns);
+            self.clock.schedule_after(pause_ns, event);
+        }
+    }
+
+    /// The id under which a node knows a request. The greedy client is one client, and all others together are another.
+    pub fn waiter_of(&self, op: u32) -> WaiterId {
+        WaiterId::of_client(greedy::is_greedy(&self.history.ops[op as usize].request).into(), op.into())
+    }
+
+    /// Records an action on the world during the fault phase.
+    pub fn record_action(&mut self, name: Option<String>, action: Action) {
+        if self.phase == Phase::Faults {
+            let at = self.moment();
+            let events_before = self.clock.queue.position(self.clock.now_ns).nth;
+            self.performed.done.push(PerformedAction { at, events_before, name, action });
+        }
+    }
+
+    /// Draws whether a harmless irregularity happens to a member now, in the fault phase. The result depends only on
+    /// the member and the time, so events elsewhere do not change it.
+    pub fn draw_irregularity(&self, m: usize, name: &[u8], probability: f64) -> Option<Rng> {
+        if probability == 0.0 || self.phase != Phase::Faults {
+            return None;
+        }
+        let mut rng = Rng::new(derive(mix(self.plan.seed ^ m as u64, name), self.clock.now_ns));
+        rng.chance(probability).then_some(rng)
+    }
+}
+
+/// The number of the request of a waiter: an index into `History::ops`.
+pub fn op_of(waiter: WaiterId) -> usize {
+    waiter.0 as u32 as usize
+}
+
+fn bounds_of(plan: &Plan) -> RunBounds {
+    let is_undisturbed = plan.properties().is_undisturbed;
+    RunBounds {
+        drift: plan.drift,
+        ttl_min_s: TTL_MIN_S,
+        txn_ops_max: 128,
+        // If the leader was down when the faults stopped, another one may follow, on which all leases begin again.
+        expiry_slack_ns: expiry_slack_ns(plan) + plan.crashes.restart_ns.1,
+        election_ns: u64::from(plan.settings.election_ticks) * plan.settings.heartbeat_ns,
+        progress_ns: progress_ns(plan),
+        progress_slack_ns: progress_slack_ns(plan),
+        token_ttl_ns: plan.settings.auth_token_ttl_ns,
+        token_slack_ns: token_slack_ns(plan),
+        is_undisturbed,
+        is_calm: is_undisturbed && plan.profile == Profile::Greedy,
+        lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
+        // It grows with the number of leases.
+        backlog_ns: 0,
+        has_quota: plan.all_members().any(|member| member.quota_bytes.is_some()),
+        strict_reconfig: plan.membership.strict_reconfig,
+        learners_max: plan.membership.learners_max,
+    }
+}

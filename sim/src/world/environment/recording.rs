@@ -1,0 +1,165 @@
+//! Adds events to the record of a run. Without a record these functions do nothing.
+
+use holdfast_core::boundary;
+use holdfast_core::peer::PeerMessage;
+
+use super::Environment;
+use crate::history::Moment;
+use crate::record;
+use crate::record::{Class, DeliveryResult, MessageKind, MessageRecord, Span, SpanKind, What, describe_cut};
+use crate::world::machines::Machines;
+use crate::world::network::describe_message;
+
+impl Environment {
+    /// The current moment, without a sequence number of its own. So a record does not change the run.
+    pub fn current_moment(&self) -> Moment {
+        Moment { seq: self.clock.seq, at_ns: self.clock.now_ns, turn: self.counts.turns }
+    }
+
+    pub fn record(&mut self, what: impl FnOnce() -> What) {
+        let at = self.current_moment();
+        if let Some(record) = &mut self.record {
+            record.push(at, what());
+        }
+    }
+
+    /// Adds a line to the trace, and to the record if there is one.
+    pub fn log(&mut self, member: Option<usize>, class: Class, text: impl FnOnce() -> String) {
+        let at = self.current_moment();
+        match &mut self.record {
+            None => self.trace.line(self.clock.now_ns, text),
+            Some(record) => {
+                let text = text();
+                record.push(at, What::Note(record::Note { member, class, text: text.clone() }));
+                self.trace.line(self.clock.now_ns, || text);
+            }
+        }
+    }
+
+    /// Records that a copy of a message is sent. Returns its number in the record.
+    pub fn record_sent(
+        &mut self,
+        (from, to): (usize, usize),
+        message: &PeerMessage,
+        is_late: bool,
+    ) -> Option<usize> {
+        let at = self.current_moment();
+        let record = self.record.as_mut()?;
+        Some(record.send(
+            at,
+            MessageRecord {
+                from,
+                to,
+                kind: MessageKind::of(message),
+                text: describe_message(message),
+                sent_ns: at.at_ns,
+                ended_ns: None,
+                result: DeliveryResult::InFlight,
+                is_copy: is_late,
+                is_late,
+            },
+        ))
+    }
+
+    /// Records a message that is not delivered and ends when it is sent.
+    pub fn record_unsent(&mut self, link: (usize, usize), message: &PeerMessage, result: DeliveryResult) {
+        let number = self.record_sent(link, message, false);
+        if let (Some(record), Some(number)) = (&mut self.record, number) {
+            // It gets only one frame, since it ends when it is sent.
+            record.sent_messages[number].ended_ns = Some(self.clock.now_ns);
+            record.sent_messages[number].result = result;
+        }
+    }
+
+    /// Marks the last sent message as a copy.
+    pub fn record_copy(&mut self) {
+        if let Some(message) = self.record.as_mut().and_then(|record| record.sent_messages.last_mut()) {
+            message.is_copy = true;
+        }
+    }
+
+    pub fn record_end(&mut self, message: Option<usize>, result: DeliveryResult) {
+        let at = self.current_moment();
+        if let (Some(record), Some(message)) = (&mut self.record, message) {
+            record.end_message(at, message, result);
+        }
+    }
+
+    /// Records that a partition is switched on or off.
+    pub fn record_cut(
+        &mut self,
+        size: usize,
+        number: u32,
+        on: bool,
+        (links, clients): (&[(usize, usize)], &[usize]),
+    ) {
+        let at = self.current_moment();
+        let Some(record) = &mut self.record else { return };
+        let text = format!("cut {number}: {}", describe_cut(size, links, clients));
+        if !on {
+            return record.end_span(at, SpanKind::Cut, &text);
+        }
+        let (members, links) = (clients.to_vec(), links.to_vec());
+        let span = Span { kind: SpanKind::Cut, members, links, text, from_ns: at.at_ns, until_ns: None };
+        record.begin(at, span);
+    }
+
+    /// Records that a member is paused, or a link clogged, until `until_ns`.
+    pub fn record_stop(&mut self, kind: SpanKind, m: usize, to: Option<usize>, until_ns: u64) {
+        let at = self.current_moment();
+        let Some(record) = &mut self.record else { return };
+        let seconds = (until_ns - at.at_ns) as f64 / 1e9;
+        let (text, members, links) = match to {
+            Some(to) => (format!("m{m} => m{to} clogs for {seconds:.3} s"), Vec::new(), vec![(m, to)]),
+            None => (format!("m{m} pauses for {seconds:.3} s"), vec![m], Vec::new()),
+        };
+        record.begin(at, Span { kind, members, links, text, from_ns: at.at_ns, until_ns: Some(until_ns) });
+    }
+
+    /// Records an event that a node reports, unless the recorded state of the member shows it.
+    pub fn record_note(&mut self, machines: &Machines, m: usize, note: &boundary::Note) {
+        use holdfast_core::boundary::Note as N;
+        if self.record.is_none() {
+            return;
+        }
+        let name = |id| machines.number_of(id).map_or(format!("{id:x}"), |m| format!("m{m}"));
+        let text = match note {
+            N::Compacted { revision } => format!("m{m} has compacted revision {revision}"),
+            N::AutoCompaction { revision, .. } => {
+                format!("m{m} compacts automatically at revision {revision}")
+            }
+            N::CheckpointWritten { index } => format!("m{m} has written a checkpoint of entry {index}"),
+            N::CheckpointFailed { index } => format!("m{m} fails to write a checkpoint of entry {index}"),
+            N::LeaseExpired { id } => format!("lease {id:x} expires on m{m}"),
+            N::PeerRefused { from, what } => {
+                format!("m{m} refuses a message of {}: {what}", name(*from))
+            }
+            N::SnapshotSending { to, index } => {
+                format!("m{m} sends a snapshot at entry {index} to {}", name(*to))
+            }
+            N::SnapshotReceiving { from, index } => {
+                format!("m{m} receives a snapshot at entry {index} from {}", name(*from))
+            }
+            N::SnapshotInstalled { index } => format!("m{m} installs the snapshot at entry {index}"),
+            N::StateVersion { version } => format!("m{m} changes to state version {version}"),
+            N::Alarm { member, alarm, is_raised } => {
+                let event = if *is_raised { "raised" } else { "disarmed" };
+                format!("m{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
+            }
+            N::ClusterVersion { versions } => {
+                format!("m{m} changes to cluster version {}", versions.cluster)
+            }
+            N::Downgraded { version } => format!("m{m} finds that all members run release {version}"),
+            N::DataDiffers { member, revision, .. } => {
+                format!("m{m} finds different data on {} at revision {revision}", name(*member))
+            }
+            N::Removed => format!("m{m} learns that it was removed"),
+            // These are shown by the recorded state, recorded by `observe_note`, or unimportant.
+            N::BecameLeader { .. } | N::LostLeader { .. } | N::LeaderChanged { .. } | N::Published { .. } => {
+                return;
+            }
+            N::CompactionHash { .. } | N::Comparing { .. } | N::Compared { .. } => return,
+        };
+        self.record(|| What::Note(record::Note { member: Some(m), class: Class::Node, text }));
+    }
+}

@@ -1,0 +1,67 @@
+//! Forged messages: at random, a message that arrives is followed by a copy that no correct member sends.
+//!
+//! It differs from a valid message in one field, in a way that the receiver must refuse and report, once for each.
+//! Forgeries that Raft cannot detect (a later term, entries of a false leader) could break any guarantee; members need
+//! not tolerate them.
+
+use bytes::Bytes;
+use holdfast_core::boundary::Input;
+use holdfast_core::peer::PeerMessage;
+use raft::eraftpb::{Message, MessageType};
+
+use crate::rng::{Rng, derive, mix};
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+
+/// Marks forged messages, in a field that raft-rs never uses.
+pub const FORGED: i64 = i64::MIN;
+
+/// Sometimes sends a forged copy after a message that arrives.
+pub fn forge(env: &mut Environment, machines: &mut Machines, from: usize, to: usize, message: &PeerMessage) {
+    let probability = env.plan.network.hostile;
+    if probability == 0.0 {
+        return;
+    }
+    // Each link and moment has its own random stream, so a forgery on one link does not change the others.
+    let link = (from * env.plan.members_max() + to) as u64;
+    let mut rng = Rng::new(derive(mix(env.plan.seed ^ link, b"forged"), env.clock.now_ns));
+    if !rng.chance(probability) {
+        return;
+    }
+    match message {
+        PeerMessage::Raft(raft_message) if rng.chance(0.7) => {
+            let raft_message = forge_message(&mut rng, raft_message);
+            env.trace.line(env.clock.now_ns, || format!("m{from} => m{to}, forged: {raft_message:?}"));
+            let message = PeerMessage::Raft(Box::new(raft_message));
+            machines.add_input(env, to, Input::Peer { from: machines[from].id, message });
+        }
+        _ => flip_bits_in(env, &mut rng, message),
+    }
+}
+
+/// Decodes a damaged message. Transports detect damage, so a member never gets it, but decoding must not panic.
+fn flip_bits_in(env: &mut Environment, rng: &mut Rng, message: &PeerMessage) {
+    let mut bytes = message.encode().to_vec();
+    for _ in 0..rng.between(1, 4) {
+        let index = rng.below(bytes.len() as u64) as usize;
+        bytes[index] ^= 1 << rng.below(8);
+    }
+    let is_decoded = PeerMessage::decode(Bytes::from(bytes)).is_ok();
+    env.trace.fold(u64::from(is_decoded));
+}
+
+/// A copy of a message with one field that no correct member sets this way.
+fn forge_message(rng: &mut Rng, message: &Message) -> Message {
+    let mut m = message.clone();
+    m.priority = FORGED;
+    match rng.below(7) {
+        0 => m.term = 0,
+        1 => m.from = rng.next() | 1 << 63,
+        2 => m.to = rng.next() | 1 << 63,
+        3 => m.index = u64::MAX - rng.below(1 << 20),
+        4 => m.request_snapshot = 1 + rng.below(100),
+        5 => m.context = Bytes::from(vec![7; 17 + rng.below(1000) as usize]),
+        _ => m.set_msg_type(MessageType::MsgPropose),
+    }
+    m
+}

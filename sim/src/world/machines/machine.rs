@@ -1,0 +1,153 @@
+//! One machine: its disk and, while it runs, its process.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::wal::Watermark;
+use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
+
+use super::journal::Journal;
+use super::process::Process;
+use super::scrubs::DamagedFile;
+use crate::disk::{DiskFaults, SimDisk};
+use crate::rng::Rng;
+
+/// The machine of a member: everything that outlives its processes, and the process.
+pub struct Machine {
+    pub id: MemberId,
+    pub disk: SimDisk,
+    pub process: Option<Process>,
+    pub directory: Directory,
+    /// Its member was added to a running cluster.
+    pub joins: bool,
+    /// Its first process has started, or will start soon.
+    pub has_started: bool,
+    /// Whether clients send requests to the member.
+    pub is_known: bool,
+    /// The machine is switched off permanently.
+    pub is_off: bool,
+    /// It stays down until a script starts it, or until the recovery phase.
+    pub stays_down: bool,
+    /// How often each event happened after which a process can crash, in the order of `CrashTrigger`.
+    pub event_counters: [OccurrenceCounter; 5],
+    /// Crashes that are still to come.
+    pub pending_crashes: Vec<PendingCrash>,
+    /// Number of process runs so far.
+    pub run_count: u64,
+    /// Random generators for the times of its turns, and for those of its completions.
+    pub turn_rng: Rng,
+    pub completion_rng: Rng,
+    /// It takes no turns before this time.
+    pub paused_until_ns: u64,
+    /// The number of points in the fault phase at which it could have crashed.
+    pub crash_point_count: u64,
+    /// The number of partitions that cut it off from its clients.
+    pub client_cuts: u32,
+    /// When an operator frees space on the disk; `u64::MAX`: when a script does. `None`: the disk was not found to be
+    /// full.
+    pub space_at_ns: Option<u64>,
+    /// Its clocks, and the revisions that the member recorded with them.
+    pub journal: Journal,
+}
+
+impl Machine {
+    pub fn new(id: MemberId, seed: u64, faults: DiskFaults) -> Machine {
+        Machine {
+            id,
+            disk: SimDisk::new(seed, faults),
+            process: None,
+            directory: Directory::default(),
+            joins: false,
+            has_started: true,
+            is_known: true,
+            is_off: false,
+            stays_down: false,
+            event_counters: [OccurrenceCounter::default(); 5],
+            pending_crashes: Vec::new(),
+            run_count: 0,
+            turn_rng: Rng::named(seed, "turns"),
+            completion_rng: Rng::named(seed, "lanes"),
+            paused_until_ns: 0,
+            crash_point_count: 0,
+            client_cuts: 0,
+            space_at_ns: None,
+            journal: Journal::default(),
+        }
+    }
+
+    /// Returns the crash that follows this event, if there is one. True: it is a power loss.
+    pub fn take_pending_crash(&mut self, trigger: CrashTrigger, occurrence: Occurrence) -> Option<bool> {
+        let is_due = |crash: &PendingCrash| crash.trigger == trigger && crash.occurrence.is_met(occurrence);
+        let index = self.pending_crashes.iter().position(is_due)?;
+        let pending_crash = &mut self.pending_crashes[index];
+        if pending_crash.skip > 0 {
+            pending_crash.skip -= 1;
+            return None;
+        }
+        Some(self.pending_crashes.remove(index).power)
+    }
+
+    /// Lets all writes fail for lack of space until `free_disk`, also those that overwrite, as a file system does that
+    /// copies on write.
+    pub fn fill_disk(&mut self) {
+        self.disk.faults.capacity_bytes = 0;
+        self.space_at_ns = Some(u64::MAX);
+    }
+
+    /// Ends `fill_disk`.
+    pub fn free_disk(&mut self) {
+        if self.space_at_ns.take_if(|at_ns| *at_ns == u64::MAX).is_some() {
+            self.disk.faults.capacity_bytes = u64::MAX;
+        }
+    }
+
+    /// Begins or ends a partition between the member and its clients.
+    pub fn cut_clients(&mut self, on: bool) {
+        self.client_cuts = if on { self.client_cuts + 1 } else { self.client_cuts - 1 };
+    }
+
+    pub fn reaches_clients(&self) -> bool {
+        self.client_cuts == 0
+    }
+
+    /// Index of the current process run, if the process is running.
+    pub fn run_number(&self) -> Option<usize> {
+        self.process.as_ref().map(|process| process.run)
+    }
+}
+
+/// A crash that will follow a certain event.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingCrash {
+    pub trigger: CrashTrigger,
+    /// The first event that may cause the crash.
+    pub occurrence: Occurrence,
+    /// The number of matching events that still pass without a crash.
+    pub skip: u64,
+    pub power: bool,
+}
+
+/// What has happened to the data directory of a machine, which decides what its recovery may report.
+#[derive(Default)]
+pub struct Directory {
+    /// File and offset of the last append on disk. Damage to it cannot be distinguished from a torn write.
+    pub last_append: (String, u64),
+    /// The watermark. It is not among the files of the disk, because it is on another one if the log has its own.
+    pub watermark: Option<Watermark>,
+    /// A copy of the disk from before the last start, if the script puts it back.
+    pub copy: Option<SimDisk>,
+    /// Files that were damaged.
+    pub damaged: BTreeSet<String>,
+    /// The contents of damaged checkpoints, by their names.
+    pub damaged_checkpoints: BTreeMap<String, DamagedFile>,
+    /// An operator has removed, renamed or replaced files of the log.
+    pub is_mishandled: bool,
+    /// A process refused the damaged directory, so the machine stays down.
+    pub is_refused: bool,
+    /// The disk was lost, with entries that the member had acknowledged.
+    pub is_wiped: bool,
+    /// The index of the snapshot that the member is receiving.
+    pub receiving: Option<LogIndex>,
+    /// Whether the member has ever received a snapshot.
+    pub has_received: bool,
+}

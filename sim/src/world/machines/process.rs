@@ -1,0 +1,91 @@
+//! A process on a machine, and its clock.
+
+use holdfast_core::base::{Instant, MemberId};
+use holdfast_core::boundary::{Effects, Input};
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::node::Node;
+
+use super::inbox::Inbox;
+use super::responses::RenewalStream;
+use super::storage::Storage;
+
+/// A running process: a node, and what the server has around it.
+pub struct Process {
+    pub node: Node,
+    pub release: ClusterVersion,
+    /// Index into `History::runs`.
+    pub run: usize,
+    pub clock: ProcessClock,
+    pub inbox: Inbox,
+    pub storage: Storage,
+    pub renewals: RenewalStream,
+    /// Password hashes and checks, in progress or finished.
+    pub passwords: Vec<Option<Input>>,
+    /// Members to which it must not keep a connection, and since when.
+    pub disconnected: Vec<(MemberId, u64)>,
+    /// It has applied its own removal while it was leader.
+    pub is_leaving: bool,
+    pub effects: Effects,
+}
+
+impl Process {
+    pub fn new(
+        node: Node,
+        release: ClusterVersion,
+        run: usize,
+        clock: ProcessClock,
+        storage: Storage,
+    ) -> Process {
+        Process {
+            node,
+            release,
+            run,
+            clock,
+            inbox: Inbox::default(),
+            storage,
+            renewals: RenewalStream::default(),
+            passwords: Vec::new(),
+            disconnected: Vec::new(),
+            is_leaving: false,
+            effects: Effects::default(),
+        }
+    }
+
+    /// Whether it has closed its connection to a member.
+    pub fn has_disconnected(&self, member: MemberId) -> bool {
+        self.disconnected.iter().any(|(closed, _)| *closed == member)
+    }
+}
+
+/// The clock of a process. It shows `offset` at the true time `started_ns`.
+pub struct ProcessClock {
+    started_ns: u64,
+    offset: Instant,
+    pub rate: f64,
+}
+
+impl ProcessClock {
+    pub fn new(started_ns: u64, offset: Instant, rate: f64) -> ProcessClock {
+        ProcessClock { started_ns, offset, rate }
+    }
+
+    /// What it shows at this true time.
+    pub fn at(&self, now_ns: u64) -> Instant {
+        Instant(self.offset.0 + ((now_ns - self.started_ns) as f64 * self.rate) as u64)
+    }
+
+    /// The earliest true time at which it shows `instant`.
+    pub fn when(&self, instant: Instant) -> u64 {
+        self.started_ns + (instant.since_ns(self.offset) as f64 / self.rate).ceil() as u64
+    }
+
+    /// From now on, it runs at another rate.
+    pub fn set_rate(&mut self, now_ns: u64, rate: f64) {
+        *self = ProcessClock::new(now_ns, self.at(now_ns), rate);
+    }
+
+    /// It has stood still for this long.
+    pub fn stand_still(&mut self, lost_ns: u64) {
+        self.started_ns += lost_ns;
+    }
+}

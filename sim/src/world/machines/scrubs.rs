@@ -1,0 +1,84 @@
+//! A process scrubs its checkpoints, and reports the damaged ones to its node.
+
+use holdfast_core::base::LogIndex;
+use holdfast_core::boundary::Input;
+use holdfast_core::checkpoint::Scrub;
+use holdfast_core::checkpoint::files::checkpoint_file;
+
+use super::Machines;
+use crate::marks::Mark;
+use crate::record::Class;
+use crate::world::environment::Environment;
+
+/// What a process has found out about its checkpoints.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scrubbing {
+    /// How often the disk had been damaged at the last scrub.
+    damage_count: u64,
+    /// Whether that scrub found a damaged checkpoint.
+    is_damaged: bool,
+    /// The disk has completed a step of a checkpoint, and the completion is not in the inbox yet.
+    pub is_completion_in_flight: bool,
+}
+
+/// The contents of a file before its first damage, and after its last.
+#[derive(Debug)]
+pub struct DamagedFile {
+    pub intact: Option<Vec<u8>>,
+    pub damaged: Option<Vec<u8>>,
+}
+
+impl Machines {
+    /// The checkpoints of a running member that are damaged, as the world knows without reading their records.
+    pub fn damaged_checkpoints(&self, m: usize) -> Vec<LogIndex> {
+        let machine = &self[m];
+        let is_damaged = |index: &LogIndex| {
+            let name = checkpoint_file(*index);
+            // Two flips of a bit cancel each other, and a new checkpoint may have the same name.
+            let file = machine.directory.damaged_checkpoints.get(&name);
+            file.is_some_and(|file| file.damaged != file.intact && file.damaged == machine.disk.read(&name))
+        };
+        machine
+            .process
+            .iter()
+            .flat_map(|process| process.storage.checkpoints.indexes())
+            .filter(is_damaged)
+            .collect()
+    }
+
+    /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node, once.
+    /// Further scrubs only notice when they are replaced. Returns the damaged ones, if there was a scrub.
+    pub fn scrub(&mut self, env: &mut Environment, m: usize) -> Option<Vec<LogIndex>> {
+        let machine = &mut self[m];
+        let disk = &machine.disk;
+        let process = machine.process.as_mut().expect("it is running");
+        let before = process.storage.scrubbing;
+        let is_new = before.damage_count != disk.counts.damaged;
+        if !(is_new || before.is_damaged)
+            || !process.storage.checkpoint_queue.is_idle()
+            || before.is_completion_in_flight
+            || process.inbox.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. }))
+        {
+            return None;
+        }
+        let mut scrub = Scrub::new(&process.storage.checkpoints, |path| disk.length(path));
+        let mut damaged = Vec::new();
+        while !scrub.is_finished() {
+            let read_all = |path: &str, _, _| disk.read(path).map(Into::into).ok_or("no such file");
+            damaged.extend(scrub.step(u64::MAX, read_all).err());
+        }
+        process.storage.scrubbing =
+            Scrubbing { damage_count: disk.counts.damaged, is_damaged: !damaged.is_empty(), ..before };
+        env.marks.hit_if(Mark::DamagedCheckpointReplaced, before.is_damaged && damaged.is_empty());
+        let found: Vec<LogIndex> = damaged.iter().map(|damaged| damaged.index).collect();
+        damaged.retain(|_| is_new);
+        for damaged in &damaged {
+            process.storage.checkpoints.on_damaged(damaged.index);
+            process.node.report_damaged_checkpoint(damaged.index);
+        }
+        for damaged in damaged {
+            env.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
+        }
+        Some(found)
+    }
+}
