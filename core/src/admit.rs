@@ -24,6 +24,7 @@ use crate::txn::{is_read_only, is_serializable, quota_cost_bytes};
 /// Settings of a member for the requests that it accepts.
 #[derive(Clone, Debug)]
 pub struct AdmitConfig {
+    /// The limits of a txn.
     pub limits: RequestLimits,
     /// `--max-request-bytes`: the limit of `Command::etcd_bytes`.
     pub request_bytes_max: usize,

@@ -157,10 +157,18 @@ impl Restore {
     }
 }
 
-// Former names, for programs that still use them.
-pub use crate::request::HistoryChunk as HistoryPiece;
-pub use crate::request::HistoryRequest as HistoryAsk;
-pub use history_chunk as history_piece;
+#[deprecated = "use `HistoryChunk`"]
+#[doc(hidden)]
+pub type HistoryPiece = HistoryChunk;
+
+#[deprecated = "use `HistoryRequest`"]
+#[doc(hidden)]
+pub type HistoryAsk = HistoryRequest;
+
+#[deprecated = "use `history_chunk`"]
+pub fn history_piece(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk, Status> {
+    history_chunk(kv, request)
+}
 
 #[cfg(test)]
 #[path = "backup_tests.rs"]

@@ -86,6 +86,12 @@ id!(
     WaiterId(u64)
 );
 
+impl Revision {
+    pub(crate) fn next(self) -> Revision {
+        Revision(self.0 + 1)
+    }
+}
+
 impl WaiterId {
     /// The low bits of an id, which distinguish the waiters of one client. The others identify the client.
     const NUMBER_BITS: u32 = 52;
@@ -105,9 +111,12 @@ impl WaiterId {
 /// The kind of an alarm. In a query, `None` means all kinds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Alarm {
+    /// No alarm.
     #[default]
     None = 0,
+    /// A member has reached its quota, so the cluster refuses requests that need space.
     NoSpace = 1,
+    /// The data of a member differs, so the cluster refuses requests for keys and leases.
     Corrupt = 2,
 }
 
@@ -137,6 +146,7 @@ impl Alarm {
 /// etcd's ResponseHeader without the ids of cluster and member, which the crate `net` adds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
+    /// The revision of the store when the request was executed.
     pub revision: i64,
     /// Term of the last applied entry. As in etcd, Raft may already be in a later term.
     pub raft_term: u64,
@@ -151,11 +161,17 @@ pub type Value = Bytes;
 /// A key with its value and revisions, as clients see it. The event of a deletion has only `key` and `mod_revision`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
+    /// The key, which is never empty.
     pub key: Key,
+    /// The value at `mod_revision`.
     pub value: Value,
+    /// The revision at which the key was last created.
     pub create_revision: i64,
+    /// The revision of its last change.
     pub mod_revision: i64,
+    /// The number of puts since it was created.
     pub version: i64,
+    /// The lease that deletes the key when it ends; 0 if there is none.
     pub lease: LeaseId,
 }
 
@@ -163,7 +179,9 @@ pub struct KeyValue {
 /// Source: `key` and `range_end` in etcd's API.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyRange {
+    /// The first key of the range.
     pub start: Bytes,
+    /// Where the range ends.
     pub end: RangeEnd,
 }
 

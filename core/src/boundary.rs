@@ -1,4 +1,5 @@
-//! The interface between a node and the program that embeds it: every `Input` and every `Effect`.
+//! The interface between a node and the program that embeds it: everything that goes in, and everything that comes
+//! out.
 //!
 //! The core does no I/O. The program (here the server or the simulator) owns the clock, the disk and the network, and
 //! drives the node in a loop:
@@ -20,6 +21,10 @@
 //! - `now` never goes back.
 //! - Each effect that names a *completion* below gets exactly one such input, when it has been performed. If that is
 //!   impossible, for instance because a flush failed, the program stops the node.
+//!
+//! Programs may match every variant of [`Input`] and [`Effect`], so these never gain one. The interface grows by
+//! [`FurtherInput`] and [`FurtherOutput`] instead, which a program may ignore. The seed, the times and the two kinds of
+//! inputs determine everything that a node does, so a program that records them can replay its run.
 
 use std::sync::Arc;
 
@@ -28,18 +33,20 @@ use bytes::Bytes;
 use crate::base::{Instant, KeyValue, LogIndex, Lsn, MemberId, StreamId, WaiterId, WatchId};
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
+use crate::node::PastSize;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
 use crate::status::Status;
 
 /// Something that has happened, reported to the node.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A client's request. The node responds with exactly one `Effect::Reply`, unless `Abandon` comes first.
     Client { waiter: WaiterId, credentials: Credentials, request: Request },
     /// The client no longer waits for a reply, for instance because it disconnected. A reply may still be returned;
     /// ignore it. A write may still take effect, but the node does not propose it again after a change of leader.
-    /// After the reply, this frees the memory that `Node::limit_response_memory` has counted for it.
+    /// After [`FurtherOutput::ResponseHeld`], this frees the memory of the reply.
     Abandon { waiter: WaiterId },
     /// An operation of a client on its watch stream. The first operation with a new `stream` opens it.
     Stream { stream: StreamId, op: StreamOp },
@@ -68,12 +75,15 @@ pub enum Input {
 /// `age_ns` ago, the store of this member was at `revision` or at a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PastRevision {
+    /// How long ago the moment was.
     pub age_ns: u64,
+    /// The revision that the store had reached then.
     pub revision: i64,
 }
 
 /// Something that the node requests from the program.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Effect {
     /// Append `frames` to the log and flush it. Completion: `Input::Persisted` with the same `through`. There is one
     /// append at a time. If the flush fails, the program has to stop: it is unknown what is on the disk.
@@ -105,8 +115,40 @@ pub enum Effect {
     Halt { why: String },
 }
 
+/// An optional input, which the program passes between two turns with [`Node::pass`](crate::Node::pass). None of them
+/// changes the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FurtherInput {
+    /// The checkpoint file at this index is damaged or missing, so the next turns write a new one.
+    /// [`Scrub`](crate::checkpoint::Scrub) finds such files. The input must keep its order with the completions of
+    /// [`CheckpointStep::End`].
+    DamagedCheckpoint(LogIndex),
+    /// Before the first turn: the size of the database that an earlier run reported. It is ignored if there was another
+    /// run in between, because that one may have defragmented.
+    PastSize(PastSize),
+    /// Once, before the first turn: the budget in bytes for large responses, see [`FurtherOutput::ResponseHeld`].
+    /// Requests without memory wait. If their queue does not move for as long as a request may take, they are refused.
+    ResponseBudget(u64),
+    /// Before the first turn: the budget in bytes for the watch events whose credit has not been returned. When half of
+    /// it is used, a stream receives the next events only after it has returned all credit. A revision with many events
+    /// waits until it fits, or until no other one exceeds the budget.
+    EventBudget(u64),
+}
+
+/// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before the
+/// next turn. A program receives only those that it has asked for with a [`FurtherInput`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FurtherOutput {
+    /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
+    /// [`Input::Abandon`] for it.
+    ResponseHeld(WaiterId),
+}
+
 /// An operation of a client on its watch stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum StreamOp {
     /// The credentials of the client; if sent at all, the first operation. They are used to authorize each watcher when
     /// it is created.
@@ -130,6 +172,7 @@ pub enum StreamOp {
 pub struct WatchCreate {
     /// `KeyRange::new` describes `key` and `range_end`.
     pub key: Bytes,
+    /// The end of the range; empty for a single key.
     pub range_end: Bytes,
     /// The first revision whose events are delivered. 0: the next one.
     pub start_revision: i64,
@@ -150,14 +193,19 @@ pub struct WatchCreate {
 /// A response on a watch stream: etcd's `WatchResponse`. The crate `net` splits large ones into fragments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchResponse {
+    /// The revision in the header of the response.
     pub revision: i64,
+    /// The term of the last applied entry.
     pub raft_term: u64,
     /// -1 in the response to a manual progress request, and if a watcher was refused.
     pub watch_id: WatchId,
+    /// The response confirms or refuses a new watcher.
     pub created: bool,
+    /// The watcher has ended, and receives no more events.
     pub canceled: bool,
     /// Not 0 if the watcher was canceled because its next revision is compacted.
     pub compact_revision: i64,
+    /// Why a new watcher was refused; empty otherwise.
     pub cancel_reason: &'static str,
     /// The client accepts this response in fragments.
     pub fragment: bool,
@@ -176,8 +224,11 @@ impl WatchResponse {
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
+    /// Whether the key was put or deleted.
     pub kind: EventKind,
+    /// The key after the change.
     pub kv: KeyValue,
+    /// The key before the change, if the watcher has requested it.
     pub prev_kv: Option<KeyValue>,
 }
 
@@ -192,112 +243,60 @@ impl Event {
 /// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
+    /// The key was created or changed.
     Put,
+    /// The key was deleted, or its lease has ended.
     Delete,
 }
 
 /// An event for the operator's log. The server writes it in the words of etcd's log messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Note {
     /// This member has become the leader of `term`.
-    BecameLeader {
-        term: u64,
-    },
+    BecameLeader { term: u64 },
     /// This member is no longer the leader.
-    LostLeader {
-        term: u64,
-    },
+    LostLeader { term: u64 },
     /// The name and client URLs of this member are in the log. The program starts to serve clients now.
-    Published {
-        name: String,
-    },
+    Published { name: String },
     /// The records of a compaction at `revision` have been removed.
-    Compacted {
-        revision: i64,
-    },
+    Compacted { revision: i64 },
     /// Auto-compaction proposes to compact at `revision`. `counter`: the number of the proposal in this run of the
     /// member.
-    AutoCompaction {
-        revision: i64,
-        counter: u64,
-    },
+    AutoCompaction { revision: i64, counter: u64 },
     /// A checkpoint of the state at `index` is on the disk.
-    CheckpointWritten {
-        index: LogIndex,
-    },
+    CheckpointWritten { index: LogIndex },
     /// A checkpoint could not be written. The node tries again later.
-    CheckpointFailed {
-        index: LogIndex,
-    },
+    CheckpointFailed { index: LogIndex },
     /// A lease has expired. This leader proposes to revoke it.
-    LeaseExpired {
-        id: i64,
-    },
+    LeaseExpired { id: i64 },
     /// The leader that this member follows has changed. `leader` can be the member itself; `None`: no leader is known.
-    LeaderChanged {
-        before: Option<MemberId>,
-        leader: Option<MemberId>,
-        term: u64,
-    },
+    LeaderChanged { before: Option<MemberId>, leader: Option<MemberId>, term: u64 },
     /// A message from another member was dropped because no correct member sends it.
-    PeerRefused {
-        from: MemberId,
-        what: &'static str,
-    },
+    PeerRefused { from: MemberId, what: &'static str },
     /// The log of member `to` ends before the first entry that this leader still has, so the leader sends its state.
-    SnapshotSending {
-        to: MemberId,
-        index: LogIndex,
-    },
+    SnapshotSending { to: MemberId, index: LogIndex },
     /// The leader sends its state, because this member lacks entries that the leader no longer has.
-    SnapshotReceiving {
-        from: MemberId,
-        index: LogIndex,
-    },
+    SnapshotReceiving { from: MemberId, index: LogIndex },
     /// The state received from a leader has replaced the state of this member.
-    SnapshotInstalled {
-        index: LogIndex,
-    },
+    SnapshotInstalled { index: LogIndex },
     /// Entries after this one are applied by the rules of state version `version`.
-    StateVersion {
-        version: u32,
-    },
+    StateVersion { version: u32 },
     /// The cluster version has changed, or a downgrade was started or canceled.
-    ClusterVersion {
-        versions: Versions,
-    },
+    ClusterVersion { versions: Versions },
     /// All members run the release that the cluster was downgraded to.
-    Downgraded {
-        version: ClusterVersion,
-    },
+    Downgraded { version: ClusterVersion },
     /// An alarm was raised or disarmed.
-    Alarm {
-        member: MemberId,
-        alarm: Alarm,
-        is_raised: bool,
-    },
+    Alarm { member: MemberId, alarm: Alarm, is_raised: bool },
     /// The hash of the data at a compaction. It is equal on all members with the same data.
-    CompactionHash {
-        revision: i64,
-        compact_revision: i64,
-        hash: u32,
-    },
-    /// A comparison of the members' data has started (`Comparing`) or ended (`Compared`). `count`: the members that
-    /// were compared, or the compactions if `check` is `Compaction`.
-    Comparing {
-        check: IntegrityCheck,
-    },
-    Compared {
-        check: IntegrityCheck,
-        count: u32,
-    },
+    CompactionHash { revision: i64, compact_revision: i64, hash: u32 },
+    /// A comparison of the members' data has started.
+    Comparing { check: IntegrityCheck },
+    /// A comparison has ended. `count`: the members that were compared, or the compactions if `check` is `Compaction`.
+    Compared { check: IntegrityCheck, count: u32 },
     /// `member` has other data at `revision` than the majority. Id 0: there is no majority, so it is unknown which
     /// member is wrong.
-    DataDiffers {
-        check: IntegrityCheck,
-        member: MemberId,
-        revision: i64,
-    },
+    DataDiffers { check: IntegrityCheck, member: MemberId, revision: i64 },
     /// The cluster has removed this member. The node halts shortly after.
     Removed,
 }
@@ -316,6 +315,7 @@ pub enum IntegrityCheck {
 /// The result of one turn.
 #[derive(Debug, Default)]
 pub struct Effects {
+    /// The effects, in the order in which they must be performed.
     pub list: Vec<Effect>,
     /// When to call `Node::step` again, even without an input. `None`: nothing to do until the next input.
     pub wake_at: Option<Instant>,

@@ -10,7 +10,9 @@ use crate::status::Status;
 /// Major and minor version. Members with different patch versions behave alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterVersion {
+    /// The 3 of 3.7.
     pub major: u32,
+    /// The 7 of 3.7.
     pub minor: u32,
 }
 
@@ -57,6 +59,7 @@ impl fmt::Display for ClusterVersion {
 /// The cluster version, and the target of a downgrade.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
+    /// The version at which the cluster operates.
     pub cluster: ClusterVersion,
     /// Target of the current downgrade.
     pub downgrade: Option<ClusterVersion>,

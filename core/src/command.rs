@@ -99,8 +99,9 @@ pub enum Action {
     },
 }
 
-// Former name, for programs that still use it.
-pub use LeaseCheckpoint as LeaseLeft;
+#[deprecated = "use `LeaseCheckpoint`"]
+#[doc(hidden)]
+pub type LeaseLeft = LeaseCheckpoint;
 
 /// Numbers on disk. They are never reused. Missing ones are reserved for the corresponding fields of etcd's internal
 /// request.

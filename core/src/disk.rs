@@ -14,6 +14,7 @@ pub const CHECKPOINT_DIR: &str = "ckpt";
 
 /// An operation on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum DiskOp {
     /// Create a file of `len` bytes: `head`, then zeros. When this completes, all of it is on stable storage. Replaces
     /// an existing file.

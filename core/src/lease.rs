@@ -76,8 +76,9 @@ pub struct LeaseRecord {
     pub granted: LogIndex,
 }
 
-// Former name, for programs that still use it.
-pub use LeaseRecord as Granted;
+#[deprecated = "use `LeaseRecord`"]
+#[doc(hidden)]
+pub type Granted = LeaseRecord;
 
 /// The remaining time of one lease, as the leader records it in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

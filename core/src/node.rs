@@ -3,8 +3,10 @@
 //! Each part of a node owns its data in one file, and its methods take what they need from the others. `Node` passes
 //! inputs and results between the parts.
 
-use crate::base::{Instant, LogIndex, MemberId, WaiterId};
-use crate::boundary::{Effect, Effects, Input};
+use std::collections::VecDeque;
+
+use crate::base::{Instant, MemberId};
+use crate::boundary::{Effect, Effects, FurtherOutput, Input};
 use crate::peer::PeerMessage;
 use crate::raft::Consensus;
 use crate::request::Secret;
@@ -33,6 +35,7 @@ mod clients;
 mod cluster;
 mod commit;
 mod figures;
+mod further;
 mod incoming;
 mod integrity;
 mod lead;
@@ -80,6 +83,8 @@ pub struct Node {
     checkpoint: Checkpointing,
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
+    /// Of the last turn, until the program takes them.
+    outputs: VecDeque<FurtherOutput>,
 }
 
 impl Node {
@@ -88,6 +93,7 @@ impl Node {
     pub fn step(&mut self, now: Instant, inputs: &mut Vec<Input>, effects: &mut Effects) {
         effects.list.clear();
         effects.wake_at = None;
+        self.outputs.clear();
         if self.phase == Phase::Halted {
             return inputs.clear();
         }
@@ -132,6 +138,7 @@ impl Node {
             // 13. Return the log frames of this turn as one append, and the Raft messages that need not wait for the disk.
             self.emit(turn);
         }
+        self.collect_outputs(turn.effects);
         if turn.is_halted {
             self.phase = Phase::Halted;
         } else if self.has_work() {
@@ -321,37 +328,8 @@ impl Node {
             || (self.consensus.is_leader() && self.requests.proposals.has_queued(may_change))
     }
 
-    /// Reports that the checkpoint file at `index` is damaged or missing, so that the next turns write a new one. Optional:
-    /// `checkpoint::Scrub` finds such files. The report must keep its order with the completions of `CheckpointStep::End`.
-    ///
-    /// This is not an `Input`, because a new variant would break programs that match all of them.
-    pub fn report_damaged_checkpoint(&mut self, index: LogIndex) {
-        self.checkpoint.on_damaged(index);
-    }
-
-    /// Sets the budget for the memory of large responses. Optional; call it once, before the first turn.
-    ///
-    /// A response for which `holds_response` is true after its turn counts against the budget until the program passes
-    /// `Input::Abandon` for its waiter. Requests without memory wait. If their queue does not move for as long as a request
-    /// may take, they fail with `read::READ_WITHOUT_MEMORY` or `read::WRITE_WITHOUT_MEMORY`.
-    pub fn limit_response_memory(&mut self, budget_bytes: u64) {
-        self.requests.reads.jobs.limit_memory(budget_bytes, self.config.request_timeout_ns());
-    }
-
-    /// Whether the reply to this waiter counts against the budget of `limit_response_memory`.
-    pub fn holds_response(&self, waiter: WaiterId) -> bool {
-        self.requests.reads.jobs.holds_response(waiter)
-    }
-
-    /// Sets the budget for the watch events whose credit has not been returned. Optional; call it before the first turn.
-    ///
-    /// When half of it is used, a stream receives the next events only after it has returned all credit. A revision with
-    /// many events waits until it fits, or until no other one exceeds the budget.
-    pub fn limit_event_memory(&mut self, budget_bytes: u64) {
-        self.watch.limit_memory(budget_bytes);
-    }
-
     /// Replaces the default sizes, for tests. Call it before the first turn. No size may be 0.
+    #[doc(hidden)]
     pub fn set_sizes(&mut self, mut sizes: Sizes) {
         assert!(sizes.each_mut().all(|(_, size)| *size > 0), "work is done in batches that are not empty");
         self.sizes = sizes;
@@ -359,6 +337,30 @@ impl Node {
         self.machine.hashes.sizes = sizes;
         self.requests.reads.jobs.sizes = sizes;
         self.watch.sizes = sizes;
+    }
+
+    /// Asserts what must hold between two turns, in each part and between them. It walks over open requests and
+    /// watchers, so only tests and the simulator call it.
+    pub fn assert_invariants(&self) {
+        if self.phase == Phase::Halted {
+            return;
+        }
+        let state = &self.machine.state;
+        assert!(state.applied <= self.consensus.committed(), "only committed entries are applied");
+        assert_eq!(self.leadership.is_some(), self.consensus.is_leader(), "only a leader has its duties");
+        self.consensus.assert_invariants();
+        self.machine.assert_invariants(&self.config);
+        self.cluster.assert_invariants(&self.consensus);
+        if let Some(leadership) = &self.leadership {
+            leadership.assert_invariants(state);
+        }
+        self.requests.assert_invariants(&self.consensus);
+        self.watch.assert_invariants(&state.kv);
+        self.checkpoint.assert_invariants(state);
+        self.integrity.assert_invariants(state);
+        if let Some(compactor) = &self.auto_compactor {
+            compactor.assert_invariants();
+        }
     }
 
     /// Identifies this run of the process in the ids of its proposals. Rises with each restart.
@@ -393,6 +395,7 @@ impl Node {
         self.requests.authentication.user_of_token(token)
     }
 
+    /// The id of this member.
     pub fn id(&self) -> MemberId {
         self.config.id()
     }

@@ -28,6 +28,7 @@ const ENTRY_BYTES: usize = 24;
 
 /// A message from one member to another.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum PeerMessage {
     /// A message of Raft.
     Raft(Box<Message>),
@@ -53,6 +54,7 @@ pub enum PeerMessage {
 
 /// The recipient of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Caller {
     /// A client of this member.
     Local(WaiterId),
@@ -67,12 +69,14 @@ pub enum Caller {
 /// An encoded entry for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proposal {
+    /// Any command except for a membership change.
     Command(Bytes),
     /// A membership change (`conf`), which Raft handles separately.
     Conf(Bytes),
 }
 
 impl Proposal {
+    /// The contents of the entry.
     pub fn bytes(&self) -> &Bytes {
         match self {
             Proposal::Command(bytes) | Proposal::Conf(bytes) => bytes,
@@ -83,58 +87,46 @@ impl Proposal {
 /// A request to another member: to the leader, except for the hashes. The receiver checks the permissions of
 /// `identity`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum PeerRequest {
     /// The index that has to be applied before a linearizable read.
     ReadIndex,
-    KeepAlive {
-        id: LeaseId,
-        identity: Option<Identity>,
-    },
-    TimeToLive {
-        id: LeaseId,
-        keys: bool,
-        identity: Option<Identity>,
-    },
+    /// Renew a lease.
+    KeepAlive { id: LeaseId, identity: Option<Identity> },
+    /// The remaining time of a lease, and its keys if `keys` is set.
+    TimeToLive { id: LeaseId, keys: bool, identity: Option<Identity> },
     /// Make a learner a voter.
-    Promote {
-        id: MemberId,
-        identity: Option<Identity>,
-    },
+    Promote { id: MemberId, identity: Option<Identity> },
     /// The hash of the receiver's data at a revision.
-    DataHash {
-        revision: i64,
-    },
+    DataHash { revision: i64 },
     /// The hash that the receiver recorded when it compacted at a revision.
-    CompactionHash {
-        revision: i64,
-    },
+    CompactionHash { revision: i64 },
 }
 
+/// The response to a `PeerRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum PeerResponse {
     /// The receiver is not the leader, or has lost leadership meanwhile: repeat the request.
     NotLeader,
+    /// The request has failed with this error.
     Refused(Status),
+    /// The index that has to be applied before the read.
     ReadIndex(LogIndex),
     /// Seconds; 0 if there is no such lease.
-    KeepAlive {
-        ttl: i64,
-    },
+    KeepAlive { ttl: i64 },
     /// Seconds; -1 if there is no such lease.
-    TimeToLive {
-        ttl: i64,
-        granted_ttl: i64,
-        keys: Vec<Bytes>,
-    },
-    Promoted {
-        members: Vec<Member>,
-    },
+    TimeToLive { ttl: i64, granted_ttl: i64, keys: Vec<Bytes> },
+    /// All members after the promotion.
+    Promoted { members: Vec<Member> },
+    /// The requested hash.
     DataHash(DataHash),
 }
 
 /// A hash of a member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DataHash {
+    /// The hash itself.
     pub hash: u32,
     /// The hash covers all changes up to this revision,
     pub revision: i64,
@@ -156,8 +148,11 @@ impl DataHash {
 pub struct SnapshotChunk {
     /// Identifies the transfer, uniquely among those of all members to this receiver.
     pub transfer: u64,
+    /// The position of the chunk in its transfer, from 0.
     pub number: u64,
+    /// The last entry that the state contains.
     pub index: LogIndex,
+    /// The next bytes of a checkpoint file.
     pub bytes: Bytes,
     /// Only in the last chunk: Raft's announcement of the snapshot.
     pub last: Option<Box<Message>>,
@@ -187,6 +182,7 @@ impl PeerMessage {
         payload + MESSAGE_BYTES
     }
 
+    /// The bytes that a transport sends, and that `decode` reads.
     pub fn encode(&self) -> Bytes {
         let mut buffer = BytesMut::with_capacity(self.size_hint());
         let mut e = Encoder(&mut buffer);
@@ -483,8 +479,9 @@ fn decode_raft(d: &mut Decoder) -> Result<Message, DecodeError> {
     Ok(m)
 }
 
-// Former name, for programs that still use it.
-pub use SnapshotChunk as SnapshotPiece;
+#[deprecated = "use `SnapshotChunk`"]
+#[doc(hidden)]
+pub type SnapshotPiece = SnapshotChunk;
 
 #[cfg(test)]
 #[path = "peer_tests.rs"]

@@ -33,15 +33,18 @@ use reader::FileReader;
 pub struct Recovered {
     /// `None`: the directory is empty.
     pub found: Option<Found>,
+    /// The checkpoint files, for planning the next ones.
     pub checkpoints: Checkpoints,
 }
 
 /// The recovered state and log of a member.
 pub struct Found {
+    /// The member to which the directory belongs.
     pub identity: Identity,
     /// The state, with the index and term of the newest valid checkpoint. `Recovered::read_and_apply` may have applied
     /// later entries to the state; if it started without a checkpoint, index and term are 0.
     pub checkpoint: Option<(State, LogIndex, Term)>,
+    /// The entries and the hard state in the log.
     pub log: Replayed,
     /// Damaged checkpoints. An older one, or the whole log, replaces them.
     pub skipped: Vec<(String, Fault)>,
@@ -49,36 +52,22 @@ pub struct Found {
 
 /// Why a directory is refused.
 #[derive(Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum RecoverError<E> {
     /// A file could not be read.
-    Read {
-        path: String,
-        error: E,
-    },
+    Read { path: String, error: E },
     /// This program never creates a file with this name, but the file seems to continue the log.
-    UnknownFile {
-        path: String,
-    },
+    UnknownFile { path: String },
+    /// The log is damaged.
     Log(Damage),
     /// All checkpoints are damaged, and the log does not start with the first entry.
-    Checkpoint {
-        path: String,
-        fault: Fault,
-    },
+    Checkpoint { path: String, fault: Fault },
     /// The checkpoint has a state version that only later releases support.
-    NewerState {
-        path: String,
-    },
+    NewerState { path: String },
     /// There are checkpoints but no log.
-    NoLog {
-        path: String,
-    },
+    NoLog { path: String },
     /// The checkpoint belongs to another member.
-    Identity {
-        path: String,
-        expected: Identity,
-        found: Identity,
-    },
+    Identity { path: String, expected: Identity, found: Identity },
 }
 
 impl<E: fmt::Display> fmt::Display for RecoverError<E> {

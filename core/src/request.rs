@@ -4,28 +4,36 @@
 
 mod auth;
 mod backup;
+mod response;
 
 pub use auth::{AuthRequest, AuthResponse, Credentials, Identity, Permission, PermissionKind, Secret};
-
 pub use backup::{Backup, HistoryChunk, HistoryRequest};
+pub use response::{
+    DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, StatusResponse, TxnResponse,
+};
 
-// Former name, for programs that still use it.
+// A type alias would warn its users, but programs could not import variants through it.
+#[deprecated = "use `AuthResponse`"]
+#[doc(hidden)]
 pub use auth::AuthResponse as AuthAnswer;
 
 use bytes::Bytes;
 
 pub use crate::base::{Alarm, Header};
-use crate::base::{KeyValue, LeaseId, MemberId};
-use crate::cluster_version::ClusterVersion;
+use crate::base::{LeaseId, MemberId};
 pub use crate::members::Member;
 
 /// The sort order of a range's response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
+    /// Ascending by key if that is the target, and otherwise as `Ascend`.
     #[default]
     None,
+    /// The lowest value first.
     Ascend,
+    /// The highest value first.
     Descend,
+    /// A number that etcd's API does not define.
     Unknown(i32),
 }
 
@@ -43,12 +51,18 @@ impl From<i32> for SortOrder {
 /// The field that a range's response is sorted by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
+    /// The key.
     #[default]
     Key,
+    /// The version.
     Version,
+    /// The revision at which the key was created.
     Create,
+    /// The revision of the last change.
     Mod,
+    /// The value.
     Value,
+    /// A number that etcd's API does not define.
     Unknown(i32),
 }
 
@@ -68,35 +82,59 @@ impl From<i32> for SortTarget {
 /// etcd's RangeRequest. `KeyRange::new` describes `key` and `range_end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeRequest {
+    /// The first key of the range.
     pub key: Bytes,
+    /// The end of the range; empty for a single key.
     pub range_end: Bytes,
+    /// The most keys to return; 0 for all.
     pub limit: i64,
+    /// The revision to read at; 0 or less for the current one.
     pub revision: i64,
+    /// The order of the keys.
     pub sort_order: SortOrder,
+    /// What the keys are sorted by.
     pub sort_target: SortTarget,
+    /// Read this member's state without asking the leader, so the result may be outdated.
     pub serializable: bool,
+    /// Leave out the values.
     pub keys_only: bool,
+    /// Return only the number of keys.
     pub count_only: bool,
+    /// Leave out keys whose last change is older; 0 for no bound.
     pub min_mod_revision: i64,
+    /// Leave out keys whose last change is newer; 0 for no bound.
     pub max_mod_revision: i64,
+    /// Leave out keys that were created earlier; 0 for no bound.
     pub min_create_revision: i64,
+    /// Leave out keys that were created later; 0 for no bound.
     pub max_create_revision: i64,
 }
 
+/// A request to create or change a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PutRequest {
+    /// The key, which must not be empty.
     pub key: Bytes,
+    /// The new value.
     pub value: Bytes,
+    /// The lease with which the key ends; 0 for none.
     pub lease: LeaseId,
+    /// Return the key as it was before.
     pub prev_kv: bool,
+    /// Keep the value of the existing key.
     pub ignore_value: bool,
+    /// Keep the lease of the existing key.
     pub ignore_lease: bool,
 }
 
+/// A request to delete the keys in a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRangeRequest {
+    /// The first key of the range.
     pub key: Bytes,
+    /// The end of the range; empty for a single key.
     pub range_end: Bytes,
+    /// Return the deleted keys.
     pub prev_kv: bool,
 }
 
@@ -105,30 +143,45 @@ pub struct DeleteRangeRequest {
 /// is reached first.
 pub const TXN_DEPTH_MAX: u32 = 128;
 
+/// A transaction: comparisons, and two lists of operations of which one is executed atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnRequest {
+    /// The conditions.
     pub compare: Vec<Compare>,
+    /// The operations if all conditions hold.
     pub success: Vec<RequestOp>,
+    /// The operations otherwise.
     pub failure: Vec<RequestOp>,
 }
 
+/// An operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestOp {
     /// A RequestOp without a request. Refused.
     Unset,
+    /// Read keys. The range sees the earlier writes of its transaction.
     Range(RangeRequest),
+    /// Create or change a key.
     Put(PutRequest),
+    /// Delete keys.
     DeleteRange(DeleteRangeRequest),
+    /// A nested transaction.
     Txn(Box<TxnRequest>),
 }
 
+/// How the target of a key must relate to the given value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompareResult {
+    /// The target equals the value.
     #[default]
     Equal,
+    /// The target is greater.
     Greater,
+    /// The target is less.
     Less,
+    /// The target differs.
     NotEqual,
+    /// A number that etcd's API does not define.
     Unknown(i32),
 }
 
@@ -144,14 +197,21 @@ impl From<i32> for CompareResult {
     }
 }
 
+/// The field of a key that is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompareTarget {
+    /// The version.
     #[default]
     Version,
+    /// The revision at which the key was created.
     Create,
+    /// The revision of the last change.
     Mod,
+    /// The value.
     Value,
+    /// The id of the lease.
     Lease,
+    /// A number that etcd's API does not define.
     Unknown(i32),
 }
 
@@ -171,30 +231,46 @@ impl From<i32> for CompareTarget {
 /// The given value of a comparison. If it does not belong to the target, it counts as zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CompareUnion {
+    /// The request contains no value.
     #[default]
     Unset,
+    /// A version.
     Version(i64),
+    /// A revision of creation.
     Create(i64),
+    /// A revision of a change.
     Mod(i64),
+    /// A value.
     Value(Bytes),
+    /// The id of a lease.
     Lease(i64),
 }
 
+/// A condition of a transaction. It must hold for every key in its range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compare {
+    /// The relation that must hold.
     pub result: CompareResult,
+    /// The field that is compared.
     pub target: CompareTarget,
+    /// The first key of the range.
     pub key: Bytes,
+    /// The end of the range; empty for a single key.
     pub range_end: Bytes,
+    /// The value that the field is compared with.
     pub union: CompareUnion,
 }
 
+/// A request to remove the history before a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactRequest {
+    /// The oldest revision that stays readable.
     pub revision: i64,
+    /// Respond only when the old revisions are removed.
     pub physical: bool,
 }
 
+/// A request for a new lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseGrantRequest {
     /// 0: the server chooses the id.
@@ -205,75 +281,64 @@ pub struct LeaseGrantRequest {
 
 /// A unary request of a client. (Watches are streams: see `StreamOp`.)
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Request {
+    /// Read keys.
     Range(RangeRequest),
+    /// Create or change a key.
     Put(PutRequest),
+    /// Delete keys.
     DeleteRange(DeleteRangeRequest),
+    /// Execute a transaction.
     Txn(TxnRequest),
+    /// Remove old revisions.
     Compact(CompactRequest),
+    /// Create a lease.
     LeaseGrant(LeaseGrantRequest),
-    LeaseRevoke {
-        id: LeaseId,
-    },
-    LeaseKeepAlive {
-        id: LeaseId,
-    },
-    LeaseTimeToLive {
-        id: LeaseId,
-        keys: bool,
-    },
+    /// End a lease, and delete its keys.
+    LeaseRevoke { id: LeaseId },
+    /// Give a lease its whole TTL again.
+    LeaseKeepAlive { id: LeaseId },
+    /// The remaining time of a lease, and its keys if `keys` is set.
+    LeaseTimeToLive { id: LeaseId, keys: bool },
+    /// The ids of all leases.
     LeaseLeases,
-    MemberList {
-        linearizable: bool,
-    },
+    /// All members. Unless `linearizable` is set, the list may be outdated.
+    MemberList { linearizable: bool },
     /// `unix_s`: the wall clock of the member that receives the request, in seconds. The id of the new member depends
     /// on it.
-    MemberAdd {
-        peer_urls: Vec<String>,
-        is_learner: bool,
-        unix_s: u64,
-    },
-    MemberRemove {
-        id: MemberId,
-    },
-    MemberUpdate {
-        id: MemberId,
-        peer_urls: Vec<String>,
-    },
-    MemberPromote {
-        id: MemberId,
-    },
+    MemberAdd { peer_urls: Vec<String>, is_learner: bool, unix_s: u64 },
+    /// Remove a member for good.
+    MemberRemove { id: MemberId },
+    /// Change the peer URLs of a member.
+    MemberUpdate { id: MemberId, peer_urls: Vec<String> },
+    /// Make a learner a voter.
+    MemberPromote { id: MemberId },
     /// The response is sent when `target` leads.
-    MoveLeader {
-        target: MemberId,
-    },
+    MoveLeader { target: MemberId },
     /// This member is about to stop: if it leads, it transfers leadership to the voter with the longest connection.
     /// Only the program itself sends this. The response is the one to `MoveLeader`, and comes immediately if there is
     /// nothing to transfer.
     HandOver,
-    AlarmList {
-        alarm: Alarm,
-    },
-    AlarmSet {
-        activate: bool,
-        member: MemberId,
-        alarm: Alarm,
-    },
+    /// The alarms of one kind, or all of them for `Alarm::None`.
+    AlarmList { alarm: Alarm },
+    /// Raise an alarm of a member if `activate` is set, and otherwise disarm it.
+    AlarmSet { activate: bool, member: MemberId, alarm: Alarm },
+    /// The state of this member.
     Status,
+    /// A hash of this member's data.
     Hash,
-    HashKv {
-        revision: i64,
-    },
+    /// A hash of this member's keys up to a revision; 0 for the current one.
+    HashKv { revision: i64 },
+    /// Lower the reported size of the database to that of the data.
     Defragment,
     /// `version`: the target, as the client wrote it; empty for a cancellation.
-    Downgrade {
-        action: DowngradeAction,
-        version: String,
-    },
+    Downgrade { action: DowngradeAction, version: String },
     /// Everything except the key history, from this member's state, for a backup.
     Backup,
     /// A chunk of a backup's key history.
     BackupHistory(HistoryRequest),
+    /// A request for users and roles.
     Auth(AuthRequest),
 }
 
@@ -290,199 +355,13 @@ impl Request {
     }
 }
 
+/// What a `Request::Downgrade` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DowngradeAction {
+    /// Check whether the cluster can be downgraded to the version.
     Validate,
+    /// Start the downgrade.
     Enable,
+    /// End the current downgrade.
     Cancel,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RangeResponse {
-    pub header: Header,
-    pub kvs: Vec<KeyValue>,
-    pub more: bool,
-    pub count: i64,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PutResponse {
-    pub header: Header,
-    pub prev_kv: Option<KeyValue>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DeleteRangeResponse {
-    pub header: Header,
-    pub deleted: i64,
-    pub prev_kvs: Vec<KeyValue>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TxnResponse {
-    pub header: Header,
-    pub succeeded: bool,
-    pub responses: Vec<ResponseOp>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ResponseOp {
-    Range(RangeResponse),
-    Put(PutResponse),
-    DeleteRange(DeleteRangeResponse),
-    Txn(TxnResponse),
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StatusResponse {
-    pub header: Header,
-    pub db_size_bytes: i64,
-    pub db_size_in_use_bytes: i64,
-    pub leader: MemberId,
-    /// The commit index, as in etcd.
-    pub raft_index: u64,
-    pub raft_applied_index: u64,
-    pub is_learner: bool,
-    pub db_size_quota_bytes: i64,
-    pub errors: Vec<String>,
-    pub cluster_version: ClusterVersion,
-    /// Target of the current downgrade.
-    pub downgrade: Option<ClusterVersion>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Response {
-    Range(RangeResponse),
-    Put(PutResponse),
-    DeleteRange(DeleteRangeResponse),
-    Txn(TxnResponse),
-    Compact {
-        header: Header,
-    },
-    LeaseGrant {
-        header: Header,
-        id: LeaseId,
-        ttl: i64,
-    },
-    LeaseRevoke {
-        header: Header,
-    },
-    /// `ttl`: 0 if there is no such lease.
-    LeaseKeepAlive {
-        header: Header,
-        id: LeaseId,
-        ttl: i64,
-    },
-    /// `ttl`: -1 if there is no such lease.
-    LeaseTimeToLive {
-        header: Header,
-        id: LeaseId,
-        ttl: i64,
-        granted_ttl: i64,
-        keys: Vec<Bytes>,
-    },
-    LeaseLeases {
-        header: Header,
-        ids: Vec<LeaseId>,
-    },
-    /// As in etcd, the headers of membership responses have no revision.
-    MemberList {
-        header: Header,
-        members: Vec<Member>,
-    },
-    /// `member`: the added member, boxed to keep `Response` small. `members`: all members after the change, ascending
-    /// by id.
-    MemberAdd {
-        header: Header,
-        member: Box<Member>,
-        members: Vec<Member>,
-    },
-    MemberRemove {
-        header: Header,
-        members: Vec<Member>,
-    },
-    MemberUpdate {
-        header: Header,
-        members: Vec<Member>,
-    },
-    MemberPromote {
-        header: Header,
-        members: Vec<Member>,
-    },
-    /// Has no header, as in etcd.
-    MoveLeader,
-    AlarmList {
-        header: Header,
-        alarms: Vec<(MemberId, Alarm)>,
-    },
-    Status(StatusResponse),
-    Hash {
-        header: Header,
-        hash: u32,
-    },
-    HashKv {
-        header: Header,
-        hash: u32,
-        compact_revision: i64,
-        hash_revision: i64,
-    },
-    Defragment,
-    /// `version`: the cluster version.
-    Downgrade {
-        header: Header,
-        version: ClusterVersion,
-    },
-    Backup {
-        header: Header,
-        backup: Box<Backup>,
-    },
-    /// Has no header, since it belongs to the `Backup` response.
-    BackupHistory(HistoryChunk),
-    Auth {
-        header: Header,
-        answer: AuthResponse,
-    },
-}
-
-/// The header of a response, borrowed as `$borrow` specifies. `None` for responses without a header.
-macro_rules! header_of {
-    ($response:expr, $($borrow:tt)+) => {
-        match $response {
-            Response::Range(r) => Some($($borrow)+ r.header),
-            Response::Put(r) => Some($($borrow)+ r.header),
-            Response::DeleteRange(r) => Some($($borrow)+ r.header),
-            Response::Txn(r) => Some($($borrow)+ r.header),
-            Response::Status(r) => Some($($borrow)+ r.header),
-            Response::Compact { header }
-            | Response::LeaseGrant { header, .. }
-            | Response::LeaseRevoke { header }
-            | Response::LeaseKeepAlive { header, .. }
-            | Response::LeaseTimeToLive { header, .. }
-            | Response::LeaseLeases { header, .. }
-            | Response::MemberList { header, .. }
-            | Response::MemberAdd { header, .. }
-            | Response::MemberRemove { header, .. }
-            | Response::MemberUpdate { header, .. }
-            | Response::MemberPromote { header, .. }
-            | Response::AlarmList { header, .. }
-            | Response::Hash { header, .. }
-            | Response::HashKv { header, .. }
-            | Response::Downgrade { header, .. }
-            | Response::Backup { header, .. }
-            | Response::Auth { header, .. } => Some(header),
-            Response::MoveLeader | Response::Defragment | Response::BackupHistory(_) => None,
-        }
-    };
-}
-
-impl Response {
-    /// The header, if this kind of response has one.
-    pub fn header(&self) -> Option<&Header> {
-        header_of!(self, &)
-    }
-
-    /// The header, to be filled in, if this kind of response has one.
-    pub fn header_mut(&mut self) -> Option<&mut Header> {
-        header_of!(self, &mut)
-    }
 }

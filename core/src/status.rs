@@ -7,18 +7,31 @@ use std::fmt;
 /// The gRPC status codes of these errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
+    /// The request was canceled.
     Canceled = 1,
+    /// etcd has no code for the error.
     Unknown = 2,
+    /// The request is wrong in any state.
     InvalidArgument = 3,
+    /// The time of the request has passed.
     DeadlineExceeded = 4,
+    /// The lease or the member does not exist.
     NotFound = 5,
+    /// The user may not do this.
     PermissionDenied = 7,
+    /// The member lacks space or memory, or is overloaded.
     ResourceExhausted = 8,
+    /// The request is wrong in the current state.
     FailedPrecondition = 9,
+    /// A revision or a TTL is out of range.
     OutOfRange = 11,
+    /// The member does not support the request.
     Unimplemented = 12,
+    /// The request may succeed later, or on another member.
     Unavailable = 14,
+    /// The data is corrupt.
     DataLoss = 15,
+    /// The token is invalid.
     Unauthenticated = 16,
 }
 
@@ -27,7 +40,7 @@ macro_rules! refusals {
         /// Why a request was refused or failed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Status {
-            $($(#[$doc])* $name,)*
+            $(#[doc = concat!("\"", $text, "\".")] $(#[$doc])* $name,)*
         }
 
         impl Status {

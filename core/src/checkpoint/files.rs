@@ -20,9 +20,13 @@ pub fn checkpoint_file(index: LogIndex) -> String {
 
 /// The kind of a file in the directory, by its name (without the directory).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum FileKind {
+    /// A complete checkpoint of the state at `index`.
     Checkpoint { index: LogIndex },
+    /// A checkpoint that is still being written, or was never finished.
     Temporary,
+    /// A file of another program.
     Unknown,
 }
 
@@ -38,6 +42,7 @@ pub fn file_kind(name: &str) -> FileKind {
 
 /// One step in writing a checkpoint file.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum CheckpointStep {
     /// Create a temporary file for the state at `index`, and write `bytes`.
     Begin { index: LogIndex, bytes: Bytes },

@@ -4,10 +4,12 @@
 //! the bytes of a file, `files` plans the operations on the disk, and `Scrub` checks the files that are there.
 
 pub mod files;
+#[doc(hidden)]
 mod format;
 mod scrub;
 
 pub use files::{CheckpointStep, Checkpoints};
+#[doc(hidden)]
 pub use format::{Fault, Header, Reader, Record, Writer};
 pub use scrub::{DamageCause, DamagedCheckpoint, Scrub};
 

@@ -26,18 +26,24 @@ struct File {
 }
 
 /// A checkpoint from which the member could not start. The program passes its index to `Checkpoints::on_damaged` and to
-/// `Node::report_damaged_checkpoint`.
+/// the node as `FurtherInput::DamagedCheckpoint`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DamagedCheckpoint<E> {
+    /// The last entry that the checkpoint contains.
     pub index: LogIndex,
+    /// What is wrong with its file.
     pub cause: DamageCause<E>,
 }
 
 /// What is wrong with a checkpoint file.
 #[derive(Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum DamageCause<E> {
+    /// The file does not exist.
     Missing,
+    /// The read at `offset` has failed.
     Unreadable { offset: u64, error: E },
+    /// The contents of the file are wrong.
     Invalid(Fault),
 }
 
@@ -48,6 +54,7 @@ impl Scrub {
         Scrub { files: files.collect(), reader: Reader::new(), offset: 0 }
     }
 
+    /// Whether all checkpoints have been checked.
     pub fn is_finished(&self) -> bool {
         self.files.is_empty()
     }

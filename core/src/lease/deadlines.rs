@@ -223,6 +223,11 @@ impl Deadlines {
         self.leadership.iter().flat_map(|leadership| leadership.queue.iter().map(|&(_, id)| id))
     }
 
+    /// The number of leases that have a deadline.
+    pub(crate) fn count(&self) -> usize {
+        self.leadership.as_ref().map_or(0, |leadership| leadership.leases.len())
+    }
+
     /// When the next lease expires, or the next revocation is proposed again; `None` on a follower. Leases without a
     /// deadline yet are not considered.
     pub fn earliest(&self) -> Option<Instant> {
@@ -298,6 +303,15 @@ impl Deadlines {
             leadership.assign(id, ttl_s, remaining_s, self.ttl_min_s);
         }
         true
+    }
+
+    pub(crate) fn assert_invariants(&self) {
+        let Some(leadership) = &self.leadership else { return };
+        assert_eq!(leadership.queue.len(), leadership.leases.len(), "each deadline is queued once");
+        if let Some((due, id)) = leadership.queue.first() {
+            assert_eq!(leadership.leases[id].due, *due, "the queue is ordered by the current deadlines");
+        }
+        assert!(leadership.in_flight.len() <= leadership.leases.len(), "only known leases are being revoked");
     }
 }
 

@@ -34,7 +34,7 @@ mod mvcc_tests;
 
 use std::ops::ControlFlow;
 
-use crate::base::{Key, KeyRange, LeaseId};
+use crate::base::{Key, KeyRange, LeaseId, Revision};
 use crate::work::spend_bytes;
 use changes::Change;
 use compaction::Compaction;
@@ -121,6 +121,16 @@ impl Mvcc {
     /// The last finished main revision.
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// `revision`, with its type.
+    pub(crate) fn current(&self) -> Revision {
+        Revision(self.revision())
+    }
+
+    /// `compact_revision`, with its type.
+    pub(crate) fn compacted(&self) -> Revision {
+        Revision(self.compact_revision())
     }
 
     /// Opens the main revision `revision() + 1`.

@@ -10,12 +10,13 @@
 use std::collections::VecDeque;
 
 use super::{Proposals, Turn, View};
-use crate::base::Instant;
+use crate::base::{Instant, Revision};
 use crate::boundary::{Note, PastRevision};
 use crate::command::Action;
 
 /// The history that is kept (`--auto-compaction-mode`, `--auto-compaction-retention`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AutoCompaction {
     /// Keep everything that is younger than this.
     Periodic { retention_ns: u64 },
@@ -69,19 +70,19 @@ pub(super) struct AutoCompactor {
     /// When the next sample is due.
     due: Instant,
     /// Revisions at the previous samples, oldest first.
-    samples: VecDeque<i64>,
+    samples: VecDeque<Revision>,
     /// When the last compaction was noticed; at first, when sampling began.
     idle_since: Instant,
     /// Minimum time from `idle_since` to the next compaction.
     wait_ns: u64,
     /// Revision of the last compaction.
-    last: i64,
+    last: Revision,
     /// Revision that was proposed at the previous sample.
-    proposed: Option<i64>,
+    proposed: Option<Revision>,
 }
 
 impl AutoCompactor {
-    pub fn new(policy: AutoCompaction, now: Instant, revision: i64) -> AutoCompactor {
+    pub fn new(policy: AutoCompaction, now: Instant, revision: Revision) -> AutoCompactor {
         let wait_ns = match policy {
             // The first sample has to reach the age of the retention.
             AutoCompaction::Periodic { retention_ns } => retention_ns,
@@ -89,7 +90,7 @@ impl AutoCompactor {
         };
         let due = now.plus_ns(policy.interval_ns());
         let samples = VecDeque::from([revision]);
-        AutoCompactor { policy, due, samples, idle_since: now, wait_ns, last: 0, proposed: None }
+        AutoCompactor { policy, due, samples, idle_since: now, wait_ns, last: Revision(0), proposed: None }
     }
 
     /// Adds the revisions of an earlier run before the first sample. Only possible until the samples cover the whole
@@ -97,7 +98,8 @@ impl AutoCompactor {
     pub fn recall(&mut self, now: Instant, moments: &[PastRevision]) {
         let samples_max = self.policy.samples_max();
         let interval_ns = self.policy.interval_ns();
-        let is_first_window = self.last == 0 && self.proposed.is_none() && self.samples.len() < samples_max;
+        let is_first_window =
+            self.last == Revision(0) && self.proposed.is_none() && self.samples.len() < samples_max;
         if !is_first_window {
             return;
         }
@@ -107,13 +109,13 @@ impl AutoCompactor {
             let age_ns = first_ns + (added + 1) * interval_ns;
             let older = moments.partition_point(|moment| moment.age_ns >= age_ns);
             let Some(moment) = older.checked_sub(1).map(|newest| moments[newest]) else { break };
-            self.samples.push_front(moment.revision);
+            self.samples.push_front(Revision(moment.revision));
             added += 1;
         }
         self.wait_ns = self.wait_ns.saturating_sub(added * interval_ns);
         // After a restart, the state is that of the checkpoint, which may be older than the last revision of the
         // earlier run.
-        let mut newest = 0;
+        let mut newest = Revision(0);
         for sample in &mut self.samples {
             newest = newest.max(*sample);
             *sample = newest;
@@ -122,7 +124,13 @@ impl AutoCompactor {
 
     /// Takes a sample if it is due, and returns the revision to compact at, if any. `leads`: whether this member may
     /// propose it. `compacted`: the current compact revision.
-    fn poll(&mut self, now: Instant, leads: bool, revision: i64, compacted: i64) -> Option<i64> {
+    fn poll(
+        &mut self,
+        now: Instant,
+        leads: bool,
+        revision: Revision,
+        compacted: Revision,
+    ) -> Option<Revision> {
         if now < self.due {
             return None;
         }
@@ -134,14 +142,14 @@ impl AutoCompactor {
         }
         let oldest = match self.policy {
             AutoCompaction::Periodic { .. } => self.samples[0],
-            AutoCompaction::Revision { retention, .. } => revision - retention,
+            AutoCompaction::Revision { retention, .. } => Revision(revision.0 - retention),
         };
         self.samples.push_back(revision);
         if self.samples.len() > self.policy.samples_max() {
             self.samples.pop_front();
         }
         let is_due = leads && now.since_ns(self.idle_since) >= self.wait_ns;
-        if !is_due || oldest <= 0 || oldest == self.last {
+        if !is_due || oldest <= Revision(0) || oldest == self.last {
             return None;
         }
         if let AutoCompaction::Periodic { retention_ns } = self.policy {
@@ -158,16 +166,22 @@ impl AutoCompactor {
 
     /// On each tick: proposes a compaction if one is due.
     pub fn tick(&mut self, turn: &mut Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
-        let (kv, consensus) = (&view.state.kv, view.consensus);
-        let due = self.poll(turn.now, consensus.is_leader(), kv.revision(), kv.compact_revision());
-        if let Some(revision) = due {
+        let kv = &view.state.kv;
+        let consensus = view.consensus;
+        let due = self.poll(turn.now, consensus.is_leader(), kv.current(), kv.compacted());
+        if let Some(Revision(revision)) = due {
             turn.note(Note::AutoCompaction { revision, counter: proposals.next_counter() });
             proposals.propose_as_leader(turn, consensus.term(), Action::Compact { revision });
         }
     }
 
-    fn on_compacted(&mut self, now: Instant, revision: i64) {
+    fn on_compacted(&mut self, now: Instant, revision: Revision) {
         (self.last, self.idle_since) = (revision, now);
+    }
+
+    pub fn assert_invariants(&self) {
+        assert!(!self.samples.is_empty(), "there is always an oldest sample");
+        assert!(self.samples.len() <= self.policy.samples_max(), "older samples are dropped");
     }
 }
 
@@ -177,14 +191,25 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
+    fn poll(
+        compactor: &mut AutoCompactor,
+        now: Instant,
+        leads: bool,
+        revision: i64,
+        compacted: i64,
+    ) -> Option<i64> {
+        compactor.poll(now, leads, Revision(revision), Revision(compacted)).map(|revision| revision.0)
+    }
+
     /// Calls `poll` every tenth of a second, while the revision rises by one each time. Returns the compactions with
     /// their times.
     fn compactions(policy: AutoCompaction, seconds: u64, leads: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
-        let mut compactor = AutoCompactor::new(policy, Instant(0), 1);
-        let (mut compacted, mut found) = (-1, Vec::new());
+        let mut compactor = AutoCompactor::new(policy, Instant(0), Revision(1));
+        let mut compacted = -1;
+        let mut found = Vec::new();
         for tenth in 1..seconds * 10 {
             let now = Instant(tenth * SECOND / 10);
-            if let Some(revision) = compactor.poll(now, leads(tenth), 1 + tenth as i64, compacted) {
+            if let Some(revision) = poll(&mut compactor, now, leads(tenth), 1 + tenth as i64, compacted) {
                 assert!(revision > compacted);
                 compacted = revision;
                 found.push((tenth, revision));
@@ -232,7 +257,7 @@ mod tests {
     /// it is 1001, with a state at revision 900.
     fn compactions_after_recall(recalled_s: u64, recalled_at: u64) -> Vec<(u64, i64)> {
         let policy = AutoCompaction::Periodic { retention_ns: 10 * SECOND };
-        let mut compactor = AutoCompactor::new(policy, Instant(0), 900);
+        let mut compactor = AutoCompactor::new(policy, Instant(0), Revision(900));
         let mut found = Vec::new();
         for tenth in 1..150 {
             let now = Instant(tenth * SECOND / 10);
@@ -245,7 +270,9 @@ mod tests {
                 compactor.recall(now, &moments.collect::<Vec<_>>());
             }
             let compacted = found.last().map_or(-1, |(_, revision)| *revision);
-            found.extend(compactor.poll(now, true, 1001 + tenth as i64, compacted).map(|at| (tenth, at)));
+            found.extend(
+                poll(&mut compactor, now, true, 1001 + tenth as i64, compacted).map(|at| (tenth, at)),
+            );
         }
         found
     }
@@ -266,13 +293,13 @@ mod tests {
     #[test]
     fn lost_proposals_are_repeated() {
         let policy = AutoCompaction::Periodic { retention_ns: 10 * SECOND };
-        let mut compactor = AutoCompactor::new(policy, Instant(0), 5);
+        let mut compactor = AutoCompactor::new(policy, Instant(0), Revision(5));
         let mut proposed = Vec::new();
         for second in 1..=13 {
             let now = Instant(second * SECOND);
-            proposed.extend(compactor.poll(now, true, 5, -1).map(|revision| (second, revision)));
+            proposed.extend(poll(&mut compactor, now, true, 5, -1).map(|revision| (second, revision)));
         }
         assert_eq!(proposed, [(10, 5), (11, 5), (12, 5), (13, 5)]);
-        assert_eq!(compactor.poll(Instant(14 * SECOND), true, 5, 5), None, "the proposal was applied");
+        assert_eq!(poll(&mut compactor, Instant(14 * SECOND), true, 5, 5), None, "the proposal was applied");
     }
 }

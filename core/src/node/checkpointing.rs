@@ -226,4 +226,15 @@ impl Checkpointing {
             turn.effects.push(Effect::Reclaim { through });
         }
     }
+
+    pub fn assert_invariants(&self, state: &State) {
+        match &self.writing {
+            Writing::Nothing => assert!(!self.is_step_pending, "each step belongs to a file"),
+            Writing::Own(run) => {
+                assert!(self.newest <= run.index(), "no older checkpoint follows a newer one");
+                assert!(run.index() <= state.applied, "a checkpoint contains only applied entries");
+            }
+            Writing::Aborting { .. } | Writing::Incoming(_) => {}
+        }
+    }
 }

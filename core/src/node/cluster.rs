@@ -203,4 +203,17 @@ impl ClusterView {
             }
         }
     }
+
+    pub fn assert_invariants(&self, consensus: &Consensus) {
+        if let Some((_, term)) = self.leader {
+            assert!(term <= consensus.term(), "the known leader is not from a later term");
+        }
+        assert!(!self.connections.contains_key(&self.id), "a member has no connection to itself");
+        for connection in self.connections.values() {
+            assert!(connection.since <= connection.last_message, "a connection begins with a message");
+        }
+        for member in &self.leaving {
+            assert!(consensus.has_held_message(*member), "a removed member stays only for its last messages");
+        }
+    }
 }

@@ -16,10 +16,8 @@ mod removals;
 mod transfers;
 
 use super::*;
-use crate::admit::AdmitConfig;
-use crate::base::{LeaseId, StreamId, WaiterId, WatchId};
+use crate::base::{LeaseId, LogIndex, StreamId, WaiterId, WatchId};
 use crate::boundary::{Limits, Note, StreamOp, WatchCreate, WatchResponse};
-use crate::check::RequestLimits;
 use crate::checkpoint::Checkpoints;
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
@@ -28,7 +26,7 @@ use crate::request::{
     CompactRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response,
 };
 use crate::status::Status;
-use crate::wal::{Identity, Layout, LayoutConfig};
+use crate::wal::{Layout, LayoutConfig};
 
 const LAYOUT: LayoutConfig =
     LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 1 };
@@ -107,31 +105,11 @@ impl TestCluster {
         boot: impl FnOnce(Option<recover::Found>) -> Boot,
     ) -> Machine {
         let recovered = disk.recover().expect("undamaged");
-        let config = Config {
-            name: format!("{id:x}"),
-            client_urls: vec!["http://localhost:2379".into()],
-            heartbeat_ns: TICK_NS,
-            election_ticks: 10,
-            pre_vote: true,
-            lease_checkpoint_ns: None,
-            auto_compaction: None,
-            auth_token_ttl_ns: 300_000_000_000,
-            state_version_max: crate::state::STATE_VERSION,
-            cluster_version: crate::cluster_version::ClusterVersion::OURS,
-            downgrade_check_ns: Some(5_000_000_000),
-            integrity: Default::default(),
-            watch_progress_ns: 600_000_000_000,
-            admit: AdmitConfig {
-                limits: RequestLimits::default(),
-                request_bytes_max: 1_572_864,
-                quota_bytes: None,
-                lease_ttl_min_s: 2,
-                learners_max: 1,
-                strict_reconfig: true,
-            },
-            limits: self.limits.clone(),
-            identity: Identity { cluster_id: self.bootstrap_of(0).cluster_id(), member_id: id },
-        };
+        let mut config = Config::new(&self.bootstrap_of(0)).expect("the name is in the list");
+        config.name = format!("{id:x}");
+        config.identity.member_id = id;
+        config.limits = self.limits.clone();
+        config.admit.quota_bytes = None;
         let layout = recover::layout(config.identity, LAYOUT, recovered.found.as_ref());
         let node = Node::open(config, boot(recovered.found), seed, self.now).expect("a valid directory");
         Machine {
@@ -157,6 +135,7 @@ impl TestCluster {
                 machine.inputs.push(Input::Tick);
             }
             machine.node.step(self.now, &mut machine.inputs, &mut machine.effects);
+            machine.node.assert_invariants();
             for effect in machine.effects.list.drain(..) {
                 match effect {
                     Effect::Append { frames, through } => {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft::StateRole;
 
-use super::{Node, PastSize};
+use super::Node;
 use crate::base::{Instant, MemberId, StreamId};
 use crate::cluster_version::ClusterVersion;
 use crate::read::MemoryUse;
@@ -14,34 +14,48 @@ use crate::work::TurnWork;
 /// The state of a member in numbers, for metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct Gauges {
+    /// The member knows a leader, possibly itself.
     pub has_leader: bool,
+    /// The member is the leader.
     pub is_leader: bool,
+    /// The member does not vote.
     pub is_learner: bool,
     /// The disk has not completed a log write for at least an election timeout.
     pub is_stalled: bool,
+    /// The current term of Raft.
     pub term: u64,
+    /// The commit index.
     pub committed: u64,
+    /// The applied index.
     pub applied: u64,
     /// Last entry of the log, committed or not.
     pub last_index: u64,
     /// Proposals without a response so far.
     pub proposals: u64,
+    /// The size of the database: the largest size of the data since the last defragmentation.
     pub bytes: u64,
+    /// The current size of the data.
     pub bytes_in_use: u64,
+    /// The number of keys at the current revision.
     pub keys: u64,
+    /// The current revision.
     pub revision: i64,
+    /// The revision of the last compaction; -1 if there was none.
     pub compact_revision: i64,
     /// Revisions that were compacted are still being removed.
     pub is_compacting: bool,
     /// Revisions removed by compactions. Starts again at 0 when the state is replaced by a leader's snapshot.
     pub compacted_records: u64,
+    /// A number that rises with each change of users and roles.
     pub auth_revision: u64,
+    /// The version at which the cluster operates.
     pub cluster_version: ClusterVersion,
 }
 
 /// A member's part in elections and leases. Together with its `Gauges`, it describes the member after each turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionStatus {
+    /// Its role in Raft.
     pub role: StateRole,
     /// The leader that this member follows, possibly itself.
     pub leader: Option<MemberId>,
@@ -68,7 +82,7 @@ pub struct Queues {
 
 /// The size reported for an empty store. It is not 0, because monitoring divides by the size, and JSON leaves zeros
 /// out.
-const EMPTY_BYTES: u64 = 4096;
+pub(super) const EMPTY_BYTES: u64 = 4096;
 
 /// The error that Status reports while the disk does not complete writes.
 pub const DISK_STALLED: &str = "the disk does not return a write of the log: it is full, slow or broken";
@@ -100,13 +114,6 @@ impl Node {
             cluster_version: self.machine.state.versions.cluster,
             downgrade: self.machine.state.versions.downgrade,
         }
-    }
-
-    /// Sets the size that an earlier run reported, for `gauges` and `status`. Call it before the first turn. The size
-    /// is ignored if there was another run in between, because that one may have defragmented.
-    pub fn recall_size(&mut self, reported: PastSize) {
-        let bytes = reported.bytes.saturating_sub(EMPTY_BYTES);
-        self.machine.replay.recall_size(PastSize { bytes, ..reported });
     }
 
     /// Numbers for metrics. Cheap enough to be called after each turn.
@@ -166,7 +173,7 @@ impl Node {
         }
     }
 
-    /// The memory of large responses. It is counted only after `limit_response_memory`.
+    /// The memory of large responses. It is counted only after `FurtherInput::ResponseBudget`.
     pub fn response_memory(&self) -> MemoryUse {
         self.requests.reads.jobs.memory_use()
     }

@@ -13,13 +13,13 @@ use super::requests::HashResult;
 use super::turn::hash_of;
 use super::{ClusterView, Requests, Turn, View};
 use crate::admit::raise_alarm;
-use crate::base::{Instant, MemberId};
+use crate::base::{Instant, MemberId, Revision};
 use crate::boundary::{IntegrityCheck, Note};
 use crate::mvcc::CompactionHash;
 use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest};
 use crate::read::{Query, Question, Read, ReadResult};
 use crate::request::Alarm;
-use crate::state::HASHES_SINCE;
+use crate::state::{HASHES_SINCE, State};
 
 /// Which comparisons are made, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) struct Integrity {
     /// comparison can be ignored.
     rounds: u64,
     /// Revision of the newest compaction at which all members are known to have had the same data.
-    agreed_revision: i64,
+    agreed_revision: Revision,
 }
 
 /// One comparison. Each tick continues it.
@@ -80,7 +80,7 @@ impl Integrity {
             compaction_due: due(checks.compaction_ns),
             round: None,
             rounds: 0,
-            agreed_revision: 0,
+            agreed_revision: Revision(0),
         }
     }
 
@@ -170,7 +170,7 @@ impl Integrity {
             _ => return,
         };
         turn.note(Note::Comparing { check });
-        let newest = view.machine.hashes.below(i64::MAX, self.agreed_revision);
+        let newest = view.machine.hashes.below(i64::MAX, self.agreed_revision.0);
         let stage = match (check, newest) {
             (IntegrityCheck::Compaction, Some(newest)) => Stage::Hashed(data_hash(newest)),
             _ => Stage::Hashing,
@@ -245,10 +245,10 @@ impl Integrity {
             return self.end_comparison(turn, compared as u32);
         }
         if compared + 1 == size {
-            self.agreed_revision = own.revision;
+            self.agreed_revision = Revision(own.revision);
         }
         // If some members have no hash of this compaction, compare an older one, which more of them may have.
-        let older = view.machine.hashes.below(own.revision, self.agreed_revision);
+        let older = view.machine.hashes.below(own.revision, self.agreed_revision.0);
         match older.filter(|_| differing.is_empty() && compared + 1 < size) {
             Some(older) => {
                 let round = self.round.as_mut().expect("a comparison is running");
@@ -263,6 +263,13 @@ impl Integrity {
             self.is_unchecked &= check != IntegrityCheck::Initial;
             turn.note(Note::Compared { check, count });
         }
+    }
+
+    pub fn assert_invariants(&self, state: &State) {
+        let is_initial = self.round.as_ref().is_some_and(|round| round.check == IntegrityCheck::Initial);
+        assert!(!is_initial || self.is_unchecked, "clients wait for the comparison at the start");
+        let compacted = state.kv.compacted().max(Revision(0));
+        assert!(self.agreed_revision <= compacted, "members agree only on past compactions");
     }
 }
 

@@ -9,6 +9,7 @@ use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
 use crate::sizes::Sizes;
+use crate::state::State;
 use crate::status::Status;
 use crate::work;
 
@@ -29,6 +30,11 @@ impl Leadership {
             renewed_at: Instant::default(),
             snapshots: SnapshotSenders::default(),
         }
+    }
+
+    pub fn assert_invariants(&self, state: &State) {
+        assert!(state.leases.len() >= self.deadlines.count(), "only existing leases have deadlines");
+        self.deadlines.assert_invariants();
     }
 }
 

@@ -14,6 +14,7 @@ use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
 use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
 use crate::boundary::Limits;
+use crate::check::RequestLimits;
 use crate::cluster_version::ClusterVersion;
 use crate::command::CommandHeader;
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
@@ -21,7 +22,7 @@ use crate::members::{Bootstrap, Members};
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
 use crate::sizes::Sizes;
-use crate::state::State;
+use crate::state::{STATE_VERSION, State};
 use crate::wal::{self, FrameWriter, Identity};
 use crate::watch::{WatchConfig, WatchHub};
 use crate::work::TurnWork;
@@ -57,13 +58,44 @@ pub struct Config {
     pub downgrade_check_ns: Option<u64>,
     /// When the members' data is compared.
     pub integrity: IntegrityChecks,
+    /// Which requests this member accepts.
     pub admit: AdmitConfig,
+    /// Bounds for the work of a turn and for memory.
     pub limits: Limits,
     /// Ids of cluster and member: derived at the first start, read from the log afterwards.
     pub identity: Identity,
 }
 
 impl Config {
+    /// The settings of a member of a new cluster, with etcd's defaults. `None`: `bootstrap` does not list the member.
+    pub fn new(bootstrap: &Bootstrap) -> Option<Config> {
+        Some(Config {
+            name: bootstrap.name.clone(),
+            client_urls: vec!["http://localhost:2379".into()],
+            heartbeat_ns: 100_000_000,
+            election_ticks: 10,
+            pre_vote: true,
+            watch_progress_ns: 600_000_000_000,
+            lease_checkpoint_ns: None,
+            auto_compaction: None,
+            auth_token_ttl_ns: 300_000_000_000,
+            state_version_max: STATE_VERSION,
+            cluster_version: ClusterVersion::OURS,
+            downgrade_check_ns: Some(5_000_000_000),
+            integrity: IntegrityChecks::default(),
+            admit: AdmitConfig {
+                limits: RequestLimits::default(),
+                request_bytes_max: 1_572_864,
+                quota_bytes: Some(2 << 30),
+                lease_ttl_min_s: 2,
+                learners_max: 1,
+                strict_reconfig: true,
+            },
+            limits: Limits::default(),
+            identity: Identity { cluster_id: bootstrap.cluster_id(), member_id: bootstrap.member_id()? },
+        })
+    }
+
     /// The id of this member.
     pub(super) fn id(&self) -> MemberId {
         self.identity.member_id
@@ -106,6 +138,7 @@ pub enum Start {
 
 /// Why a node cannot be opened. Nothing on the disk has been changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum BootError {
     /// The member's own name is not in `--initial-cluster`.
     NameNotInCluster { name: String },
@@ -187,7 +220,7 @@ impl Node {
         };
         let mut consensus = Consensus::open(raft_config, raft_boot, seed);
         consensus.on_applied(state.applied, state.applied_term, config.keep());
-        let compactor = |policy| AutoCompactor::new(policy, now, state.kv.revision());
+        let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
         Ok(Node {
             phase: Phase::Starting { proposed_at: None },
@@ -200,6 +233,7 @@ impl Node {
             checkpoint: Checkpointing::new(checkpoint_index, now),
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
+            outputs: VecDeque::new(),
             config,
             sizes: Sizes::default(),
             work: TurnWork::default(),

@@ -136,6 +136,11 @@ impl Pending {
             _ => true,
         });
     }
+
+    pub fn assert_invariants(&self, is_booted: bool) {
+        let waits_for_boot = self.inputs.iter().any(|pending| pending.until == Until::Booted);
+        assert!(!(is_booted && waits_for_boot), "inputs are resumed when the boot record is durable");
+    }
 }
 
 fn is_of_stream(input: &Input, stream: StreamId) -> bool {

@@ -265,6 +265,14 @@ impl Proposals {
         let status = |(caller, since)| (caller, cluster.timeout_since(since, members));
         unproposed.into_iter().chain(possibly_logged.into_iter().map(status)).collect()
     }
+
+    pub fn assert_invariants(&self) {
+        let counters = || self.queued.iter().map(|queued| queued.counter);
+        assert!(counters().is_sorted_by(|one, next| one < next), "proposals keep their order");
+        assert!(counters().all(|counter| !self.in_flight.contains_key(&counter)), "each is in one place");
+        let newest = counters().next_back().max(self.in_flight.keys().next_back().copied());
+        assert!(newest.is_none_or(|newest| newest <= self.counter), "the next counter is unused");
+    }
 }
 
 /// The error for a proposal that no leader accepted before its deadline.

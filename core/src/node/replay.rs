@@ -2,7 +2,7 @@
 //! for operators.
 
 use super::Turn;
-use crate::base::{LogIndex, MemberId};
+use crate::base::{LogIndex, MemberId, Revision};
 use crate::boundary::Note;
 use crate::cluster_version::Versions;
 use crate::request::Member;
@@ -26,9 +26,9 @@ enum Stage {
     /// Entries up to `last`, the end of the log at the start, are being applied.
     Applying { last: LogIndex },
     /// The history that the last compaction, at `revision`, made unreadable is being removed.
-    Compacting { revision: i64 },
+    Compacting { revision: Revision },
     /// The replay is complete: the data has the size that it had before this run.
-    Done { compacted: i64 },
+    Done { compacted: Revision },
 }
 
 /// The last size of the database that an earlier run reported, as in `Node::gauges`.
@@ -36,6 +36,7 @@ enum Stage {
 pub struct PastSize {
     /// `Node::epoch` of that run.
     pub epoch: u64,
+    /// `Gauges::bytes` at the end of that run.
     pub bytes: u64,
 }
 
@@ -65,7 +66,7 @@ impl Replay {
     }
 
     /// Whether the history was compacted at `revision` before this run.
-    pub fn has_compacted(&self, revision: i64) -> bool {
+    pub fn has_compacted(&self, revision: Revision) -> bool {
         match self.stage {
             Stage::Applying { .. } => true,
             Stage::Compacting { revision: last } | Stage::Done { compacted: last } => revision <= last,
@@ -90,7 +91,7 @@ impl Replay {
         if state.applied < last.min(last_index) {
             return;
         }
-        self.stage = Stage::Compacting { revision: state.kv.compact_revision() };
+        self.stage = Stage::Compacting { revision: state.kv.compacted() };
         let epoch = state.seen.epoch(member);
         self.reported_size = self.reported_size.filter(|reported| reported.epoch == epoch);
         for &(member, alarm) in &state.alarms {

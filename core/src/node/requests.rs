@@ -244,6 +244,13 @@ impl Requests {
             }
         }
     }
+
+    pub fn assert_invariants(&self, consensus: &Consensus) {
+        assert!(self.renewals.is_empty(), "a renewal counts in the turn in which it arrives");
+        self.proposals.assert_invariants();
+        self.pending.assert_invariants(consensus.is_booted());
+        self.reads.jobs.assert_invariants();
+    }
 }
 
 /// Whether the response would have to wait for a stalled disk while another voter could serve the request.

@@ -6,7 +6,7 @@ use super::quota::Quota;
 use super::replay::Replay;
 use super::{Config, Proposals, Turn};
 use crate::apply::{Applied, Applier, Change, Unreadable};
-use crate::base::Instant;
+use crate::base::{Instant, Revision};
 use crate::boundary::Note;
 use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
@@ -93,15 +93,15 @@ impl StateMachine {
     /// Continues a compaction: first computes the hash of the compacted history, and then removes it if `may_remove`.
     pub fn compact(&mut self, turn: &mut Turn<'_>, work: &mut u32, may_remove: bool) {
         if let Some(compaction) = self.hashes.step(&self.state.kv, work)
-            && !self.replay.has_compacted(compaction.revision)
+            && !self.replay.has_compacted(Revision(compaction.revision))
         {
             let CompactionHash { revision, compact_revision, hash } = compaction;
             turn.note(Note::CompactionHash { revision, compact_revision, hash });
         }
         if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(work) {
-            let revision = self.state.kv.compact_revision();
+            let revision = self.state.kv.compacted();
             if !self.replay.has_compacted(revision) {
-                turn.note(Note::Compacted { revision });
+                turn.note(Note::Compacted { revision: revision.0 });
             }
         }
         if !self.state.kv.is_compacting()
@@ -137,5 +137,15 @@ impl StateMachine {
         if self.replay.is_done() {
             self.quota.size_bytes = self.quota.size_bytes.max(self.state.kv.bytes());
         }
+    }
+
+    pub fn assert_invariants(&self, config: &Config) {
+        let kv = &self.state.kv;
+        assert!(kv.compact_revision() <= kv.revision(), "no future revision is compacted");
+        assert!(self.state.version <= config.state_version_max, "this release supports the state");
+        assert!(
+            !self.replay.is_done() || self.db_size_bytes() >= kv.bytes(),
+            "the database contains the data"
+        );
     }
 }

@@ -12,10 +12,8 @@ mod quirks;
 mod replay;
 
 use super::*;
-use crate::admit::AdmitConfig;
 use crate::base::{LeaseId, StreamId, WaiterId};
 use crate::boundary::{Limits, Note, WatchResponse};
-use crate::check::RequestLimits;
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
 use crate::recover;
@@ -24,7 +22,7 @@ use crate::request::{
     RequestOp, Response, Secret, TxnRequest,
 };
 use crate::status::Status;
-use crate::wal::{Identity, Layout, LayoutConfig};
+use crate::wal::{Layout, LayoutConfig};
 
 const LAYOUT: LayoutConfig =
     LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 1 };
@@ -52,35 +50,9 @@ fn hash_of(password: &Secret) -> Secret {
 }
 
 fn config(limits: Limits) -> Config {
-    let bootstrap = bootstrap();
-    Config {
-        name: "default".into(),
-        client_urls: vec!["http://localhost:2379".into()],
-        heartbeat_ns: 100_000_000,
-        election_ticks: 10,
-        pre_vote: true,
-        watch_progress_ns: 600_000_000_000,
-        lease_checkpoint_ns: None,
-        auto_compaction: None,
-        auth_token_ttl_ns: 300_000_000_000,
-        state_version_max: crate::state::STATE_VERSION,
-        cluster_version: crate::cluster_version::ClusterVersion::OURS,
-        downgrade_check_ns: Some(5_000_000_000),
-        integrity: Default::default(),
-        admit: AdmitConfig {
-            limits: RequestLimits::default(),
-            request_bytes_max: 1_572_864,
-            quota_bytes: None,
-            lease_ttl_min_s: 2,
-            learners_max: 1,
-            strict_reconfig: true,
-        },
-        limits,
-        identity: Identity {
-            cluster_id: bootstrap.cluster_id(),
-            member_id: bootstrap.member_id().expect("this member is in the list"),
-        },
-    }
+    let mut config = Config::new(&bootstrap()).expect("this member is in the list");
+    config.admit.quota_bytes = None;
+    Config { limits, ..config }
 }
 
 fn bootstrap() -> Bootstrap {
@@ -138,6 +110,7 @@ impl World {
         loop {
             self.now = self.now.plus_ns(1_000_000);
             self.node.step(self.now, &mut inputs, &mut self.effects);
+            self.node.assert_invariants();
             self.perform(&mut inputs);
             if inputs.is_empty() && self.effects.wake_at.is_none() {
                 return;

@@ -112,7 +112,7 @@ impl SnapshotSenders {
         }
         // A term has only one leader, so the id is unique among all transfers to this member.
         *started_count += 1;
-        let id = consensus.term().0 << 24 | *started_count & 0xff_ffff;
+        let id = transfer_id(consensus.term(), *started_count);
         self.by_member
             .insert(member, Transfer { id, sender: None, silent_ticks: 0, resend: ResendTimer::new() });
         true
@@ -263,6 +263,13 @@ impl SnapshotSender {
         );
         self.unsent = 0;
     }
+}
+
+/// The id of a transfer: the term in the high bits, and the number of the transfer in the low ones. So the transfers of a
+/// later leader have higher ids.
+fn transfer_id(term: Term, number: u64) -> u64 {
+    const NUMBER_BITS: u32 = 24;
+    (term.0 << NUMBER_BITS) | (number % (1 << NUMBER_BITS))
 }
 
 #[cfg(test)]

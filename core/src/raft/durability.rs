@@ -237,6 +237,20 @@ impl DurabilityTracker {
         let later = self.frames.iter().rev().take_while(|frame| frame.last > index);
         later.map(|frame| frame.bytes).sum()
     }
+
+    pub fn assert_invariants(&self) {
+        assert!(self.durable <= self.returned, "only returned frames can be durable");
+        assert!(self.returned <= self.end, "only encoded frames are returned");
+        assert_eq!(self.buffer.is_empty(), self.returned == self.end, "the buffer has the other frames");
+        assert!(self.vote_barrier <= self.barrier, "a leader's messages wait no longer than others");
+        assert!(self.barrier <= self.end, "messages wait for frames that exist");
+        assert!(self.hard_at <= self.durable, "the log is kept from a durable hard state on");
+        let is_open = |lsn: Lsn| lsn > self.durable;
+        assert!(self.hard_in_flight.front().is_none_or(|lsn| is_open(*lsn)), "these are not durable yet");
+        for held in [&self.held, &self.held_by_vote] {
+            assert!(held.front().is_none_or(|(lsn, _)| is_open(*lsn)), "no message waits without a reason");
+        }
+    }
 }
 
 /// Whether a message binds its sender even after a restart, as a vote or an acknowledgement does. Such messages always

@@ -12,6 +12,7 @@ pub mod check;
 mod convert;
 mod durability;
 mod figures;
+mod invariants;
 mod messages;
 mod removal_notice;
 mod stall;
@@ -187,7 +188,8 @@ impl Consensus {
     pub fn open(config: RaftConfig, boot: RaftBoot, seed: u64) -> Consensus {
         let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
         let changes = Changes::of(&entries, hard.commit);
-        let mut storage = RaftStorage::new((truncated.0.0, truncated.1.0), to_raft_hard(&hard), conf);
+        let (LogIndex(last_applied), Term(its_term)) = truncated;
+        let mut storage = RaftStorage::new((last_applied, its_term), to_raft_hard(&hard), conf);
         let mut durability = DurabilityTracker::new(writer, frames, hard_at, life);
         let first = |snapshot, entries| Frame { kind: FrameKind::Ready, hard: Some(hard), snapshot, entries };
         match start {
@@ -202,7 +204,7 @@ impl Consensus {
             id: config.id.0,
             election_tick: config.election_ticks as usize,
             heartbeat_tick: 1,
-            applied: truncated.0.0,
+            applied: last_applied,
             check_quorum: true,
             pre_vote: config.pre_vote,
             // raft-rs 0.7.0 would add entries to a queued append without entries, even if they do not follow it.

@@ -101,6 +101,11 @@ impl RaftStorage {
     fn position(&self, index: u64) -> usize {
         (index - self.truncated.0 - 1) as usize
     }
+
+    pub fn assert_invariants(&self) {
+        assert!(self.entries.back().is_none_or(|last| last.index == self.last()), "the log has no gap");
+        assert_eq!(self.entries.is_empty(), self.bytes == 0, "the size counts each entry once");
+    }
 }
 
 fn cost(entry: &Entry) -> u64 {

@@ -209,6 +209,12 @@ impl Jobs {
             self.push(Class::Long, job);
         }
     }
+
+    pub fn assert_invariants(&self) {
+        if let Some(memory) = &self.memory {
+            memory.assert_invariants();
+        }
+    }
 }
 
 fn status_without_memory(job: &Job) -> Status {

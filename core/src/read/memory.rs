@@ -33,7 +33,6 @@ pub struct MemoryUse {
 }
 
 /// Who holds how much of the budget.
-/// Invariant: `held_bytes` is the sum of `holds`, and at most `budget_bytes`. The exempt waiter is not in `holds`.
 pub(super) struct Memory {
     budget_bytes: u64,
     holds: BTreeMap<WaiterId, Hold>,
@@ -109,5 +108,12 @@ impl Memory {
     pub fn usage(&self, waiting_count: u64) -> MemoryUse {
         let exempt_bytes = self.exempt.map_or(0, |(_, hold)| hold.bytes);
         MemoryUse { held_bytes: self.held_bytes, exempt_bytes, waiting_count }
+    }
+
+    pub fn assert_invariants(&self) {
+        let sum: u64 = self.holds.values().map(|hold| hold.bytes).sum();
+        assert_eq!(self.held_bytes, sum, "the total counts each hold once");
+        assert!(self.held_bytes <= self.budget_bytes, "the holds fit into the budget");
+        assert!(self.exempt.is_none_or(|(waiter, _)| !self.holds.contains_key(&waiter)), "one is exempt");
     }
 }

@@ -20,6 +20,7 @@ pub struct EarlierRuns<'a> {
 }
 
 impl<'a> EarlierRuns<'a> {
+    /// Takes the values of the two fields.
     pub fn new(watermark: Option<&'a [u8]>, served_epoch: Option<u64>) -> EarlierRuns<'a> {
         EarlierRuns { watermark, served_epoch }
     }
@@ -42,25 +43,18 @@ impl<'a> EarlierRuns<'a> {
 /// Why a member would start with less than it had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Loss {
+    /// The member has run before, but it has no log.
     NoLog,
     /// The log has had frames up to `reached`. `file`: the segment of that frame, if it is known.
-    OlderLog {
-        last: Lsn,
-        reached: Lsn,
-        file: Option<String>,
-    },
+    OlderLog { last: Lsn, reached: Lsn, file: Option<String> },
     /// The log has the ids of this member, but not the frames that it wrote.
     OtherHistory,
-    OtherMember {
-        expected: Identity,
-        found: Identity,
-    },
+    /// The watermark belongs to another member than the log.
+    OtherMember { expected: Identity, found: Identity },
     /// The log ends before a checkpoint that was made from it.
-    NewerCheckpoint {
-        last: LogIndex,
-        checkpoint: LogIndex,
-    },
+    NewerCheckpoint { last: LogIndex, checkpoint: LogIndex },
 }
 
 impl fmt::Display for Loss {

@@ -5,12 +5,15 @@ use bytes::Bytes;
 /// A file in the member directory: its path, with `/`, and its length.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
+    /// The path within the member directory.
     pub path: String,
+    /// The length in bytes.
     pub len: u64,
 }
 
 /// Reads the files of a directory.
 pub trait Source {
+    /// Why a read has failed.
     type Error;
 
     /// Reads exactly these bytes of a file.

@@ -7,7 +7,9 @@ pub use crate::auth::{Identity, Permission, PermissionKind, Secret};
 /// The credentials that the connection or the metadata of a request contains. Ignored while auth is off. If there are
 /// several, the program passes a token rather than a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Credentials {
+    /// The client has sent none.
     #[default]
     None,
     /// A simple token as the client sent it, without the prefix `Bearer `.
@@ -20,49 +22,60 @@ pub enum Credentials {
 
 /// The requests of etcd's Auth service.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AuthRequest {
+    /// Turn authentication on.
     Enable,
+    /// Turn authentication off.
     Disable,
+    /// Whether authentication is on.
     Status,
+    /// Log in, and receive a token.
     Authenticate { name: String, password: Secret },
+    /// Add a user. With `no_password`, only a certificate identifies it.
     UserAdd { name: String, password: Secret, no_password: bool },
+    /// The roles of a user.
     UserGet { name: String },
+    /// The names of all users.
     UserList,
+    /// Delete a user.
     UserDelete { name: String },
+    /// Replace the password of a user.
     UserChangePassword { name: String, password: Secret },
+    /// Give a role to a user.
     UserGrantRole { name: String, role: String },
+    /// Take a role from a user.
     UserRevokeRole { name: String, role: String },
+    /// Add a role without permissions.
     RoleAdd { role: String },
+    /// The permissions of a role.
     RoleGet { role: String },
+    /// The names of all roles.
     RoleList,
+    /// Delete a role, and take it from all users.
     RoleDelete { role: String },
+    /// Let a role read or write a range of keys.
     RoleGrantPermission { role: String, permission: Option<Permission> },
+    /// Take the permission for exactly this range from a role.
     RoleRevokePermission { role: String, key: Bytes, range_end: Bytes },
 }
 
 /// The response to an `AuthRequest`, without the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AuthResponse {
     /// The change was made.
     Done,
-    Status {
-        is_enabled: bool,
-        auth_revision: u64,
-    },
+    /// Whether authentication is on, and the current auth revision.
+    Status { is_enabled: bool, auth_revision: u64 },
     /// The new token of a user, and the auth revision at which the password was checked.
-    Token {
-        token: Secret,
-        auth_revision: u64,
-    },
+    Token { token: Secret, auth_revision: u64 },
     /// The roles of a user, sorted.
-    User {
-        roles: Vec<String>,
-    },
+    User { roles: Vec<String> },
     /// Sorted.
     Users(Vec<String>),
-    Role {
-        permissions: Vec<Permission>,
-    },
+    /// The permissions of a role.
+    Role { permissions: Vec<Permission> },
     /// Sorted.
     Roles(Vec<String>),
 }

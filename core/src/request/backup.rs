@@ -9,8 +9,11 @@ use crate::mvcc::Record;
 /// The state without the key history, and without the ids of applied proposals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backup {
+    /// The last entry that the backup contains.
     pub index: LogIndex,
+    /// The term of that entry.
     pub term: Term,
+    /// The revision of the store.
     pub revision: i64,
     /// -1: never compacted.
     pub compact_revision: i64,
@@ -20,6 +23,7 @@ pub struct Backup {
     pub removed: Vec<MemberId>,
     /// Ascending by id.
     pub leases: Vec<LeaseRecord>,
+    /// The alarms that are raised.
     pub alarms: Vec<(MemberId, Alarm)>,
     /// `None`: users, roles and auth settings were never changed.
     pub auth: Option<AuthBackup>,

@@ -22,7 +22,9 @@ pub struct LayoutConfig {
     /// Each further one is twice as long as the one before it, up to `segment_bytes`: a file of zeros costs as much as
     /// its log, and a small cluster never fills a long one.
     pub first_segment_bytes: u64,
+    /// Length of the longest segments.
     pub segment_bytes: u64,
+    /// The most unused segments that are kept for reuse.
     pub spares_max: usize,
 }
 

@@ -5,17 +5,27 @@
 //!
 //! Nothing here performs I/O: `Layout` plans disk operations, and `Replay` receives the bytes of the files.
 
-pub mod frame;
 pub mod layout;
-pub mod replay;
 mod scan;
-pub mod segment;
 pub mod watermark;
 
+// The format of the files. Only Holdfast's own tools need it.
+#[doc(hidden)]
+pub mod frame;
+#[doc(hidden)]
+pub mod replay;
+#[doc(hidden)]
+pub mod segment;
+
+#[doc(hidden)]
 pub use frame::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState, RawFrame};
 pub use layout::{Layout, LayoutConfig, Resume};
+#[doc(hidden)]
 pub use replay::{Damage, Dropped, EntryFrame, Replay, Replayed, SEGMENT_HEAD_LEN, Why, needless_segments};
-pub use segment::{FileKind, HeaderError, Identity, SegmentHeader, file_kind};
+#[doc(inline)]
+pub use segment::Identity;
+#[doc(hidden)]
+pub use segment::{FileKind, HeaderError, SegmentHeader, file_kind};
 pub use watermark::Watermark;
 
 #[cfg(test)]

@@ -22,7 +22,9 @@ const CHECKED_LEN: usize = 60;
 /// The member that a log or checkpoint belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
+    /// The id of its cluster.
     pub cluster_id: ClusterId,
+    /// Its own id.
     pub member_id: MemberId,
 }
 

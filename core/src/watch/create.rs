@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{GroupKey, WatchHub, Watcher, WatcherState};
-use crate::base::{Instant, KeyRange, StreamId, WatchId};
+use crate::base::{Instant, KeyRange, Revision, StreamId, Term, WatchId};
 use crate::boundary::{WatchCreate, WatchResponse};
 use crate::mvcc::Mvcc;
 use crate::status::Status;
@@ -23,11 +23,11 @@ impl WatchHub {
         create: WatchCreate,
         now: Instant,
         store: &Mvcc,
-        raft_term: u64,
+        term: Term,
     ) {
         let watch_id = match self.check_create(stream_id, &create) {
             Ok(watch_id) => watch_id,
-            Err(reason) => return self.push_refusal(stream_id, reason, store, raft_term),
+            Err(reason) => return self.push_refusal(stream_id, reason, store, term),
         };
         self.next_watcher += 1;
         let id = self.next_watcher;
@@ -35,12 +35,12 @@ impl WatchHub {
         let watcher = Watcher {
             stream: stream_id,
             watch_id,
-            start_revision: create.start_revision,
+            start_revision: Revision(create.start_revision),
             fragment: create.fragment,
             progress_notify: create.progress_notify,
             was_active: false,
             dropped_bytes: None,
-            state: WatcherState::Future(0),
+            state: WatcherState::Future(Revision(0)),
             key: GroupKey {
                 start: if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key },
                 range_end: create.range_end,
@@ -52,10 +52,10 @@ impl WatchHub {
         self.watchers.insert(id, watcher);
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");
         stream.ids.insert(watch_id.0, id);
-        self.outgoing.push((stream_id, created(watch_id, store, raft_term)));
+        self.outgoing.push((stream_id, created(watch_id, store, term)));
         let next = match create.start_revision {
-            0 => store.revision() + 1,
-            start => start,
+            0 => store.current().next(),
+            start => Revision(start),
         };
         self.start_watcher(id, next, store);
         if wants_progress {
@@ -73,16 +73,17 @@ impl WatchHub {
         store: &Mvcc,
         raft_term: u64,
     ) {
+        let term = Term(raft_term);
         self.open_stream(stream_id);
         let reason = match create.start_revision < 0 {
             true => Status::Compacted.text(),
             false => reason_of(status),
         };
-        self.push_refusal(stream_id, reason, store, raft_term);
+        self.push_refusal(stream_id, reason, store, term);
     }
 
-    fn push_refusal(&mut self, stream_id: StreamId, reason: &'static str, store: &Mvcc, raft_term: u64) {
-        let canceled = created(WatchId(-1), store, raft_term);
+    fn push_refusal(&mut self, stream_id: StreamId, reason: &'static str, store: &Mvcc, term: Term) {
+        let canceled = created(WatchId(-1), store, term);
         let refused = WatchResponse { canceled: true, cancel_reason: reason, ..canceled };
         self.outgoing.push((stream_id, refused));
     }
@@ -111,9 +112,9 @@ impl WatchHub {
     }
 
     /// Sets the state of a watcher by its next revision: lagging, synced, or in the future.
-    fn start_watcher(&mut self, id: u64, next: i64, store: &Mvcc) {
+    fn start_watcher(&mut self, id: u64, next: Revision, store: &Mvcc) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher was added above");
-        if next <= store.revision() {
+        if next <= store.current() {
             watcher.set_state(WatcherState::Lagging(next), &mut self.lagging);
             let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
             match stream.credit_bytes > 0 {
@@ -131,11 +132,10 @@ impl WatchHub {
     }
 
     /// Cancels a watcher. As in etcd, the response contains no reason, and there is no response for an unknown id.
-    pub(super) fn cancel(&mut self, stream_id: StreamId, watch_id: WatchId, store: &Mvcc, raft_term: u64) {
+    pub(super) fn cancel(&mut self, stream_id: StreamId, watch_id: WatchId, store: &Mvcc, term: Term) {
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");
         let Some(id) = stream.ids.remove(&watch_id.0) else { return };
-        let response =
-            WatchResponse { created: false, canceled: true, ..created(watch_id, store, raft_term) };
+        let response = WatchResponse { created: false, canceled: true, ..created(watch_id, store, term) };
         self.forget(id);
         self.outgoing.push((stream_id, response));
     }
@@ -169,10 +169,10 @@ fn reason_of(status: Status) -> &'static str {
 }
 
 /// The response that confirms a new watcher.
-fn created(watch_id: WatchId, store: &Mvcc, raft_term: u64) -> WatchResponse {
+fn created(watch_id: WatchId, store: &Mvcc, term: Term) -> WatchResponse {
     WatchResponse {
         revision: store.revision(),
-        raft_term,
+        raft_term: term.0,
         watch_id,
         created: true,
         canceled: false,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::interval::Intervals;
-use crate::base::{KeyRange, KeyValue};
+use crate::base::{KeyRange, KeyValue, Revision};
 use crate::boundary::{Event, EventKind};
 use crate::mvcc::{Mvcc, RecordRef};
 use crate::work::spend_bytes;
@@ -141,7 +141,7 @@ impl Groups {
         store: &Mvcc,
         limits: BatchLimits,
         work: &mut u32,
-    ) -> Vec<(u64, i64)> {
+    ) -> Vec<(u64, Revision)> {
         let kind = if record.is_tombstone() { EventKind::Delete } else { EventKind::Put };
         let mut hits = std::mem::take(&mut self.hits);
         self.intervals.find_containing(record.key, &mut hits);
@@ -160,7 +160,7 @@ impl Groups {
                 } else {
                     let next =
                         self.remove_batch(*id).map_or(record.main, |batch| batch.events[0].kv.mod_revision);
-                    evicted.extend(self.groups[id].watchers.iter().map(|watcher| (*watcher, next)));
+                    evicted.extend(self.groups[id].watchers.iter().map(|watcher| (*watcher, Revision(next))));
                 }
             }
         }

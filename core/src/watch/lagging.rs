@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::groups::{Delivery, Groups};
 use super::{WatchHub, WatcherState};
+use crate::base::{Revision, Term};
 use crate::boundary::WatchResponse;
 use crate::mvcc::Mvcc;
 
@@ -17,11 +18,11 @@ pub(super) struct Pass {
     /// The watchers that have been picked up.
     pub groups: Groups,
     /// The next change that has to be matched with them.
-    position: (i64, u32),
+    position: (Revision, u32),
     /// The other watchers, by their next revision.
-    pub waiting: BTreeSet<(i64, u64)>,
+    pub waiting: BTreeSet<(Revision, u64)>,
     /// No watcher has a next revision before this one.
-    compact_revision: i64,
+    compact_revision: Revision,
 }
 
 impl Pass {
@@ -30,47 +31,47 @@ impl Pass {
     }
 
     /// The first watcher that waits at or after a revision.
-    fn waiting_from(&self, revision: i64) -> Option<(i64, u64)> {
+    fn waiting_from(&self, revision: Revision) -> Option<(Revision, u64)> {
         self.waiting.range((revision, 0)..).next().copied()
     }
 }
 
 impl WatchHub {
     /// Continues the lagging watchers whose streams have credit, within the limit of `work`.
-    pub(super) fn catch_up(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
-        self.cancel_compacted_in_pass(store, raft_term);
+    pub(super) fn catch_up(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
+        self.cancel_compacted_in_pass(store, term);
         // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half of
         // the work is left for the pass.
         for _ in 0..self.runnable.len().min(work.div_ceil(2) as usize) {
             *work -= 1;
             let id = self.runnable.pop_front().expect("it was counted above");
-            self.place(id, store, raft_term);
+            self.place(id, store, term);
         }
         while *work > 0 && !self.pass.is_idle() {
             if self.pass.groups.is_empty() {
                 let ahead = self.pass.waiting_from(self.pass.position.0);
-                let (next, _) = ahead.or(self.pass.waiting_from(0)).expect("the pass is not idle");
+                let (next, _) = ahead.or(self.pass.waiting_from(Revision(0))).expect("the pass is not idle");
                 self.pass.position = (next, 0);
             }
             let (main, sub) = self.pass.position;
             match self.pass.waiting_from(main) {
-                Some((next, id)) if (next, 0) == (main, sub) => self.pick_up(id, store, raft_term, work),
-                _ if main == self.position.0 => self.end_pass(store, raft_term, work),
-                _ => self.scan(store, raft_term, work),
+                Some((next, id)) if (next, 0) == (main, sub) => self.pick_up(id, store, term, work),
+                _ if main == self.position.0 => self.end_pass(store, term, work),
+                _ => self.scan(store, term, work),
             }
         }
     }
 
     /// Decides how a runnable watcher continues.
-    fn place(&mut self, id: u64, store: &Mvcc, raft_term: u64) {
+    fn place(&mut self, id: u64, store: &Mvcc, term: Term) {
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
         if let Some(bytes) = watcher.dropped_bytes.take() {
             return self.memory.waiting.push_back((id, bytes));
         }
         let next = watcher.lagging_at();
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-        if next < store.compact_revision() {
-            self.cancel_compacted(id, store, raft_term);
+        if next < store.compacted() {
+            self.cancel_compacted(id, store, term);
         } else if next >= self.position.0 {
             self.try_sync(id, next);
         } else if !self.memory.is_ready(stream) {
@@ -81,11 +82,11 @@ impl WatchHub {
     }
 
     /// Adds a watcher whose next revision the pass has reached. It shares the later batches of its group.
-    fn pick_up(&mut self, id: u64, store: &Mvcc, raft_term: u64, work: &mut u32) {
+    fn pick_up(&mut self, id: u64, store: &Mvcc, term: Term, work: &mut u32) {
         *work -= 1;
         self.pass.waiting.remove(&(self.pass.position.0, id));
         if let Some(delivery) = self.pass.groups.take_of(&self.watchers[&id].key) {
-            self.send_batch(&delivery, store, raft_term, work);
+            self.send_batch(&delivery, store, term, work);
         }
         let watcher = &self.watchers[&id];
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
@@ -97,22 +98,22 @@ impl WatchHub {
     }
 
     /// Matches changes until a batch is full, a watcher has to be picked up, or the pass reaches the hub.
-    fn scan(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+    fn scan(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         let (main, sub) = self.pass.position;
-        let end = self.pass.waiting_from(main + 1).map_or(self.position.0, |(next, _)| next);
+        let end = self.pass.waiting_from(main.next()).map_or(self.position.0, |(next, _)| next);
         let limits = self.batch_limits(self.config.revisions_max);
         let mut stop = end;
-        for record in store.history(main, sub).take_while(|record| record.main < end) {
+        for record in store.history(main.0, sub).take_while(|record| record.main < end.0) {
             // A batch must contain whole revisions.
-            if record.main > self.pass.position.0 && self.pass.groups.has_full(limits) {
-                stop = record.main;
+            if Revision(record.main) > self.pass.position.0 && self.pass.groups.has_full(limits) {
+                stop = Revision(record.main);
                 break;
             }
             if *work == 0 {
                 return;
             }
             *work -= 1;
-            self.pass.position = (record.main, record.sub + 1);
+            self.pass.position = (Revision(record.main), record.sub + 1);
             for (id, next) in self.pass.groups.collect(record, store, limits, work) {
                 self.drop_from_pass(id, next);
                 self.runnable.push_back(id);
@@ -120,14 +121,14 @@ impl WatchHub {
         }
         self.pass.position = (stop, 0);
         for delivery in self.pass.groups.take_full(limits) {
-            self.send_batch(&delivery, store, raft_term, work);
+            self.send_batch(&delivery, store, term, work);
         }
     }
 
     /// Sends one of the last batches, or else passes one watcher to the hub.
-    fn end_pass(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+    fn end_pass(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         if let Some(delivery) = self.pass.groups.take_any() {
-            return self.send_batch(&delivery, store, raft_term, work);
+            return self.send_batch(&delivery, store, term, work);
         }
         *work -= 1;
         let id = self.pass.groups.watchers().next().expect("a pass without watchers jumps to one");
@@ -136,10 +137,11 @@ impl WatchHub {
     }
 
     /// Sends all events before the position of the pass to those watchers of a group whose streams have credit.
-    fn send_batch(&mut self, delivery: &Delivery, store: &Mvcc, raft_term: u64, work: &mut u32) {
+    fn send_batch(&mut self, delivery: &Delivery, store: &Mvcc, term: Term, work: &mut u32) {
         for &id in &delivery.watchers {
-            let is_sent = self.send_events(id, delivery, store.revision(), raft_term, work);
-            let next = if is_sent { self.pass.position.0 } else { delivery.events[0].kv.mod_revision };
+            let is_sent = self.send_events(id, delivery, store.current(), term, work);
+            let next =
+                if is_sent { self.pass.position.0 } else { Revision(delivery.events[0].kv.mod_revision) };
             let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
             watcher.state = WatcherState::Lagging(next);
             if !is_sent || !self.memory.is_ready(&self.streams[&watcher.stream]) {
@@ -150,7 +152,7 @@ impl WatchHub {
     }
 
     /// Removes a watcher from its group. It has received all events before revision `next`.
-    fn drop_from_pass(&mut self, id: u64, next: i64) {
+    fn drop_from_pass(&mut self, id: u64, next: Revision) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         assert!(watcher.lagging_at() <= next, "a watcher never goes back");
         watcher.state = WatcherState::Lagging(next);
@@ -158,7 +160,7 @@ impl WatchHub {
     }
 
     /// Makes a watcher synced that has reached the hub's position, unless the hub is in the middle of that revision.
-    fn try_sync(&mut self, id: u64, next: i64) {
+    fn try_sync(&mut self, id: u64, next: Revision) {
         if (next, 0) == self.position {
             self.make_synced(id);
         } else if next > self.position.0 {
@@ -171,8 +173,8 @@ impl WatchHub {
     }
 
     /// After a compaction, cancels the watchers whose next revision it has removed, unless they wait for credit.
-    fn cancel_compacted_in_pass(&mut self, store: &Mvcc, raft_term: u64) {
-        let compact_revision = store.compact_revision();
+    fn cancel_compacted_in_pass(&mut self, store: &Mvcc, term: Term) {
+        let compact_revision = store.compacted();
         if std::mem::replace(&mut self.pass.compact_revision, compact_revision) == compact_revision {
             return;
         }
@@ -187,20 +189,20 @@ impl WatchHub {
             self.pass.groups.watchers().filter(|id| self.watchers[id].lagging_at() < compact_revision);
         for id in waiting.chain(picked_up).collect::<Vec<_>>() {
             self.pass.groups.leave(id, &self.watchers[&id].key);
-            self.cancel_compacted(id, store, raft_term);
+            self.cancel_compacted(id, store, term);
         }
     }
 
     /// Cancels a watcher whose next revision is compacted. As in etcd, the response contains the compact revision, but
     /// neither a reason nor the current revision.
-    fn cancel_compacted(&mut self, id: u64, store: &Mvcc, raft_term: u64) {
+    fn cancel_compacted(&mut self, id: u64, store: &Mvcc, term: Term) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         watcher.set_state(WatcherState::Compacted, &mut self.lagging);
         let response = WatchResponse {
             canceled: true,
             compact_revision: store.compact_revision(),
             fragment: false,
-            ..watcher.response(0, raft_term, Arc::default())
+            ..watcher.response(Revision(0), term, Arc::default())
         };
         self.outgoing.push((watcher.stream, response));
     }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use crate::base::{Instant, StreamId, WatchId};
+use crate::base::{Instant, Revision, StreamId, Term, WatchId};
 use crate::boundary::{Event, StreamOp, WatchResponse};
 use crate::mvcc::Mvcc;
 use crate::sizes::Sizes;
@@ -63,9 +63,9 @@ pub struct WatchHub {
     /// The synced watchers, and the events of the revision at `position` that have been found so far.
     groups: Groups,
     /// The next change that has to be matched with the synced watchers.
-    position: (i64, u32),
+    position: (Revision, u32),
     /// Watchers with a start revision in the future.
-    future: BTreeSet<(i64, u64)>,
+    future: BTreeSet<(Revision, u64)>,
     /// Lagging watchers that are neither in the pass nor known to wait for credit or memory. Some may have been removed;
     /// `catch_up` skips them.
     runnable: VecDeque<u64>,
@@ -97,7 +97,7 @@ struct Watcher {
     stream: StreamId,
     watch_id: WatchId,
     key: GroupKey,
-    start_revision: i64,
+    start_revision: Revision,
     fragment: bool,
     progress_notify: bool,
     /// Events have been sent since the last progress notification.
@@ -112,9 +112,9 @@ enum WatcherState {
     /// Receives events from the hub.
     Synced,
     /// Starts at this revision, which does not exist yet.
-    Future(i64),
+    Future(Revision),
     /// Has received all events before this revision, and no later one.
-    Lagging(i64),
+    Lagging(Revision),
     /// Canceled because its next revision was compacted. As in etcd, its id stays in use, and the stream gets no
     /// manual progress responses, until the client cancels the watcher too.
     Compacted,
@@ -132,7 +132,7 @@ impl WatchHub {
             watchers: BTreeMap::new(),
             next_watcher: 0,
             groups: Groups::default(),
-            position: (0, 0),
+            position: (Revision(0), 0),
             future: BTreeSet::new(),
             runnable: VecDeque::new(),
             pass: Pass::default(),
@@ -145,13 +145,14 @@ impl WatchHub {
 
     /// Handles an operation of a client. The first one opens the stream.
     pub fn on_op(&mut self, id: StreamId, op: StreamOp, now: Instant, store: &Mvcc, raft_term: u64) {
+        let term = Term(raft_term);
         self.skip_unwatched(store);
         self.open_stream(id);
         match op {
             // The node has checked and stored the credentials.
             StreamOp::Open { .. } => {}
-            StreamOp::Create(create) => self.create(id, create, now, store, raft_term),
-            StreamOp::Cancel { watch_id } => self.cancel(id, watch_id, store, raft_term),
+            StreamOp::Create(create) => self.create(id, create, now, store, term),
+            StreamOp::Cancel { watch_id } => self.cancel(id, watch_id, store, term),
             StreamOp::Progress => self.progress_requested.push(id),
             StreamOp::Credit { bytes } => {
                 self.release(id, bytes);
@@ -188,10 +189,11 @@ impl WatchHub {
         work: &mut u32,
         out: &mut Vec<(StreamId, WatchResponse)>,
     ) {
+        let term = Term(raft_term);
         self.skip_unwatched(store);
-        self.match_changes(store, raft_term, work);
-        self.catch_up(store, raft_term, work);
-        self.send_progress(now, store, raft_term);
+        self.match_changes(store, term, work);
+        self.catch_up(store, term, work);
+        self.send_progress(now, store, term);
         out.append(&mut self.outgoing);
     }
 
@@ -206,7 +208,7 @@ impl WatchHub {
             self.runnable.push_back(id);
         }
         while let Some((start, id)) = self.future.pop_first() {
-            if start > store.revision() {
+            if start > store.current() {
                 self.future.insert((start, id));
                 break;
             }
@@ -222,13 +224,14 @@ impl WatchHub {
         !self.outgoing.is_empty()
             || !self.runnable.is_empty()
             || !self.pass.is_idle()
-            || (!self.groups.is_empty() && self.position.0 <= store.revision())
-            || self.future.first().is_some_and(|(start, _)| *start <= store.revision())
+            || (!self.groups.is_empty() && self.position.0 <= store.current())
+            || self.future.first().is_some_and(|(start, _)| *start <= store.current())
     }
 
     /// The revision from which on the hub still needs history. Compactions must not remove it.
     pub fn pinned_revision(&self, store: &Mvcc) -> Option<i64> {
-        (!self.groups.is_empty() && self.position.0 <= store.revision()).then_some(self.position.0)
+        let (next, _) = self.position;
+        (!self.groups.is_empty() && next <= store.current()).then_some(next.0)
     }
 
     /// Numbers of streams, of watchers, and of lagging watchers.
@@ -244,7 +247,7 @@ impl WatchHub {
     /// Without synced watchers there is nothing to match, so the hub skips the history up to the next watcher's start.
     fn skip_unwatched(&mut self, store: &Mvcc) {
         if self.groups.is_empty() {
-            let end = store.revision() + 1;
+            let end = store.current().next();
             let next = self.future.first().map_or(end, |(start, _)| end.min(*start));
             self.position = (next.max(self.position.0), 0);
             self.start_future_watchers();
@@ -252,13 +255,13 @@ impl WatchHub {
     }
 
     /// Matches changes from `position` on with the synced watchers, revision by revision.
-    fn match_changes(&mut self, store: &Mvcc, raft_term: u64, work: &mut u32) {
+    fn match_changes(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         let limits = self.batch_limits(u32::MAX);
-        while self.position.0 <= store.revision() && *work > 0 && !self.groups.is_empty() {
+        while self.position.0 <= store.current() && *work > 0 && !self.groups.is_empty() {
             let (main, sub) = self.position;
             let mut is_complete = true;
             let mut next_sub = sub;
-            for record in store.history(main, sub).take_while(|record| record.main == main) {
+            for record in store.history(main.0, sub).take_while(|record| record.main == main.0) {
                 if *work == 0 {
                     is_complete = false;
                     break;
@@ -273,8 +276,8 @@ impl WatchHub {
             self.position = (main, next_sub);
             if is_complete {
                 *work = work.saturating_sub(1);
-                self.deliver(main, raft_term, work);
-                self.position = (main + 1, 0);
+                self.deliver(main, term, work);
+                self.position = (main.next(), 0);
                 self.start_future_watchers();
             }
         }
@@ -282,10 +285,10 @@ impl WatchHub {
     }
 
     /// Delivers the events of revision `main`, in one response for each watcher.
-    fn deliver(&mut self, main: i64, raft_term: u64, work: &mut u32) {
+    fn deliver(&mut self, main: Revision, term: Term, work: &mut u32) {
         while let Some(delivery) = self.groups.take_any() {
             for &id in &delivery.watchers {
-                if !self.send_events(id, &delivery, main, raft_term, work) {
+                if !self.send_events(id, &delivery, main, term, work) {
                     self.make_lagging(id, main);
                     self.runnable.push_back(id);
                 }
@@ -298,8 +301,8 @@ impl WatchHub {
         &mut self,
         id: u64,
         delivery: &Delivery,
-        revision: i64,
-        raft_term: u64,
+        revision: Revision,
+        term: Term,
         work: &mut u32,
     ) -> bool {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
@@ -313,8 +316,7 @@ impl WatchHub {
         }
         stream.credit_bytes = stream.credit_bytes.saturating_sub_unsigned(delivery.credit_bytes);
         watcher.was_active = true;
-        self.outgoing
-            .push((watcher.stream, watcher.response(revision, raft_term, Arc::clone(&delivery.events))));
+        self.outgoing.push((watcher.stream, watcher.response(revision, term, Arc::clone(&delivery.events))));
         *work = work.saturating_sub(1 + (delivery.events.len() / SENT_EVENTS_PER_WORK) as u32);
         true
     }
@@ -347,7 +349,7 @@ impl WatchHub {
     }
 
     /// Makes a synced watcher lagging, because it could not receive revision `next`.
-    fn make_lagging(&mut self, id: u64, next: i64) {
+    fn make_lagging(&mut self, id: u64, next: Revision) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         self.groups.leave(id, &watcher.key);
         watcher.set_state(WatcherState::Lagging(next), &mut self.lagging);
@@ -372,6 +374,23 @@ impl WatchHub {
             }
         }
     }
+
+    pub(crate) fn assert_invariants(&self, store: &Mvcc) {
+        assert!(self.position.0 <= store.current().next(), "the hub is not ahead of the store");
+        let count = |is_counted: fn(&WatcherState) -> bool| {
+            self.watchers.values().filter(|watcher| is_counted(&watcher.state)).count()
+        };
+        let synced_count = count(|state| matches!(state, WatcherState::Synced));
+        assert_eq!(self.groups.watchers().count(), synced_count, "the groups have the synced watchers");
+        let future_count = count(|state| matches!(state, WatcherState::Future(_)));
+        assert_eq!(self.future.len(), future_count, "each future watcher waits for its revision");
+        let lagging_count = count(|state| matches!(state, WatcherState::Lagging(_)));
+        assert_eq!(self.lagging, lagging_count as u64, "each lagging watcher is counted");
+        let id_count: usize = self.streams.values().map(|stream| stream.ids.len()).sum();
+        assert_eq!(id_count, self.watchers.len(), "each watcher belongs to one stream");
+        let unread_bytes: u64 = self.streams.values().map(|stream| stream.unread_bytes).sum();
+        assert_eq!(self.memory_use().held_bytes, unread_bytes, "the budget counts all unread events");
+    }
 }
 
 impl Watcher {
@@ -383,15 +402,15 @@ impl Watcher {
     }
 
     /// The next revision of a lagging watcher.
-    fn lagging_at(&self) -> i64 {
+    fn lagging_at(&self) -> Revision {
         let WatcherState::Lagging(next) = self.state else { unreachable!("the watcher is lagging") };
         next
     }
 
-    fn response(&self, revision: i64, raft_term: u64, events: Arc<Vec<Event>>) -> WatchResponse {
+    fn response(&self, revision: Revision, term: Term, events: Arc<Vec<Event>>) -> WatchResponse {
         WatchResponse {
-            revision,
-            raft_term,
+            revision: revision.0,
+            raft_term: term.0,
             watch_id: self.watch_id,
             created: false,
             canceled: false,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rand::Rng;
 
 use super::{WatchHub, WatcherState};
-use crate::base::{Instant, StreamId, WatchId};
+use crate::base::{Instant, StreamId, Term, WatchId};
 use crate::boundary::WatchResponse;
 use crate::mvcc::Mvcc;
 
@@ -26,15 +26,15 @@ impl WatchHub {
 
     /// Sends requested and periodic progress responses. Called after events are matched, so that no progress response
     /// overtakes them.
-    pub(super) fn send_progress(&mut self, now: Instant, store: &Mvcc, raft_term: u64) {
-        let is_current = self.groups.is_empty() || self.position == (store.revision() + 1, 0);
+    pub(super) fn send_progress(&mut self, now: Instant, store: &Mvcc, term: Term) {
+        let is_current = self.groups.is_empty() || self.position == (store.current().next(), 0);
         // A stream may have many watchers and many requests, so it is examined only once.
         let mut synced = BTreeMap::new();
         for stream_id in std::mem::take(&mut self.progress_requested) {
             if is_current
                 && *synced.entry(stream_id).or_insert_with(|| self.is_stream_synced(stream_id, store))
             {
-                let response = progress(WatchId(-1), store, raft_term);
+                let response = progress(WatchId(-1), store, term);
                 self.outgoing.push((stream_id, response));
             }
         }
@@ -42,7 +42,7 @@ impl WatchHub {
             && at <= now
         {
             self.next_progress.pop_first();
-            self.notify(stream_id, is_current, store, raft_term);
+            self.notify(stream_id, is_current, store, term);
             if let Some(stream) = self.streams.get_mut(&stream_id) {
                 stream.progress_at = None;
                 self.schedule_progress(stream_id, now);
@@ -57,28 +57,28 @@ impl WatchHub {
         !stream.ids.is_empty()
             && ids.all(|id| {
                 let watcher = &self.watchers[id];
-                matches!(watcher.state, WatcherState::Synced) && watcher.start_revision <= store.revision()
+                matches!(watcher.state, WatcherState::Synced) && watcher.start_revision <= store.current()
             })
     }
 
     /// Notifies the watchers that request it, are synced, and have received no event since the last notification.
-    fn notify(&mut self, stream_id: StreamId, is_current: bool, store: &Mvcc, raft_term: u64) {
+    fn notify(&mut self, stream_id: StreamId, is_current: bool, store: &Mvcc, term: Term) {
         let Some(stream) = self.streams.get(&stream_id) else { return };
         for id in stream.ids.values() {
             let watcher = self.watchers.get_mut(id).expect("the watcher exists");
             let was_active = std::mem::take(&mut watcher.was_active);
             let is_due = watcher.progress_notify && !was_active && is_current;
             if is_due && matches!(watcher.state, WatcherState::Synced) {
-                self.outgoing.push((stream_id, progress(watcher.watch_id, store, raft_term)));
+                self.outgoing.push((stream_id, progress(watcher.watch_id, store, term)));
             }
         }
     }
 }
 
-fn progress(watch_id: WatchId, store: &Mvcc, raft_term: u64) -> WatchResponse {
+fn progress(watch_id: WatchId, store: &Mvcc, term: Term) -> WatchResponse {
     WatchResponse {
         revision: store.revision(),
-        raft_term,
+        raft_term: term.0,
         watch_id,
         created: false,
         canceled: false,

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::base::Instant;
-use holdfast_core::boundary::Limits;
+use holdfast_core::boundary::{FurtherInput, Limits};
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::cluster_version::ClusterVersion;
@@ -200,8 +200,8 @@ fn open_node<D, C>(
         None => Boot::Fresh(start),
     };
     let mut node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
-    node.limit_response_memory(config.memory.response_bytes());
-    node.limit_event_memory(config.memory.event_bytes());
+    node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
+    node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));
     if config.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).

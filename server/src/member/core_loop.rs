@@ -3,11 +3,13 @@
 //! Cost of a turn in addition to that of the core: one wake-up, two queue drains, one clock reading (and another one to
 //! measure slow applies), and no allocation except for the oneshot channel of each caller.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use holdfast_core::base::{Instant, LogIndex, Lsn, WaiterId};
-use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input, Note, PastRevision};
+use holdfast_core::boundary::{
+    CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note, PastRevision,
+};
 use holdfast_core::node::{AutoCompaction, Node, PastSize};
 use holdfast_core::request::Secret;
 use holdfast_core::status::Status;
@@ -365,7 +367,9 @@ impl<C: MemberClock> CoreLoop<C> {
         self.turn_at = self.parts.clock.now();
         self.was_replaying = self.node.is_replaying();
         self.node.step(self.turn_at, &mut self.inputs, &mut self.effects);
-        self.damaged_checkpoints.drain(..).for_each(|index| self.node.report_damaged_checkpoint(index));
+        self.damaged_checkpoints
+            .drain(..)
+            .for_each(|index| self.node.pass(FurtherInput::DamagedCheckpoint(index)));
         self.stepped_at = Clock::now();
         let took = self.stepped_at - started_at;
         if took > self.parts.slow_apply && !self.was_replaying {
@@ -380,19 +384,26 @@ impl<C: MemberClock> CoreLoop<C> {
         // effect in the metrics.
         self.publish(took);
         let mut effects = std::mem::take(&mut self.effects.list);
-        let result = effects.drain(..).try_for_each(|effect| self.perform(effect));
+        let mut held = BTreeSet::new();
+        while let Some(output) = self.node.next_output() {
+            if let FurtherOutput::ResponseHeld(waiter) = output {
+                held.insert(waiter);
+            }
+        }
+        let result = effects.drain(..).try_for_each(|effect| self.perform(effect, &held));
         self.effects.list = effects;
         self.responses.flush();
         result
     }
 
-    fn perform(&mut self, effect: Effect) -> Result<(), ExitReason> {
+    /// `held`: the waiters whose replies count against the budget for responses.
+    fn perform(&mut self, effect: Effect, held: &BTreeSet<WaiterId>) -> Result<(), ExitReason> {
         match effect {
             Effect::Append { frames, through } => self.log(LogWork::Append { frames, through })?,
             Effect::Reclaim { through } => self.log(LogWork::Reclaim { through })?,
             Effect::Reply { waiter, result } => {
                 // If no caller waits, this is dropped here.
-                let held = self.node.holds_response(waiter).then(|| self.parts.core_handle.hold(waiter));
+                let held = held.contains(&waiter).then(|| self.parts.core_handle.hold(waiter));
                 if let Some(Waiter { reply, pending, timer }) = self.waiters.remove(&waiter) {
                     timer.end(&self.parts.metrics);
                     timer.count(&self.parts.metrics, &result, self.share_of_request);

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::boundary::Limits;
+use holdfast_core::boundary::{FurtherInput, Limits};
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::AutoCompaction;
 use holdfast_core::request;
@@ -138,7 +138,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         open(config, &host, limits, stored, &host.peer_listener.transport()).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     if let Some(size) = journal.past_size() {
-        node.recall_size(size);
+        node.pass(FurtherInput::PastSize(size));
     }
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     core_handle.request_memory().limit(config.memory.request_bytes());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
-use holdfast_core::boundary::Input;
+use holdfast_core::boundary::{FurtherInput, Input};
 use holdfast_core::check::RequestLimits;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::members::Bootstrap;
@@ -286,8 +286,8 @@ impl World {
     /// Gives a new node the budgets of its member, if it has any.
     fn limit_memory(&self, m: usize, node: &mut Node) {
         if let Some(budget_bytes) = self.env.plan.member(m).client_memory_bytes {
-            node.limit_response_memory(budget_bytes);
-            node.limit_event_memory(budget_bytes / 2);
+            node.pass(FurtherInput::ResponseBudget(budget_bytes));
+            node.pass(FurtherInput::EventBudget(budget_bytes / 2));
         }
     }
 }

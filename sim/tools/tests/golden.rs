@@ -37,36 +37,11 @@ fn bootstrap() -> Bootstrap {
 }
 
 fn open(recovered: Recovered) -> (Node, Layout, Checkpoints) {
-    let identity = Identity {
-        cluster_id: bootstrap().cluster_id(),
-        member_id: bootstrap().member_id().expect("the list contains the member"),
-    };
-    let config = Config {
-        name: "golden".into(),
-        client_urls: vec!["http://localhost:2379".into()],
-        heartbeat_ns: 100_000_000,
-        election_ticks: 10,
-        pre_vote: true,
-        watch_progress_ns: 600_000_000_000,
-        lease_checkpoint_ns: None,
-        auto_compaction: None,
-        auth_token_ttl_ns: 300_000_000_000,
-        state_version_max: STATE_VERSION,
-        cluster_version: ClusterVersion::OURS,
-        downgrade_check_ns: None,
-        integrity: Default::default(),
-        admit: AdmitConfig {
-            limits: RequestLimits::default(),
-            request_bytes_max: 1_572_864,
-            quota_bytes: None,
-            lease_ttl_min_s: 2,
-            learners_max: 1,
-            strict_reconfig: true,
-        },
-        limits: Limits { checkpoint_log_bytes_min: 6_000, ..Limits::default() },
-        identity,
-    };
-    let layout = recover::layout(identity, LAYOUT, recovered.found.as_ref());
+    let mut config = Config::new(&bootstrap()).expect("the list contains the member");
+    config.downgrade_check_ns = None;
+    config.admit.quota_bytes = None;
+    config.limits.checkpoint_log_bytes_min = 6_000;
+    let layout = recover::layout(config.identity, LAYOUT, recovered.found.as_ref());
     let boot = match recovered.found {
         Some(found) => Boot::Existing(Box::new(found), Start::New(bootstrap())),
         None => Boot::Fresh(Start::New(bootstrap())),

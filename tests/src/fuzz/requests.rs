@@ -42,31 +42,8 @@ pub(super) fn bootstrap() -> Bootstrap {
 
 impl Member {
     pub fn new() -> Member {
-        let config = Config {
-            name: "default".into(),
-            client_urls: vec!["http://localhost:2379".into()],
-            heartbeat_ns: 100_000_000,
-            election_ticks: 10,
-            pre_vote: true,
-            watch_progress_ns: 600_000_000_000,
-            lease_checkpoint_ns: None,
-            auto_compaction: None,
-            auth_token_ttl_ns: 300_000_000_000,
-            state_version_max: STATE_VERSION,
-            cluster_version: ClusterVersion::OURS,
-            downgrade_check_ns: Some(5_000_000_000),
-            integrity: IntegrityChecks::default(),
-            admit: AdmitConfig {
-                limits: RequestLimits::default(),
-                request_bytes_max: 1_572_864,
-                quota_bytes: Some(1 << 20),
-                lease_ttl_min_s: 2,
-                learners_max: 1,
-                strict_reconfig: true,
-            },
-            limits: Limits::default(),
-            identity: identity(&bootstrap()),
-        };
+        let mut config = Config::new(&bootstrap()).expect("the bootstrap contains this member");
+        config.admit.quota_bytes = Some(1 << 20);
         let node = Node::open(config, Boot::Fresh(Start::New(bootstrap())), 7, Instant(0))
             .expect("a new member starts");
         let (effects, replies) = (Effects::default(), Vec::new());

@@ -133,6 +133,7 @@ impl Machines {
         env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe_inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
         process.node.step(clock, &mut inputs, &mut effects);
+        process.node.assert_invariants();
         process.inbox.spare = inputs;
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;

@@ -1,7 +1,7 @@
 //! A process scrubs its checkpoints, and reports the damaged ones to its node.
 
 use holdfast_core::base::LogIndex;
-use holdfast_core::boundary::Input;
+use holdfast_core::boundary::{FurtherInput, Input};
 use holdfast_core::checkpoint::Scrub;
 use holdfast_core::checkpoint::files::checkpoint_file;
 
@@ -74,7 +74,7 @@ impl Machines {
         damaged.retain(|_| is_new);
         for damaged in &damaged {
             process.storage.checkpoints.on_damaged(damaged.index);
-            process.node.report_damaged_checkpoint(damaged.index);
+            process.node.pass(FurtherInput::DamagedCheckpoint(damaged.index));
         }
         for damaged in damaged {
             env.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));

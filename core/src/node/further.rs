@@ -1,0 +1,58 @@
+//! The inputs and outputs with which the boundary grows.
+
+use super::figures::EMPTY_BYTES;
+use super::{Node, PastSize};
+use crate::base::{LogIndex, WaiterId};
+use crate::boundary::{Effect, FurtherInput, FurtherOutput};
+
+impl Node {
+    /// Handles an optional input, between two turns.
+    pub fn pass(&mut self, input: FurtherInput) {
+        match input {
+            FurtherInput::DamagedCheckpoint(index) => self.checkpoint.on_damaged(index),
+            FurtherInput::PastSize(reported) => {
+                let bytes = reported.bytes.saturating_sub(EMPTY_BYTES);
+                self.machine.replay.recall_size(PastSize { bytes, ..reported });
+            }
+            FurtherInput::ResponseBudget(bytes) => {
+                self.requests.reads.jobs.limit_memory(bytes, self.config.request_timeout_ns());
+            }
+            FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
+        }
+    }
+
+    /// Takes the next optional result of the last turn. The next turn drops those that are left.
+    pub fn next_output(&mut self) -> Option<FurtherOutput> {
+        self.outputs.pop_front()
+    }
+
+    pub(super) fn collect_outputs(&mut self, effects: &[Effect]) {
+        for effect in effects {
+            if let Effect::Reply { waiter, .. } = effect
+                && self.holds_response(*waiter)
+            {
+                self.outputs.push_back(FurtherOutput::ResponseHeld(*waiter));
+            }
+        }
+    }
+
+    /// Whether the reply to this waiter still counts against [`FurtherInput::ResponseBudget`].
+    pub fn holds_response(&self, waiter: WaiterId) -> bool {
+        self.requests.reads.jobs.holds_response(waiter)
+    }
+
+    /// Passes [`FurtherInput::DamagedCheckpoint`].
+    pub fn report_damaged_checkpoint(&mut self, index: LogIndex) {
+        self.pass(FurtherInput::DamagedCheckpoint(index));
+    }
+
+    /// Passes [`FurtherInput::PastSize`].
+    pub fn recall_size(&mut self, reported: PastSize) {
+        self.pass(FurtherInput::PastSize(reported));
+    }
+
+    /// Passes [`FurtherInput::ResponseBudget`].
+    pub fn limit_response_memory(&mut self, budget_bytes: u64) {
+        self.pass(FurtherInput::ResponseBudget(budget_bytes));
+    }
+}
