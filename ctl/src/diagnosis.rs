@@ -52,9 +52,10 @@ pub async fn explained(parsed: &ParsedArgs, exit: Exit) -> Exit {
         return exit;
     };
     let cause = if text.contains("user name is empty") {
-        missing_user(&parsed.text("user"), &parsed.text("password"))
-    } else if VAGUE.iter().any(|vague| text.contains(vague)) && parsed.text("discovery-srv").is_empty() {
-        cause(&states(parsed, &parsed.list("endpoints")).await)
+        missing_user(&parsed.get(globals::USER), &parsed.get(globals::PASSWORD))
+    } else if VAGUE.iter().any(|vague| text.contains(vague)) && parsed.get(globals::DISCOVERY_SRV).is_empty()
+    {
+        cause(&states(parsed, &parsed.get(globals::ENDPOINTS)).await)
     } else {
         None
     };

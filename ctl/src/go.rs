@@ -1,8 +1,4 @@
-//! Go's text formats, which users and scripts of etcdctl expect.
+//! Go's formats for sizes and JSON, which users and scripts of etcdctl expect. `holdfast_net::go` has the others.
 
-pub mod duration;
 pub mod humanize;
 pub mod json;
-pub mod number;
-pub mod quote;
-pub mod system;

@@ -20,6 +20,8 @@ mod watch;
 
 use std::io::{IsTerminal as _, Write as _};
 
+use holdfast_net::go::quote;
+use holdfast_net::go::system::error_text;
 use holdfast_net::proto::etcdserverpb as pb;
 
 pub use self::auth::{HeaderOnly, PermissionRevoked, RoleGot, UserGot};
@@ -33,8 +35,6 @@ use self::table::Table;
 pub use self::watch::kind_name as event_kind;
 use crate::exit::{Code, CommandResult, Exit};
 use crate::go::json::{self, Object};
-use crate::go::quote;
-use crate::go::system::error_text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {

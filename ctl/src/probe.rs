@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
+use holdfast_net::go::duration;
 use holdfast_net::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
@@ -20,7 +21,6 @@ use crate::client::connect::Connector;
 use crate::client::page::{Visit, visit};
 use crate::client::{CallError, Client, Endpoint, tls};
 use crate::diagnosis::why_silent;
-use crate::go::duration;
 
 /// The result of the check of an endpoint.
 #[derive(Clone, Debug)]
@@ -47,10 +47,8 @@ pub struct ClockOffset {
 impl ClockOffset {
     /// Reads the header `Date` of an HTTP response.
     fn of(visit: &Visit) -> Option<ClockOffset> {
-        let head = visit.response.split("\r\n\r\n").next()?;
-        let fields = head.lines().filter_map(|line| line.split_once(':'));
-        let (_, date) = fields.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("date"))?;
-        let date_ms = DateTime::parse_from_rfc2822(date.trim()).ok()?.timestamp_millis();
+        let date = visit.response.as_ref().ok()?.headers().get(http::header::DATE)?.to_str().ok()?;
+        let date_ms = DateTime::parse_from_rfc2822(date).ok()?.timestamp_millis();
         // The server read its clock after the request was sent and before the response had arrived.
         Some(ClockOffset {
             min_ms: date_ms - visit.received_unix_ms,
@@ -115,16 +113,16 @@ async fn status(
 mod tests {
     use super::*;
 
-    fn visit(date: &str, sent_unix_ms: i64, received_unix_ms: i64) -> Visit {
-        let response =
-            format!("HTTP/1.0 404 Not Found\r\ncontent-length: 0\r\n{date}\r\n\r\ndate: no header");
+    fn visit((header, value): (&str, &str), sent_unix_ms: i64, received_unix_ms: i64) -> Visit {
+        let response = http::Response::builder().header(header, value).body("date: no header".into());
+        let response = Ok(response.expect("the header is valid"));
         Visit { response, certificate: None, sent_unix_ms, received_unix_ms }
     }
 
     #[test]
     fn clocks_are_apart_only_if_whole_seconds_and_response_times_do_not_explain_it() {
         // 1 800 000 000 s since 1970.
-        let date = "Date: Fri, 15 Jan 2027 08:00:00 GMT";
+        let date = ("Date", "Fri, 15 Jan 2027 08:00:00 GMT");
         let here =
             ClockOffset::of(&visit(date, 1_800_000_000_700, 1_800_000_000_900)).expect("it has a date");
         assert_eq!(here, ClockOffset { min_ms: -900, max_ms: 300 });
@@ -132,7 +130,7 @@ mod tests {
             ClockOffset::of(&visit(date, 1_799_999_990_000, 1_799_999_990_050)).expect("it has a date");
         assert_eq!(ahead, ClockOffset { min_ms: 9950, max_ms: 11_000 });
         assert_eq!((here.apart_ms(ahead), ahead.apart_ms(here), here.apart_ms(here)), (9650, 9650, 0));
-        assert_eq!(ClockOffset::of(&visit("Server: x", 0, 0)), None);
-        assert_eq!(ClockOffset::of(&visit("Date: yesterday", 0, 0)), None);
+        assert_eq!(ClockOffset::of(&visit(("Server", "x"), 0, 0)), None);
+        assert_eq!(ClockOffset::of(&visit(("Date", "yesterday"), 0, 0)), None);
     }
 }

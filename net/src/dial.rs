@@ -18,6 +18,8 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::go::system::error_text;
+
 /// How long an attempt is pending before the next one starts in parallel (RFC 8305 section 8).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
@@ -108,7 +110,7 @@ fn lookup_error(host: &str, port: &str, error: LookupError) -> io::Error {
         Again => (io::ErrorKind::TimedOut, format!("lookup {host}: temporary failure in name resolution")),
         _ => {
             let error = io::Error::from(error);
-            (error.kind(), format!("lookup {host}: {}", system_text(&error)))
+            (error.kind(), format!("lookup {host}: {}", error_text(&error)))
         }
     };
     io::Error::new(kind, why)
@@ -162,7 +164,7 @@ pub async fn connect(
 /// Connects to one address. Errors: the failed system call and its error, as in Go.
 async fn attempt(to: SocketAddr, local: Option<IpAddr>) -> io::Result<TcpStream> {
     let during = |what| {
-        move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {}", system_text(&error)))
+        move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {}", error_text(&error)))
     };
     let socket =
         if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(during("socket"))?;
@@ -194,14 +196,6 @@ fn connect_error(tried: &[SocketAddr], failures: &[(SocketAddr, io::Error)]) -> 
             io::Error::new(kind, causes.join("; "))
         }
     }
-}
-
-/// The text of a system error as in Go: in lower case, and without the number that Rust adds.
-fn system_text(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or(&text);
-    let mut chars = text.chars();
-    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
 }
 
 /// Returns the name of this machine. If it cannot be read, it is empty, as in etcd.

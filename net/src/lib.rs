@@ -20,7 +20,10 @@ pub mod dial;
 pub mod encoded;
 #[cfg(not(madsim))]
 pub mod gateway;
+pub mod go;
 pub mod headers;
+#[cfg(not(madsim))]
+pub mod http_client;
 pub mod journal;
 pub mod listen;
 pub mod peer;

@@ -106,6 +106,19 @@ enum Check {
     NonLearner,
 }
 
+/// Why a health check fails.
+#[derive(Debug, thiserror::Error)]
+enum Unhealthy {
+    #[error(transparent)]
+    Refused(#[from] Status),
+    #[error("alarm activated: CORRUPT")]
+    Corrupt,
+    #[error("not supported for learner")]
+    Learner,
+    #[error("{DISK_STALLED}")]
+    DiskStalled,
+}
+
 impl Check {
     fn name(self) -> &'static str {
         match self {
@@ -225,39 +238,32 @@ impl Endpoints {
         HttpResponse { nosniff: true, ..HttpResponse::ok(TEXT, format!("{report}ok\n")) }
     }
 
-    async fn run_check(&self, check: Check) -> Result<(), String> {
-        let text = |status: Status| status.to_string();
+    async fn run_check(&self, check: Check) -> Result<(), Unhealthy> {
         match check {
             Check::SerializableRead => self.check_read(true).await,
             Check::LinearizableRead => self.check_read(false).await,
-            Check::DataCorruption => {
-                let status = self.member_status().await.map_err(text)?;
-                match alarms(&status).any(|alarm| alarm == "CORRUPT") {
-                    true => Err("alarm activated: CORRUPT".to_owned()),
-                    false => Ok(()),
-                }
+            Check::DataCorruption if alarms(&self.member_status().await?).any(|alarm| alarm == "CORRUPT") => {
+                Err(Unhealthy::Corrupt)
             }
-            Check::NonLearner => match self.member_status().await.map_err(text)?.is_learner {
-                true => Err("not supported for learner".to_owned()),
-                false => Ok(()),
-            },
+            Check::NonLearner if self.member_status().await?.is_learner => Err(Unhealthy::Learner),
+            Check::DataCorruption | Check::NonLearner => Ok(()),
         }
     }
 
-    async fn check_read(&self, serializable: bool) -> Result<(), String> {
+    async fn check_read(&self, serializable: bool) -> Result<(), Unhealthy> {
         // While a disk operation hangs, the only member of a cluster still serves reads, but no writes.
         if !serializable
             && let Ok(status) = self.member_status().await
             && status.errors.iter().any(|error| error == DISK_STALLED)
         {
-            return Err(DISK_STALLED.to_owned());
+            return Err(Unhealthy::DiskStalled);
         }
         let result = match self.read(serializable).await {
             // A learner refuses linearizable reads of clients. It is healthy if it can serve its own data.
             Err(Status::NotSupportedForLearner) => self.read(true).await,
             result => result,
         };
-        result.map_err(|status| status.to_string())
+        Ok(result?)
     }
 
     async fn read(&self, serializable: bool) -> Result<(), Status> {

@@ -37,7 +37,7 @@ pub use thread::start;
 #[cfg(not(madsim))]
 pub(crate) use {served::find_revisions, size::read as read_size};
 
-use crate::member::core_loop;
+use crate::event;
 
 /// The file in the member directory with the size of the database, and the epoch of the last run that has served clients.
 pub(crate) const SIZE_FILE: &str = "db-size";
@@ -70,7 +70,7 @@ pub enum JournalEntry {
     /// Requests the revisions at these ages. The result is sent to the core loop.
     Recall {
         ages_ns: Vec<u64>,
-        events: mpsc::UnboundedSender<core_loop::Event>,
+        events: mpsc::UnboundedSender<event::Event>,
     },
 }
 
@@ -122,7 +122,7 @@ impl JournalWriter {
 
     /// Requests the revisions at these ages from the journal, if there is one. The core loop receives them as
     /// `Event::Recalled`.
-    pub fn recall(&self, ages_ns: Vec<u64>, events: mpsc::UnboundedSender<core_loop::Event>) {
+    pub fn recall(&self, ages_ns: Vec<u64>, events: mpsc::UnboundedSender<event::Event>) {
         if !ages_ns.is_empty() {
             self.write(|| JournalEntry::Recall { ages_ns, events });
         }

@@ -1,7 +1,14 @@
 //! The `holdfast` server: runs the core on real disks, sockets and clocks.
+//!
+//! The modules form floors, and each imports only from lower ones. ARCHITECTURE.md has the table.
 
+#[cfg(not(madsim))]
+mod check_config;
+#[cfg(not(madsim))]
+pub mod command;
 pub mod config;
 pub mod disk;
+pub mod event;
 pub mod host;
 pub mod http;
 pub mod journal;
@@ -14,7 +21,9 @@ pub mod peers;
 #[cfg(not(madsim))]
 pub mod proxy;
 #[cfg(not(madsim))]
-pub mod serve;
-mod text_file;
+pub mod relay;
+#[cfg(not(madsim))]
+mod serve;
 #[cfg(not(madsim))]
 pub mod tls;
+mod users;

@@ -13,19 +13,19 @@ pub mod welcome;
 mod format;
 mod journal;
 mod rotation;
-mod settings;
 
 #[cfg(test)]
 mod tests;
 
 pub use format::List;
-pub use settings::{LogFormat, LogLevel, LogOutput, LogSettings};
 
 use format::EtcdFormat;
+use holdfast_net::go::system::error_text;
 use journal::Journal;
 use rotation::RotatingFile;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
@@ -33,6 +33,8 @@ use tracing_subscriber::filter::FilterFn;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
+
+use crate::config::{LogLevel, LogOutput, LogSettings};
 
 /// Target of events after which the process ends. `tracing` has no level above error; events with this target are
 /// written with the level `fatal`, and are the only ones that `--log-level=fatal` allows.
@@ -51,21 +53,27 @@ enum Sink {
     Journal(Journal),
 }
 
+/// Why the log cannot be written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LogError {
+    #[error("can't find journal ({})", error_text(.0))]
+    Journal(io::Error),
+    #[error("open sink {path:?}: open {}: {}", path.display(), error_text(error))]
+    File { path: PathBuf, error: io::Error },
+    #[error(transparent)]
+    AlreadySet(#[from] tracing::subscriber::SetGlobalDefaultError),
+}
+
 impl Outputs {
     /// Opens the outputs; files are opened for appending.
-    /// Errors: the path of a file, and why it cannot be written.
-    pub fn open(settings: &LogSettings) -> Result<Outputs, String> {
+    pub fn open(settings: &LogSettings) -> Result<Outputs, LogError> {
         let mut sinks = Vec::new();
         for output in &settings.outputs {
             sinks.push(match output {
                 LogOutput::Stdout => Sink::Stdout,
                 LogOutput::Stderr => Sink::Stderr,
-                LogOutput::Journal => {
-                    let journal = Journal::open();
-                    Sink::Journal(
-                        journal.map_err(|error| format!("can't find journal ({})", io_text(&error)))?,
-                    )
-                }
+                LogOutput::Journal => Sink::Journal(Journal::open().map_err(LogError::Journal)?),
                 LogOutput::File(path) => {
                     let sink = match &settings.rotation {
                         Some(rotation) => {
@@ -73,9 +81,7 @@ impl Outputs {
                         }
                         None => OpenOptions::new().append(true).create(true).open(path).map(Sink::File),
                     };
-                    sink.map_err(|error| {
-                        format!("open sink {path:?}: open {}: {}", path.display(), io_text(&error))
-                    })?
+                    sink.map_err(|error| LogError::File { path: path.clone(), error })?
                 }
             });
         }
@@ -122,19 +128,10 @@ impl<'a> MakeWriter<'a> for Outputs {
 }
 
 /// Sends all events of this process to the outputs. Must be called once, before other threads start.
-/// Errors: an output cannot be opened, or a subscriber is already set.
-pub fn init(settings: &LogSettings) -> Result<(), String> {
+pub fn init(settings: &LogSettings) -> Result<(), LogError> {
     let outputs = Outputs::open(settings)?;
     let subscriber = subscriber(settings, outputs, EtcdFormat::new(settings.format));
-    tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())
-}
-
-/// Returns the text that Go prints for a system error, such as `no such file or directory`.
-pub fn io_text(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or(&text);
-    let mut chars = text.chars();
-    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
+    Ok(tracing::subscriber::set_global_default(subscriber)?)
 }
 
 fn subscriber<W>(settings: &LogSettings, outputs: W, format: EtcdFormat) -> impl tracing::Subscriber + use<W>

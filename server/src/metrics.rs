@@ -12,6 +12,7 @@ mod calls;
 mod idle;
 mod memory;
 mod old_names;
+mod watch;
 mod work;
 
 use std::time::Duration;
@@ -23,12 +24,12 @@ use prometheus::{
     Opts, Registry, TextEncoder,
 };
 
-use crate::member::streams::WatchMetrics;
 #[cfg(not(madsim))]
 use crate::metrics::process::ProcessStats;
 use calls::ScrapeMetrics;
 pub use calls::{GrpcMetrics, HealthMetrics};
 pub use memory::MemoryMetrics;
+pub use watch::WatchMetrics;
 pub use work::{Share, WorkMetrics, WorkTimes, success};
 
 /// Handles of all metrics of a member. Clones share them.

@@ -1,5 +1,7 @@
 //! Runs the member of this process: opens its directory, serves its ports, and shuts it down.
 
+mod error;
+
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -22,11 +24,14 @@ use tokio::sync::{oneshot, watch};
 use tower_layer::Layer;
 use tracing::{error, info, warn};
 
-use crate::config::{ServerConfig, Url};
+use self::error::ServeError;
+use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
 use crate::disk::RealDisk;
 use crate::disk::data_dir::{DataDir, log_directory};
 use crate::disk::durable::FlushMethod;
 use crate::disk::syscall_log::SyscallLog;
+use crate::event::Event;
+use crate::host::Progress;
 use crate::host::memory;
 use crate::host::open_files::{self, ConnectionLimits};
 use crate::host::supervisor::{self, Ending, Signals};
@@ -37,10 +42,10 @@ use crate::http::{Endpoints, Surface, Versions};
 use crate::journal::{self, JournalWriter};
 use crate::logs;
 use crate::logs::announce::{self, announce};
-use crate::member::boot::{self, Progress, StartError};
+use crate::member::boot::{self, StartError};
 use crate::member::clock::HostClock;
-use crate::member::core_loop::{Event, ExitReason};
-use crate::member::run::{Host, Member, request_timeout, start_from};
+use crate::member::core_loop::ExitReason;
+use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::jwt::Jwt;
 use crate::tls::ports::Secured;
@@ -62,8 +67,8 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
         writeln!(io::stderr(), "{why}").ok();
         return ExitCode::FAILURE;
     }
-    announce::remarks(&config);
-    memory::apply_limit(&mut config);
+    announce::remarks(&config.remarks);
+    memory::apply_limit(&mut config.memory);
     supervisor::warn_of_passed_sockets();
     if config.machine.is_memory_locked
         && let Err(why) = memory::lock()
@@ -74,34 +79,34 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let served = match runtime {
         Ok(runtime) => runtime.block_on(serve(&config)),
-        Err(error) => Err(format!("cannot start the runtime: {error}")),
+        Err(error) => Err(ServeError::Runtime(error)),
     };
     match served {
         Ok(ending) => ending.exit(),
         Err(why) => {
-            error!(target: logs::FATAL, error = why, "the server cannot continue");
+            error!(target: logs::FATAL, error = %why, "the server cannot continue");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Returns the signal that ended the member, or one line about why it failed.
-async fn serve(config: &ServerConfig) -> Result<Ending, String> {
-    let mut signals = Signals::catch().map_err(|e| format!("cannot catch signals: {e}"))?;
+/// Returns the signal that ended the member.
+async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
+    let mut signals = Signals::catch().map_err(ServeError::Signals)?;
     let progress = Progress::default();
     let start_limit = supervisor::extend_start(progress.clone());
     // The files that the flags name are read before the data directory is changed. Self-signed certificates are in that
     // directory and follow later.
-    let (connection_limits, mut secured) = (open_files::connection_limits()?, Secured::read(config)?);
-    let tokens = open_tokens(config)?;
-    let client_ports = bind_all(config, &config.listen_client_urls, "--listen-client-urls")?;
-    let http_ports = bind_all(config, &config.listen_client_http_urls, "--listen-client-http-urls")?;
-    let mut peer_ports = bind_all(config, &config.listen_peer_urls, "--listen-peer-urls")?;
+    let connection_limits = open_files::connection_limits()?;
+    let mut secured = Secured::read(&config.security, &config.listen)?;
+    let tokens = open_tokens(&config.auth)?;
+    let client_ports = bind_all(config, &config.listen.client_urls, "--listen-client-urls")?;
+    let http_ports = bind_all(config, &config.listen.client_http_urls, "--listen-client-http-urls")?;
+    let mut peer_ports = bind_all(config, &config.listen.peer_urls, "--listen-peer-urls")?;
     let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
-    let metrics_ports = bind_all(config, &config.listen_metrics_urls, "--listen-metrics-urls")?;
+    let metrics_ports = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
     // Holds the lock on the directory until the process ends.
-    let directory = DataDir::inspect(&config.data_dir, config.machine.wal_dir.as_deref());
-    let mut directory = directory.map_err(|refusal| refusal.to_string())?;
+    let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
     let host = new_host(open_disk(config, &mut directory)?, tokens, progress);
     // A signal ends the process immediately until the member has started.
     signals.exit_immediately(true);
@@ -129,7 +134,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, String> {
     serving.extend(context.serve(&member, &client_ports, Surface::Client, acceptor)?);
     serving.extend(context.serve(&member, &http_ports, Surface::ClientHttp, secured.clients)?);
     log_served(&client_ports, &http_ports);
-    logs::welcome::show(config);
+    logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
     drop(start_limit);
     supervisor::notify_ready();
     let watchdog = tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone()));
@@ -142,21 +147,17 @@ async fn serve(config: &ServerConfig) -> Result<Ending, String> {
     signals.exit_immediately(true);
     watchdog.abort();
     supervisor::notify_stopping();
-    info!(name = config.name, "closing etcd server");
-    hand_over(&member, config.election_timeout).await;
+    info!(name = config.cluster.name, "closing etcd server");
+    hand_over(&member, config.raft.election_timeout).await;
     shut_down(&mut member, &context.stop, serving).await;
-    info!(name = config.name, "closed etcd server");
+    info!(name = config.cluster.name, "closed etcd server");
     Ok(ending)
 }
 
 /// Binds the ports that a flag names.
-/// Errors: one line, which names the remedy if another program has a port.
-fn bind_all(config: &ServerConfig, urls: &[Url], flag: &str) -> Result<Vec<Port>, String> {
-    Port::bind_all(urls, config.machine.is_port_shared).map_err(|refusal| match refusal.is_in_use() {
-        true => {
-            format!("{refusal}; end the program that listens there (`ss -ltnp` names it), or change {flag}")
-        }
-        false => refusal.to_string(),
+fn bind_all(config: &ServerConfig, urls: &[Url], flag: &'static str) -> Result<Vec<Port>, ServeError> {
+    Port::bind_all(urls, config.machine.is_port_shared).map_err(|refusal| {
+        if refusal.is_in_use() { ServeError::PortInUse { refusal, flag } } else { ServeError::Port(refusal) }
     })
 }
 
@@ -169,7 +170,8 @@ fn new_peer_listener(config: &ServerConfig, ports: Vec<Port>, secured: &Secured)
 
 /// A host without a peer port and a journal, which need changes in the data directory.
 fn new_host(disk: RealDisk, tokens: Option<Arc<dyn SignedTokens>>, progress: Progress) -> Host<RealDisk> {
-    let (clock, seed) = (HostClock::system(), rand::random());
+    let clock = HostClock::system();
+    let seed = rand::random();
     let (layout, _) = sizes(&disk);
     let (peer_listener, journal) = Default::default();
     Host { disk, clock, peer_listener, layout, seed, tokens, journal, progress }
@@ -183,22 +185,26 @@ async fn start_member(
     host: Host<RealDisk>,
     secured: &mut Secured,
     peer_ports: Vec<Port>,
-) -> Result<Option<(Member, Journal)>, String> {
+) -> Result<Option<(Member, Journal)>, ServeError> {
     let limits = config.memory.fit_log(sizes(&host.disk).1);
-    let log = config.machine.wal_dir.clone().unwrap_or_else(|| log_directory(&config.data_dir));
+    let log = config.storage.wal_dir.clone().unwrap_or_else(|| log_directory(&config.storage.data_dir));
     let stored = match boot::read(config, &host, &limits, journal::read_size(&directory.member)) {
         Err(StartError::Boot(removed @ BootError::Removed { .. })) => {
             warn!(error = REMOVED, detail = %removed, "server error");
             return Ok(None);
         }
-        stored => stored.map_err(|error| error.explain(&config.data_dir, &log))?,
+        stored => stored.map_err(|error| ServeError::Data {
+            error: Box::new(error),
+            data_dir: config.storage.data_dir.clone(),
+            log,
+        })?,
     };
-    directory.prepare().map_err(|refusal| refusal.to_string())?;
-    secured.add_self_signed(config)?;
+    directory.prepare()?;
+    secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
     let peer_listener = new_peer_listener(config, peer_ports, secured);
     let (writer, journal) = open_journal(config, directory)?;
     let member = start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await;
-    Ok(Some((member.map_err(|error| error.to_string())?, journal)))
+    Ok(Some((member?, journal)))
 }
 
 fn log_peers_served(ports: &[Port]) {
@@ -255,38 +261,37 @@ async fn shut_down(member: &mut Member, stop: &watch::Sender<bool>, serving: Vec
 }
 
 /// Opens the provider of signed tokens, if they are enabled.
-fn open_tokens(config: &ServerConfig) -> Result<Option<Arc<dyn SignedTokens>>, String> {
-    let Some(options) = &config.jwt else { return Ok(None) };
-    let jwt = Jwt::open(options).map_err(|error| format!("failed to create token provider: {error}"))?;
-    Ok(Some(Arc::new(jwt)))
+fn open_tokens(auth: &AuthSettings) -> Result<Option<Arc<dyn SignedTokens>>, ServeError> {
+    let Some(options) = &auth.jwt else { return Ok(None) };
+    Ok(Some(Arc::new(Jwt::open(options)?)))
 }
 
 /// Opens the files that the member writes in addition to its data: the journal, unless it is disabled, and the size of
 /// the database. The member can run without them.
-fn open_journal(config: &ServerConfig, directory: &DataDir) -> Result<(JournalWriter, Journal), String> {
-    let thread_error = |error| format!("cannot start a thread: {error}");
-    if !config.local_journal {
-        let writer = JournalWriter::default().with_size_writer(&directory.member).map_err(thread_error)?;
+fn open_journal(config: &ServerConfig, directory: &DataDir) -> Result<(JournalWriter, Journal), ServeError> {
+    if !config.storage.local_journal {
+        let writer =
+            JournalWriter::default().with_size_writer(&directory.member).map_err(ServeError::Thread)?;
         return Ok((writer, Journal::default()));
     }
-    let client_urls = config.advertise_client_urls.iter().map(ToString::to_string).collect();
-    let owner = JournalOwner { name: config.name.clone(), client_urls };
-    let started = journal::start(&directory.member, config.warning_unary_request_duration, owner);
-    let (writer, journal) = started.map_err(thread_error)?;
-    Ok((writer.with_size_writer(&directory.member).map_err(thread_error)?, journal))
+    let client_urls = config.cluster.advertise_client_urls.iter().map(ToString::to_string).collect();
+    let owner = JournalOwner { name: config.cluster.name.clone(), client_urls };
+    let started = journal::start(&directory.member, config.monitoring.warning_unary_request_duration, owner);
+    let (writer, journal) = started.map_err(ServeError::Thread)?;
+    Ok((writer.with_size_writer(&directory.member).map_err(ServeError::Thread)?, journal))
 }
 
 /// Opens the disk. A directory without a log is created, and one with a log is not changed.
-fn open_disk(config: &ServerConfig, directory: &mut DataDir) -> Result<RealDisk, String> {
+fn open_disk(config: &ServerConfig, directory: &mut DataDir) -> Result<RealDisk, ServeError> {
     let is_initialized = directory.newest_segment.is_some();
     if !is_initialized {
-        directory.prepare().map_err(|refusal| refusal.to_string())?;
+        directory.prepare()?;
     }
     let flush_method = match &directory.newest_segment {
-        _ if config.unsafe_no_fsync => FlushMethod::Never,
+        _ if config.storage.unsafe_no_fsync => FlushMethod::Never,
         Some(segment) => FlushMethod::probe_segment(segment),
         None => FlushMethod::probe(&directory.wal)
-            .map_err(|e| format!("cannot write in {}: {e}", directory.wal.display()))?,
+            .map_err(|error| ServeError::NotWritable { directory: directory.wal.clone(), error })?,
     };
     let disk = RealDisk::new(&directory.member, flush_method).with_log(&directory.wal);
     announce(config, is_initialized, &format!("{flush_method:?}"));
@@ -294,7 +299,7 @@ fn open_disk(config: &ServerConfig, directory: &mut DataDir) -> Result<RealDisk,
         Some(path) => {
             warn!(?path, "every byte that is written to the data directory is also recorded in this file");
             let syscall_log = SyscallLog::open(path.as_ref())
-                .map_err(|e| format!("cannot open {SYSCALL_LOG}={}: {e}", path.display()))?;
+                .map_err(|error| ServeError::SyscallLog { path: path.into(), error })?;
             Ok(disk.with_syscall_log(syscall_log))
         }
         None => Ok(disk),
@@ -313,27 +318,27 @@ fn sizes(disk: &RealDisk) -> (LayoutConfig, Limits) {
 
 /// Converts the result of the core loop. Removal from the cluster counts as a normal end (etcd exits with 0),
 /// everything else as a failure.
-fn exit_result(ended: Result<Result<(), ExitReason>, RecvError>) -> Result<Ending, String> {
+fn exit_result(ended: Result<Result<(), ExitReason>, RecvError>) -> Result<Ending, ServeError> {
     match ended {
-        Ok(Ok(())) => Err("the core loop ended".to_owned()),
+        Ok(Ok(())) => Err(ServeError::Stopped),
         Ok(Err(removed @ ExitReason::Removed)) => {
             warn!(error = %removed, "server error");
             Ok(Ending::Removed)
         }
-        Ok(Err(ExitReason::Failed(why))) => Err(why),
-        Err(_) => Err("the core loop panicked; see the lines above".to_owned()),
+        Ok(Err(reason)) => Err(ServeError::Failed(reason)),
+        Err(_) => Err(ServeError::Panicked),
     }
 }
 
 /// Creates the JSON gateway, which handles plain HTTP before the services. All threads share it, but each has its own
 /// services.
 fn gateway(
-    config: &ServerConfig,
+    clients: &ClientSettings,
     core_handle: &CoreHandle,
     new_gateway: fn((), Access, bool, &CoreHandle) -> Gateway<()>,
 ) -> Gateway<()> {
-    let access = Access { origins: config.cors.clone(), hosts: config.host_whitelist.clone() };
-    new_gateway((), access, config.enable_grpc_gateway, core_handle)
+    let access = Access { origins: clients.cors.clone(), hosts: clients.host_whitelist.clone() };
+    new_gateway((), access, clients.enable_grpc_gateway, core_handle)
 }
 
 /// Everything that the ports of a member need in addition to the member itself.
@@ -353,10 +358,11 @@ impl ServeContext<'_> {
         ports: &[Port],
         surface: Surface,
         acceptor: Option<Arc<Acceptor>>,
-    ) -> Result<Vec<oneshot::Receiver<()>>, String> {
+    ) -> Result<Vec<oneshot::Receiver<()>>, ServeError> {
         let config = self.config;
         let (core_handle, metrics) = (member.core_handle.clone(), member.metrics.clone());
-        let endpoints = Endpoints::new(core_handle, metrics, Versions::of_cluster(), request_timeout(config));
+        let endpoints =
+            Endpoints::new(core_handle, metrics, Versions::of_cluster(), config.raft.request_timeout());
         let plain = plain_http(endpoints, surface);
         let connection_limit = if surface == Surface::Metrics {
             &self.connection_limits.metrics
@@ -365,12 +371,12 @@ impl ServeContext<'_> {
         };
         let options = Options {
             connection_limit: connection_limit.clone(),
-            streams_max: config.max_concurrent_streams,
-            keepalive_interval: config.grpc_keepalive_interval,
-            keepalive_timeout: config.grpc_keepalive_timeout,
+            streams_max: config.clients.max_concurrent_streams,
+            keepalive_interval: config.clients.grpc_keepalive_interval,
+            keepalive_timeout: config.clients.grpc_keepalive_timeout,
             ..Options::default()
         };
-        let has_http_ports = !config.listen_client_http_urls.is_empty();
+        let has_http_ports = !config.listen.client_http_urls.is_empty();
         let threads = match surface {
             _ if ports.is_empty() => 0,
             Surface::Client => thread_count(),
@@ -378,7 +384,7 @@ impl ServeContext<'_> {
         };
         let port_options = PortOptions { options, acceptor, threads };
         let closed = self.stop.subscribe();
-        let counts = CountCalls::new(&member.metrics.grpc, config.warning_unary_request_duration);
+        let counts = CountCalls::new(&member.metrics.grpc, config.monitoring.warning_unary_request_duration);
         // Requests that arrive on the same thread are passed to the node together.
         let services = |plain: &PlainHttp| {
             let core_handle = member.core_handle.with_batcher();
@@ -389,7 +395,7 @@ impl ServeContext<'_> {
                 serve_all(ports, || Traced::new(services(&no_plain_http())), &port_options, &closed)
             }
             Surface::Client => {
-                let gateway = gateway(config, &member.core_handle, Gateway::new);
+                let gateway = gateway(&config.clients, &member.core_handle, Gateway::new);
                 serve_all(
                     ports,
                     || Traced::new(gateway.with_services(services(&plain))),
@@ -398,7 +404,7 @@ impl ServeContext<'_> {
                 )
             }
             Surface::ClientHttp => {
-                let gateway = gateway(config, &member.core_handle, Gateway::plain_only);
+                let gateway = gateway(&config.clients, &member.core_handle, Gateway::plain_only);
                 serve_all(ports, || gateway.with_services(services(&plain)), &port_options, &closed)
             }
             Surface::Metrics => {
@@ -406,6 +412,6 @@ impl ServeContext<'_> {
                 serve_all(ports, || router.clone(), &port_options, &closed)
             }
         };
-        served.map_err(|error| format!("cannot start a thread: {error}"))
+        served.map_err(ServeError::Thread)
     }
 }

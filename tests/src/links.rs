@@ -12,18 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use holdfast_server::relay::{Flow, relay};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
 
 use crate::process::{Server, free_port};
-
-/// Limit for the bytes that are read from a connection at once.
-const CHUNK_BYTES: usize = 16 << 10;
-/// Limit for the number of chunks in flight. Above it, the sender has to wait.
-const CHUNKS_MAX: usize = 256;
 
 /// The state of an open connection in `/proc/net/tcp`.
 const ESTABLISHED: &str = "01";
@@ -44,12 +37,16 @@ pub enum LinkState {
 }
 
 impl LinkState {
-    fn passes(self, is_response: bool) -> bool {
+    fn requests(&self) -> Flow {
         match self {
-            LinkState::Silent => false,
-            LinkState::HalfOpen => !is_response,
-            LinkState::Open | LinkState::Refused | LinkState::Delayed(_) => true,
+            LinkState::Silent => Flow::Held,
+            LinkState::Delayed(delay) => Flow::Delayed(*delay),
+            LinkState::Open | LinkState::HalfOpen | LinkState::Refused => Flow::Open,
         }
+    }
+
+    fn responses(&self) -> Flow {
+        if *self == LinkState::HalfOpen { Flow::Held } else { self.requests() }
     }
 }
 
@@ -136,49 +133,12 @@ async fn forward(dialed: TcpStream, port: u16, mut state: watch::Receiver<LinkSt
         return Ok(());
     }
     let reached = TcpStream::connect(("127.0.0.1", port)).await?;
-    dialed.set_nodelay(true)?;
-    reached.set_nodelay(true)?;
-    let ((client_reads, client_writes), (server_reads, server_writes)) =
-        (dialed.into_split(), reached.into_split());
-    let requests = pass(client_reads, server_writes, state.clone(), false);
-    let responses = pass(server_reads, client_writes, state.clone(), true);
+    let relayed = relay(dialed, reached, state.clone(), LinkState::requests, LinkState::responses);
     tokio::select! {
         biased;
         _ = state.wait_for(|state| *state == LinkState::Refused) => Ok(()),
-        ended = async { tokio::try_join!(requests, responses) } => ended.map(|_| ()),
+        ended = relayed => ended,
     }
-}
-
-/// Forwards the data of one direction in order, with the delay of the link.
-async fn pass(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    mut state: watch::Receiver<LinkState>,
-    is_response: bool,
-) -> io::Result<()> {
-    let (sender, mut chunks) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
-    let receive = async move {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        loop {
-            let length = from.read(&mut chunk).await?;
-            if length == 0 || sender.send((Instant::now(), chunk[..length].to_vec())).await.is_err() {
-                return Ok(());
-            }
-        }
-    };
-    let send = async move {
-        while let Some((at, chunk)) = chunks.recv().await {
-            // The sender exists as long as the test runs.
-            state.wait_for(|state| state.passes(is_response)).await.map_err(io::Error::other)?;
-            let now = *state.borrow();
-            if let LinkState::Delayed(by) = now {
-                sleep_until(at + by).await;
-            }
-            to.write_all(&chunk).await?;
-        }
-        to.shutdown().await
-    };
-    tokio::try_join!(receive, send).map(|_| ())
 }
 
 /// The index of the member that owns each connection, by its local and its remote port.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,6 +9,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use holdfast_net::http_client;
 use holdfast_report::rings;
 use holdfast_server::http::ports;
 pub use rustix::process::Signal;
@@ -447,14 +447,17 @@ impl Drop for Server {
 
 /// Sends a plain HTTP GET to the loopback interface. Returns the body if the status is 200.
 pub fn http_get(port: u16, path: &str) -> Option<String> {
-    use std::io::Write;
-    let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(WITHIN)).ok()?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n").ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    head.starts_with("HTTP/1.1 200").then(|| body.to_owned())
+    let get = async || {
+        let stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
+        let request = http::Request::get(path).header("host", format!("127.0.0.1:{port}"));
+        let request = request.body(bytes::Bytes::new()).expect("the path is valid");
+        let response =
+            tokio::time::timeout(WITHIN, http_client::send(stream, request, usize::MAX)).await.ok()?.ok()?;
+        (response.status() == 200).then(|| String::from_utf8_lossy(response.body()).into_owned())
+    };
+    // The caller may be a task, on whose thread no second runtime can start.
+    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?.block_on(get());
+    std::thread::scope(|scope| scope.spawn(run).join().expect("the request does not panic"))
 }
 
 /// A free port. Each test process starts at another port, and returns one again only after all others.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::process::Server;
+
 /// Limit for anything that must happen. It only ends a test that would otherwise hang.
 pub const WITHIN: Duration = Duration::from_secs(60);
 
@@ -27,4 +29,16 @@ pub fn block_until(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(started.elapsed() < WITHIN, "never happened: {what}");
         std::thread::sleep(PAUSE);
     }
+}
+
+/// Waits for a line with all of these parts in the log of a server.
+pub async fn until_logged(server: &Server, parts: &[&str]) {
+    until_logged_after(server, 0, parts).await;
+}
+
+/// Like `until_logged`, but ignores the first `skipped` bytes of the log.
+pub async fn until_logged_after(server: &Server, skipped: usize, parts: &[&str]) {
+    let has_parts = |line: &str| parts.iter().all(|part| line.contains(part));
+    let what = format!("{} logs {parts:?}", server.name());
+    until(&what, async || server.log()[skipped..].lines().any(has_parts)).await;
 }

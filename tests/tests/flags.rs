@@ -270,7 +270,7 @@ fn config_file_is_read_as_editors_save_it() {
 fn help_names_all_commands_of_the_server() {
     let help = Command::new(built("holdfast")).arg("--help").output().expect("it was built").stdout;
     let help = String::from_utf8_lossy(&help);
-    for command in holdfast_server::config::command_table::root().commands {
+    for command in holdfast_server::command::table::root().commands {
         assert!(help.contains(&format!("\n  holdfast {} ", command.name())), "{}", command.name());
     }
 }

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::time::{Duration, Instant};
 
 use holdfast_tests::dns::NameServer;
 use holdfast_tests::process::{Program, Server, built, ctl_command};
+use holdfast_tests::wait::until_logged;
 
 fn members(scratch: &Path, count: usize) -> Vec<Server> {
     let name = |n: usize| format!("m{n}");
@@ -34,14 +34,6 @@ fn ctl(server: &Server, args: &[&str]) -> String {
     let Output { status, stdout, stderr } = command.output().expect("the tool was built");
     assert!(status.success(), "{args:?}: {}", String::from_utf8_lossy(&stderr));
     String::from_utf8_lossy(&stdout).into_owned()
-}
-
-fn until_logged(member: &Server, text: &str) {
-    let started = Instant::now();
-    while !member.log().contains(text) {
-        assert!(started.elapsed() < Duration::from_secs(60), "{text} is not logged:\n{}", member.log_tail());
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[test]
@@ -91,8 +83,8 @@ fn member_without_srv_record_reports_that() {
 }
 
 /// A member that knew only some of the records would form a smaller cluster and accept writes.
-#[test]
-fn member_waits_until_all_srv_records_exist() {
+#[tokio::test]
+async fn member_waits_until_all_srv_records_exist() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut member = members(scratch.path(), 1).remove(0);
     let path = scratch.path().join("resolv.conf");
@@ -106,9 +98,9 @@ fn member_waits_until_all_srv_records_exist() {
 
     set_name_server(&path, NameServer { failing: vec![secure], ..complete.clone() });
     member.spawn();
-    until_logged(&member, "_etcd-server-ssl._tcp.a.test: name server 127.0.0.1: server misbehaving");
+    until_logged(&member, &["_etcd-server-ssl._tcp.a.test: name server 127.0.0.1: server misbehaving"]).await;
     set_name_server(&path, unknown_target);
-    until_logged(&member, "lookup no-such-host.invalid: ");
+    until_logged(&member, &["lookup no-such-host.invalid: "]).await;
     assert!(!member.log().contains("starting local member"), "{}", member.log_tail());
     set_name_server(&path, complete);
     member.wait_ready();

@@ -3,7 +3,7 @@
 use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::etcd::all_programs;
 use holdfast_tests::process::Server;
-use holdfast_tests::wait::until;
+use holdfast_tests::wait::{until_logged, until_logged_after};
 
 /// Bitnami's image starts a member on its old data, and keeps the data only if the first of these texts appears.
 const STILL_A_MEMBER: &str = r#""msg":"established TCP streaming connection with remote peer""#;
@@ -11,12 +11,6 @@ const REMOVED: &str =
     r#""msg":"server error","error":"the member has been permanently removed from the cluster""#;
 const OTHER_MEMBER: &str = r#""msg":"ignored streaming request; ID mismatch""#;
 const OTHER_CLUSTER: &str = r#""error":"cluster ID mismatch""#;
-
-/// Waits for a text in the log of the member, after its first `skipped` bytes.
-async fn wait_for(member: &Server, skipped: usize, text: &str) {
-    let what = format!("{} logs {text}", member.program().name());
-    until(&what, async || member.log()[skipped..].contains(text)).await;
-}
 
 #[tokio::test]
 async fn start_and_stop_have_the_messages_of_etcd() {
@@ -38,7 +32,7 @@ async fn start_and_stop_have_the_messages_of_etcd() {
             "enabled capabilities for version",
             "ready to serve client requests",
         ] {
-            wait_for(&server, 0, &format!(r#""msg":"{message}""#)).await;
+            until_logged(&server, &[&format!(r#""msg":"{message}""#)]).await;
         }
         server.wait_ready();
         server.terminate();
@@ -65,7 +59,7 @@ async fn restarted_member_logs_whether_it_still_belongs_to_its_cluster() {
             }
             let skipped = cluster.members[index].log().len();
             cluster.members[index].spawn();
-            wait_for(&cluster.members[index], skipped, expected).await;
+            until_logged_after(&cluster.members[index], skipped, &[expected]).await;
         }
     }
 }
@@ -78,8 +72,8 @@ async fn member_of_another_cluster_logs_the_mismatch() {
         let both = format!("{},{}={}", cluster.initial_cluster(), other.name(), other.peer_url());
         other.bootstrap(&["--initial-cluster", &both]);
         other.spawn();
-        wait_for(&other, 0, OTHER_CLUSTER).await;
-        wait_for(&cluster.members[0], 0, r#""msg":"request cluster ID mismatch""#).await;
+        until_logged(&other, &[OTHER_CLUSTER]).await;
+        until_logged(&cluster.members[0], &[r#""msg":"request cluster ID mismatch""#]).await;
         let log = cluster.members[0].log();
         assert!(!log.contains(OTHER_CLUSTER), "a script would delete the data of the healthy member: {log}");
     }
@@ -92,6 +86,6 @@ async fn member_at_the_url_of_another_logs_the_mismatch() {
         let cluster = ProcessCluster::start(program, 2, &["--strict-reconfig-check=false"]);
         let url = cluster.members[0].peer_url().replace("127.0.0.1", "localhost");
         cluster.change(&["member", "add", "m3", "--learner", "--peer-urls", &url]).await;
-        wait_for(&cluster.members[0], 0, OTHER_MEMBER).await;
+        until_logged(&cluster.members[0], &[OTHER_MEMBER]).await;
     }
 }

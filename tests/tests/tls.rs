@@ -19,6 +19,7 @@ use holdfast_tests::etcd::{etcdctl, real_etcd};
 use holdfast_tests::pki::{Authority, Pair};
 use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command};
 use holdfast_tests::wait::until;
+use holdfast_tests::wait::until_logged;
 use tempfile::TempDir;
 use tonic::{Request, Status};
 
@@ -87,14 +88,6 @@ fn trusting(ca: &Path, pair: Option<&Pair>) -> Settings {
 async fn put(transport: &PeerTransport, server: &Server, key: &str) -> Result<i64, String> {
     let channel = transport.channel(&server.endpoint()).await?;
     Client::over(channel).put(key.to_owned(), "v").await.map_err(|status| status.message().to_owned())
-}
-
-/// Waits for a log line that contains all of these parts.
-async fn until_logged(server: &Server, parts: &[&str]) {
-    until(&format!("a line with {parts:?}"), async || {
-        server.log().lines().any(|line| parts.iter().all(|part| line.contains(part)))
-    })
-    .await;
 }
 
 #[test]

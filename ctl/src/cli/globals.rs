@@ -2,48 +2,87 @@
 //!
 //! Source: etcd 3.7.4 etcdctl/ctlv3/command/global.go, pkg/flags/flag.go.
 
+use std::time::Duration;
+
 use std::sync::Arc;
 
 use super::find;
 use super::parsed_args::ParsedArgs;
-use super::spec::{Flag, Kind};
+use super::spec::{Flag, FlagSpec};
 use crate::client::{Config, LoginMethod, discovery, tls};
 use crate::exit::{Code, Exit};
 use crate::{log, terminal};
 
-/// Ordered as `--debug` lists them.
-pub const FLAGS: &[Flag] = &[
-    Flag::text("auth-jwt-token", "", "JWT to authenticate with; --user and --password are then ignored"),
-    Flag::text("cacert", "", "CA file for verifying server certificates (default: the system's CAs)"),
-    Flag::text("cert", "", "TLS client certificate file"),
-    Flag::duration("command-timeout", "5s", "timeout of short commands such as get and put"),
-    Flag::bool("debug", "print the values of the global flags to standard error"),
-    Flag::duration(
-        "dial-timeout",
-        "2s",
-        "timeout for logging in, and delay of the warning about unreachable endpoints",
-    ),
-    Flag::text("discovery-srv", "", "domain whose DNS SRV records list the endpoints").short('d'),
-    Flag::text("discovery-srv-name", "", "suffix of the service name in the SRV query"),
-    Flag::texts("endpoints", "127.0.0.1:2379", "client addresses of the members, separated by commas"),
-    Flag::bool("hex", "print keys and values in hexadecimal"),
-    Flag::bool_on("insecure-discovery", "accept endpoints without TLS from SRV records"),
-    Flag::bool("insecure-skip-tls-verify", "use TLS without verifying server certificates (unsafe)"),
-    Flag::bool_on("insecure-transport", "connect without TLS unless an endpoint or a TLS flag requires it"),
-    Flag::duration(
-        "keepalive-time",
-        "2s",
-        "interval of keepalive pings; raised to 10s if shorter (0: no pings)",
-    ),
-    Flag::duration("keepalive-timeout", "6s", "time to wait for the response to a ping before disconnecting"),
-    Flag::text("key", "", "private key file of the client certificate"),
-    Flag::int("max-recv-bytes", "0", "maximum size of a response in bytes (0: no limit)"),
-    Flag::int("max-request-bytes", "0", "maximum size of a request in bytes (0: 2 MiB)"),
-    Flag::text("password", "", "password of --user, whose whole value is then the user name"),
-    Flag::text("user", "", "user to log in as, name[:password]; prompts for a missing password"),
+pub const AUTH_JWT_TOKEN: Flag<String> =
+    Flag::text("auth-jwt-token", "", "JWT to authenticate with; --user and --password are then ignored");
+pub const CACERT: Flag<String> =
+    Flag::text("cacert", "", "CA file for verifying server certificates (default: the system's CAs)");
+pub const CERT: Flag<String> = Flag::text("cert", "", "TLS client certificate file");
+pub const COMMAND_TIMEOUT: Flag<Duration> =
+    Flag::duration("command-timeout", "5s", "timeout of short commands such as get and put");
+pub const DEBUG: Flag<bool> = Flag::bool("debug", "print the values of the global flags to standard error");
+pub const DIAL_TIMEOUT: Flag<Duration> = Flag::duration(
+    "dial-timeout",
+    "2s",
+    "timeout for logging in, and delay of the warning about unreachable endpoints",
+);
+pub const DISCOVERY_SRV: Flag<String> =
+    Flag::text("discovery-srv", "", "domain whose DNS SRV records list the endpoints").short('d');
+pub const DISCOVERY_SRV_NAME: Flag<String> =
+    Flag::text("discovery-srv-name", "", "suffix of the service name in the SRV query");
+pub const ENDPOINTS: Flag<Vec<String>> =
+    Flag::texts("endpoints", "127.0.0.1:2379", "client addresses of the members, separated by commas");
+pub const HEX: Flag<bool> = Flag::bool("hex", "print keys and values in hexadecimal");
+pub const INSECURE_DISCOVERY: Flag<bool> =
+    Flag::bool_on("insecure-discovery", "accept endpoints without TLS from SRV records");
+pub const INSECURE_SKIP_TLS_VERIFY: Flag<bool> =
+    Flag::bool("insecure-skip-tls-verify", "use TLS without verifying server certificates (unsafe)");
+pub const INSECURE_TRANSPORT: Flag<bool> =
+    Flag::bool_on("insecure-transport", "connect without TLS unless an endpoint or a TLS flag requires it");
+pub const KEEPALIVE_TIME: Flag<Duration> = Flag::duration(
+    "keepalive-time",
+    "2s",
+    "interval of keepalive pings; raised to 10s if shorter (0: no pings)",
+);
+pub const KEEPALIVE_TIMEOUT: Flag<Duration> =
+    Flag::duration("keepalive-timeout", "6s", "time to wait for the response to a ping before disconnecting");
+pub const KEY: Flag<String> = Flag::text("key", "", "private key file of the client certificate");
+pub const MAX_RECV_BYTES: Flag<i64> =
+    Flag::int("max-recv-bytes", "0", "maximum size of a response in bytes (0: no limit)");
+pub const MAX_REQUEST_BYTES: Flag<i64> =
+    Flag::int("max-request-bytes", "0", "maximum size of a request in bytes (0: 2 MiB)");
+pub const PASSWORD: Flag<String> =
+    Flag::text("password", "", "password of --user, whose whole value is then the user name");
+pub const USER: Flag<String> =
+    Flag::text("user", "", "user to log in as, name[:password]; prompts for a missing password");
+pub const WRITE_OUT: Flag<String> =
     Flag::text("write-out", "simple", "output format: fields, json, protobuf, simple or table")
         .short('w')
-        .values(&["fields", "json", "protobuf", "simple", "table"]),
+        .values(&["fields", "json", "protobuf", "simple", "table"]);
+
+/// Ordered as `--debug` lists them.
+pub const FLAGS: &[FlagSpec] = &[
+    AUTH_JWT_TOKEN.spec,
+    CACERT.spec,
+    CERT.spec,
+    COMMAND_TIMEOUT.spec,
+    DEBUG.spec,
+    DIAL_TIMEOUT.spec,
+    DISCOVERY_SRV.spec,
+    DISCOVERY_SRV_NAME.spec,
+    ENDPOINTS.spec,
+    HEX.spec,
+    INSECURE_DISCOVERY.spec,
+    INSECURE_SKIP_TLS_VERIFY.spec,
+    INSECURE_TRANSPORT.spec,
+    KEEPALIVE_TIME.spec,
+    KEEPALIVE_TIMEOUT.spec,
+    KEY.spec,
+    MAX_RECV_BYTES.spec,
+    MAX_REQUEST_BYTES.spec,
+    PASSWORD.spec,
+    USER.spec,
+    WRITE_OUT.spec,
 ];
 
 /// Prefix of the environment variables of etcdctl's flags.
@@ -59,7 +98,7 @@ pub fn variable(prefix: &str, name: &str) -> String {
 /// Errors: a flag is also set in the environment; a file cannot be read; there are no SRV records.
 pub async fn config(parsed: &ParsedArgs) -> Result<Config, Exit> {
     check_environment(parsed)?;
-    if parsed.bool("debug") {
+    if parsed.get(DEBUG) {
         print_flags(parsed);
     }
     tls_flags(parsed)?;
@@ -70,18 +109,18 @@ pub async fn config(parsed: &ParsedArgs) -> Result<Config, Exit> {
     if endpoints.is_empty() {
         return Err(Exit::new(Code::BadConnection, "etcdclient: no available endpoints"));
     }
-    let bytes = |name| usize::try_from(parsed.int(name)).unwrap_or(0);
-    let dial_timeout = parsed.duration("dial-timeout");
+    let bytes = |flag: Flag<i64>| usize::try_from(parsed.get(flag)).unwrap_or(0);
+    let dial_timeout = parsed.get(DIAL_TIMEOUT);
     Ok(Config {
         endpoints,
         dial_timeout,
         // etcdctl has no timeout for some commands. Without this one, they would wait forever for a server that is not
         // available.
-        connect_timeout: dial_timeout.max(parsed.duration("command-timeout")),
-        keepalive_time: parsed.duration("keepalive-time"),
-        keepalive_timeout: parsed.duration("keepalive-timeout"),
-        send_bytes_max: bytes("max-request-bytes"),
-        receive_bytes_max: bytes("max-recv-bytes"),
+        connect_timeout: dial_timeout.max(parsed.get(COMMAND_TIMEOUT)),
+        keepalive_time: parsed.get(KEEPALIVE_TIME),
+        keepalive_timeout: parsed.get(KEEPALIVE_TIMEOUT),
+        send_bytes_max: bytes(MAX_REQUEST_BYTES),
+        receive_bytes_max: bytes(MAX_RECV_BYTES),
         tls,
         identity,
     })
@@ -99,7 +138,7 @@ fn check_environment(parsed: &ParsedArgs) -> Result<(), Exit> {
         let flag = FLAGS.iter().find(|flag| variable(PREFIX, flag.name) == *name);
         let value = std::env::var(name).unwrap_or_default();
         match flag {
-            Some(flag) if parsed.is_on_command_line(flag.name) => {
+            Some(flag) if parsed.is_on_command_line(*flag) => {
                 let text = "conflicting environment variable is shadowed by corresponding command-line flag \
                             (either unset environment variable or disable flag))";
                 log::fatal(text, &[("environment-variable", name)]);
@@ -125,14 +164,7 @@ fn check_environment(parsed: &ParsedArgs) -> Result<(), Exit> {
 
 fn print_flags(parsed: &ParsedArgs) {
     for flag in FLAGS {
-        let value = match flag.kind {
-            Kind::Bool => parsed.bool(flag.name).to_string(),
-            Kind::Duration => crate::go::duration::format(parsed.duration(flag.name)),
-            Kind::Int => parsed.int(flag.name).to_string(),
-            Kind::Uint => parsed.uint(flag.name).to_string(),
-            Kind::Text => parsed.text(flag.name),
-            Kind::Texts => format!("[{}]", parsed.list(flag.name).join(",")),
-        };
+        let value = parsed.formatted(flag);
         crate::output::print_error_line(&format!("{}={value}", variable(PREFIX, flag.name)));
     }
 }
@@ -145,29 +177,29 @@ pub fn tls(parsed: &ParsedArgs, domain: &str) -> Result<Option<Arc<tls::Config>>
 }
 
 fn tls_flags(parsed: &ParsedArgs) -> Result<tls::Flags, Exit> {
-    let file = |name| {
-        let value = parsed.text(name);
-        if value.is_empty() && parsed.is_on_command_line(name) {
-            return Err(Exit::arguments(format!("empty string is passed to --{name} option")));
+    let file = |flag: Flag<String>| {
+        let value = parsed.get(flag);
+        if value.is_empty() && parsed.is_on_command_line(flag) {
+            return Err(Exit::arguments(format!("empty string is passed to --{} option", flag.spec.name)));
         }
         Ok(value)
     };
     Ok(tls::Flags {
-        cert: file("cert")?,
-        key: file("key")?,
-        cacert: file("cacert")?,
+        cert: file(CERT)?,
+        key: file(KEY)?,
+        cacert: file(CACERT)?,
         server_name: String::new(),
-        insecure_transport: parsed.bool("insecure-transport"),
-        insecure_skip_verify: parsed.bool("insecure-skip-tls-verify"),
+        insecure_transport: parsed.get(INSECURE_TRANSPORT),
+        insecure_skip_verify: parsed.get(INSECURE_SKIP_TLS_VERIFY),
     })
 }
 
 fn identity(parsed: &ParsedArgs) -> Result<LoginMethod, Exit> {
-    let token = parsed.text("auth-jwt-token");
+    let token = parsed.get(AUTH_JWT_TOKEN);
     if !token.is_empty() {
         return Ok(LoginMethod::Token(token));
     }
-    named(parsed.text("user"), parsed.text("password"), "Password: ")
+    named(parsed.get(USER), parsed.get(PASSWORD), "Password: ")
 }
 
 /// The credentials of a user. The password is given by its flag or as a part of `user`; otherwise the user is prompted
@@ -191,14 +223,13 @@ pub fn named(user: String, password: String, prompt: &str) -> Result<LoginMethod
 
 /// The endpoints, and the domain that their certificates must contain, if they come from SRV records.
 async fn endpoints(parsed: &ParsedArgs) -> Result<(Vec<String>, String), Exit> {
-    let domain = parsed.text("discovery-srv");
-    let listed = || parsed.list("endpoints").iter().map(|endpoint| endpoint.trim().to_owned()).collect();
+    let domain = parsed.get(DISCOVERY_SRV);
+    let listed = || parsed.get(ENDPOINTS).iter().map(|endpoint| endpoint.trim().to_owned()).collect();
     if domain.is_empty() {
         return Ok((listed(), String::new()));
     }
-    let found =
-        discovery::endpoints(&domain, &parsed.text("discovery-srv-name")).await.map_err(Exit::error)?;
-    if parsed.bool("insecure-discovery") {
+    let found = discovery::endpoints(&domain, &parsed.get(DISCOVERY_SRV_NAME)).await.map_err(Exit::error)?;
+    if parsed.get(INSECURE_DISCOVERY) {
         return Ok((if found.is_empty() { listed() } else { found }, String::new()));
     }
     let mut secure = Vec::new();

@@ -5,10 +5,10 @@ use std::ffi::{OsStr, OsString};
 use clap::builder::{OsStringValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use holdfast_net::go::{duration, number};
 
 use super::find::{self, Path};
-use super::spec::{Flag, Kind};
-use crate::go::{duration, number};
+use super::spec::{FlagSpec, Kind};
 
 /// clap's name for the arguments that are not flags.
 pub const ARGUMENTS: &str = "words";
@@ -35,7 +35,7 @@ fn command(path: &Path) -> Command {
 }
 
 /// Converts a flag to clap's type.
-pub fn argument(flag: &Flag) -> Arg {
+pub fn argument(flag: &FlagSpec) -> Arg {
     let mut arg = Arg::new(flag.name).long(flag.name).help(flag.about).value_parser(parser(flag.kind));
     if let Some(short) = flag.short {
         arg = arg.short(short);
@@ -55,7 +55,7 @@ fn parser(kind: Kind) -> ValueParser {
         Kind::Bool => ValueParser::from(|text: &str| number::parse_bool(text)),
         Kind::Duration => ValueParser::from(|text: &str| duration::parse(text)),
         Kind::Int => ValueParser::from(|text: &str| number::parse_int(text, 0)),
-        Kind::Uint => ValueParser::from(|text: &str| number::parse_uint(text, 0)),
+        Kind::Uint => ValueParser::from(|text: &str| number::parse_uint::<u64>(text, 0)),
         Kind::Text | Kind::Texts => ValueParser::from(OsStringValueParser::new()),
     }
 }
@@ -88,7 +88,7 @@ fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> String {
             let advice = if is_bare { format!("; write {value}s") } else { String::new() };
             format!(
                 "invalid argument {} for \"{name}\" flag: {why}{advice}",
-                crate::go::quote::quoted(value.as_bytes())
+                holdfast_net::go::quote::quoted(value.as_bytes())
             )
         }
         _ => {
@@ -128,7 +128,7 @@ fn unknown_shorthand(argument: &str, words: &[OsString]) -> String {
     format!("unknown shorthand flag: {letter:?} in {word}")
 }
 
-fn missing(flag: &Flag, words: &[OsString]) -> String {
+fn missing(flag: &FlagSpec, words: &[OsString]) -> String {
     let last = words.last().map_or("".into(), |word| word.to_string_lossy());
     match flag.short {
         Some(short) if !last.starts_with("--") && last.ends_with(short) => {

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use holdfast_net::go::{duration, number};
 use tokio::time::Instant;
 
 use super::find::Path;
+use super::globals;
 use super::parse::{self, ARGUMENTS};
-use super::spec::{Flag, Kind};
+use super::spec::{Flag, FlagSpec, Kind};
 use crate::client::{Client, Config};
 use crate::exit::{Code, Exit};
-use crate::go::{duration, number};
 use crate::output::Printer;
 
 /// The parsed command line.
@@ -46,103 +47,81 @@ impl ParsedArgs {
     }
 
     /// Returns whether the flag is on the command line.
-    pub fn is_on_command_line(&self, name: &str) -> bool {
-        self.matches.value_source(name) == Some(ValueSource::CommandLine)
+    pub fn is_on_command_line(&self, flag: impl Into<FlagSpec>) -> bool {
+        self.matches.value_source(flag.into().name) == Some(ValueSource::CommandLine)
     }
 
     /// Returns whether the flag is on the command line or in the environment.
-    pub fn is_set(&self, name: &str) -> bool {
-        self.is_on_command_line(name) || self.environment(name).is_some()
-    }
-
-    fn flag(&self, name: &str) -> &'static Flag {
-        let mut flags = self.path.specs.iter().flat_map(|spec| spec.flags);
-        flags.find(|flag| flag.name == name).expect("a command asks only for flags in its table")
+    pub fn is_set<T>(&self, flag: Flag<T>) -> bool {
+        self.is_on_command_line(flag) || self.environment(&flag.spec).is_some()
     }
 
     /// The value from the command line, else from the environment, else the default.
+    pub fn get<T: FlagValue>(&self, flag: Flag<T>) -> T {
+        T::read(self, &flag.spec)
+    }
+
+    /// Like `get`, for a text that need not be UTF-8.
+    pub fn os_text(&self, flag: Flag<String>) -> OsString {
+        OsString::read(self, &flag.spec)
+    }
+
+    /// The value of any flag as text, in the form of pflag.
+    pub(super) fn formatted(&self, flag: &FlagSpec) -> String {
+        match flag.kind {
+            Kind::Bool => bool::read(self, flag).to_string(),
+            Kind::Duration => duration::format(Duration::read(self, flag)),
+            Kind::Int => i64::read(self, flag).to_string(),
+            Kind::Uint => u64::read(self, flag).to_string(),
+            Kind::Text => String::read(self, flag),
+            Kind::Texts => format!("[{}]", Vec::read(self, flag).join(",")),
+        }
+    }
+
     fn value<T: Clone + Send + Sync + 'static>(
         &self,
-        name: &str,
-        read: impl Fn(&str) -> Result<T, String>,
+        flag: &FlagSpec,
+        parse: impl Fn(&str) -> Option<T>,
     ) -> T {
-        let flag = self.flag(name);
-        if let Some(typed) = self.matches.get_one::<T>(name) {
+        if let Some(typed) = self.matches.get_one::<T>(flag.name) {
             return typed.clone();
         }
         // As in etcdctl, an invalid value in the environment is ignored.
-        let from_environment = self.environment(name).and_then(|text| read(&text).ok());
-        from_environment.unwrap_or_else(|| read(flag.default).expect("defaults can be read"))
+        let from_environment = self.environment(flag).and_then(|text| parse(&text));
+        from_environment.unwrap_or_else(|| parse(flag.default).expect("defaults can be parsed"))
     }
 
     /// The environment variable of a global flag, if the program has such variables.
-    fn environment(&self, name: &str) -> Option<String> {
+    fn environment(&self, flag: &FlagSpec) -> Option<String> {
         let root = self.path.root();
-        let is_global = root.flags.iter().any(|flag| flag.name == name);
-        let value = std::env::var(super::globals::variable(root.variables?, name)).ok()?;
+        let is_global = root.flags.iter().any(|global| global.name == flag.name);
+        let value = std::env::var(globals::variable(root.variables?, flag.name)).ok()?;
         (is_global && !value.is_empty()).then_some(value)
-    }
-
-    pub fn bool(&self, name: &str) -> bool {
-        self.value(name, number::parse_bool)
-    }
-
-    pub fn int(&self, name: &str) -> i64 {
-        self.value(name, |text| number::parse_int(text, 0))
-    }
-
-    pub fn uint(&self, name: &str) -> u64 {
-        self.value(name, |text| number::parse_uint(text, 0))
-    }
-
-    pub fn duration(&self, name: &str) -> Duration {
-        self.value(name, duration::parse)
-    }
-
-    pub fn os_text(&self, name: &str) -> OsString {
-        self.value(name, |text| Ok(OsString::from(text)))
-    }
-
-    pub fn text(&self, name: &str) -> String {
-        self.os_text(name).to_string_lossy().into_owned()
-    }
-
-    /// All values of a list. The flag may be repeated, and each value may contain several ones, separated by commas.
-    pub fn list(&self, name: &str) -> Vec<String> {
-        let flag = self.flag(name);
-        assert_eq!(flag.kind, Kind::Texts);
-        let typed: Vec<String> = match self.matches.get_many::<OsString>(name) {
-            Some(values) => values.map(|value| value.to_string_lossy().into_owned()).collect(),
-            None => vec![self.environment(name).unwrap_or_else(|| flag.default.to_owned())],
-        };
-        // As in pflag, an empty text is an empty list.
-        let typed = typed.iter().filter(|value| !value.is_empty());
-        typed.flat_map(|value| value.split(',')).map(str::to_owned).collect()
     }
 
     /// When a command ends that is subject to `--command-timeout`.
     pub fn deadline(&self) -> Instant {
-        self.began + self.duration("command-timeout")
+        self.began + self.get(globals::COMMAND_TIMEOUT)
     }
 
     /// Prints responses in the format of `--write-out`.
     ///
     /// Errors: the format is unknown.
     pub fn printer(&self) -> Result<Printer, Exit> {
-        Printer::new(&self.text("write-out"), self.bool("hex"))
+        Printer::new(&self.get(globals::WRITE_OUT), self.get(globals::HEX))
             .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))
     }
 
     /// Reads all global flags and the environment, and creates a client. Errors are found in the same order as by
     /// etcdctl.
     pub async fn connect(&self) -> Result<(Client, Printer), Exit> {
-        self.client(super::globals::config(self).await?).await
+        self.client(globals::config(self).await?).await
     }
 
     /// Like `connect`, for commands that run until they are stopped. They wait without limit for a server that is not
     /// available yet.
     pub async fn connect_to_stay(&self) -> Result<(Client, Printer), Exit> {
-        let config = super::globals::config(self).await?;
+        let config = globals::config(self).await?;
         self.client(Config { connect_timeout: Duration::ZERO, ..config }).await
     }
 
@@ -155,5 +134,59 @@ impl ParsedArgs {
     pub async fn connect_bounded(&self) -> Result<(Client, Printer), Exit> {
         let (client, printer) = self.connect().await?;
         Ok((client.until(self.deadline()), printer))
+    }
+}
+
+/// The type of a flag's value.
+pub trait FlagValue {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> Self;
+}
+
+impl FlagValue for bool {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> bool {
+        parsed.value(flag, |text| number::parse_bool(text).ok())
+    }
+}
+
+impl FlagValue for i64 {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> i64 {
+        parsed.value(flag, |text| number::parse_int(text, 0).ok())
+    }
+}
+
+impl FlagValue for u64 {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> u64 {
+        parsed.value(flag, |text| number::parse_uint(text, 0).ok())
+    }
+}
+
+impl FlagValue for Duration {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> Duration {
+        parsed.value(flag, |text| duration::parse(text).ok())
+    }
+}
+
+impl FlagValue for OsString {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> OsString {
+        parsed.value(flag, |text| Some(text.into()))
+    }
+}
+
+impl FlagValue for String {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> String {
+        OsString::read(parsed, flag).to_string_lossy().into_owned()
+    }
+}
+
+/// The flag of a list may be repeated, and each value may contain several ones, separated by commas.
+impl FlagValue for Vec<String> {
+    fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> Vec<String> {
+        let typed: Vec<String> = match parsed.matches.get_many::<OsString>(flag.name) {
+            Some(values) => values.map(|value| value.to_string_lossy().into_owned()).collect(),
+            None => vec![parsed.environment(flag).unwrap_or_else(|| flag.default.to_owned())],
+        };
+        // As in pflag, an empty text is an empty list.
+        let typed = typed.iter().filter(|value| !value.is_empty());
+        typed.flat_map(|value| value.split(',')).map(str::to_owned).collect()
     }
 }

@@ -1,6 +1,8 @@
 //! The types of commands and flags.
 
+use std::marker::PhantomData;
 use std::pin::Pin;
+use std::time::Duration;
 
 use super::parsed_args::ParsedArgs;
 use crate::exit::CommandResult;
@@ -32,9 +34,9 @@ impl Kind {
     }
 }
 
-/// A flag of a command.
-#[derive(Debug)]
-pub struct Flag {
+/// A flag in the table of a command, from which parsers, help texts and completion scripts are created.
+#[derive(Clone, Copy, Debug)]
+pub struct FlagSpec {
     pub name: &'static str,
     pub short: Option<char>,
     pub kind: Kind,
@@ -48,53 +50,90 @@ pub struct Flag {
     pub values: &'static [&'static str],
 }
 
-impl Flag {
-    const fn new(name: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Flag {
-        Flag { name, short: None, kind, default, if_bare: "", about, values: &[] }
+/// A flag whose value has the type `T`. A command lists its `spec`, and reads the value with `ParsedArgs::get`.
+#[derive(Debug)]
+pub struct Flag<T> {
+    pub spec: FlagSpec,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T> Clone for Flag<T> {
+    fn clone(&self) -> Flag<T> {
+        *self
+    }
+}
+
+impl<T> Copy for Flag<T> {}
+
+impl<T> From<Flag<T>> for FlagSpec {
+    fn from(flag: Flag<T>) -> FlagSpec {
+        flag.spec
+    }
+}
+
+impl<T> Flag<T> {
+    const fn new(name: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Flag<T> {
+        let spec = FlagSpec { name, short: None, kind, default, if_bare: "", about, values: &[] };
+        Flag { spec, value: PhantomData }
     }
 
-    pub const fn bool(name: &'static str, about: &'static str) -> Flag {
+    #[must_use]
+    pub const fn short(mut self, short: char) -> Flag<T> {
+        self.spec.short = Some(short);
+        self
+    }
+
+    #[must_use]
+    pub const fn if_bare(mut self, value: &'static str) -> Flag<T> {
+        self.spec.if_bare = value;
+        self
+    }
+
+    #[must_use]
+    pub const fn values(mut self, values: &'static [&'static str]) -> Flag<T> {
+        self.spec.values = values;
+        self
+    }
+}
+
+impl Flag<bool> {
+    pub const fn bool(name: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Bool, "false", about)
     }
 
     /// A flag that is true by default.
-    pub const fn bool_on(name: &'static str, about: &'static str) -> Flag {
+    pub const fn bool_on(name: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Bool, "true", about)
     }
+}
 
-    pub const fn duration(name: &'static str, default: &'static str, about: &'static str) -> Flag {
+impl Flag<Duration> {
+    pub const fn duration(name: &'static str, default: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Duration, default, about)
     }
+}
 
-    pub const fn int(name: &'static str, default: &'static str, about: &'static str) -> Flag {
+impl Flag<i64> {
+    pub const fn int(name: &'static str, default: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Int, default, about)
     }
+}
 
-    pub const fn uint(name: &'static str, default: &'static str, about: &'static str) -> Flag {
+impl Flag<u64> {
+    pub const fn uint(name: &'static str, default: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Uint, default, about)
     }
+}
 
-    pub const fn text(name: &'static str, default: &'static str, about: &'static str) -> Flag {
+impl Flag<String> {
+    pub const fn text(name: &'static str, default: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Text, default, about)
     }
+}
 
-    pub const fn texts(name: &'static str, default: &'static str, about: &'static str) -> Flag {
+impl Flag<Vec<String>> {
+    pub const fn texts(name: &'static str, default: &'static str, about: &'static str) -> Self {
         Flag::new(name, Kind::Texts, default, about)
-    }
-
-    #[must_use]
-    pub const fn short(self, short: char) -> Flag {
-        Flag { short: Some(short), ..self }
-    }
-
-    #[must_use]
-    pub const fn if_bare(self, value: &'static str) -> Flag {
-        Flag { if_bare: value, ..self }
-    }
-
-    #[must_use]
-    pub const fn values(self, values: &'static [&'static str]) -> Flag {
-        Flag { values, ..self }
     }
 }
 
@@ -145,7 +184,7 @@ pub struct Spec {
     pub long: &'static str,
     pub example: &'static str,
     pub group: Option<Group>,
-    pub flags: &'static [Flag],
+    pub flags: &'static [FlagSpec],
     /// The flags are also valid for the subcommands.
     pub flags_persist: bool,
     pub commands: &'static [&'static Spec],
@@ -192,12 +231,12 @@ impl Spec {
     }
 
     #[must_use]
-    pub const fn flags(self, flags: &'static [Flag]) -> Spec {
+    pub const fn flags(self, flags: &'static [FlagSpec]) -> Spec {
         Spec { flags, ..self }
     }
 
     #[must_use]
-    pub const fn persistent_flags(self, flags: &'static [Flag]) -> Spec {
+    pub const fn persistent_flags(self, flags: &'static [FlagSpec]) -> Spec {
         Spec { flags, flags_persist: true, ..self }
     }
 

@@ -3,7 +3,7 @@
 //! Source: cobra 1.10.2 command.go (defaultUsageFunc), pflag 1.0.10 flag.go (FlagUsages).
 
 use super::find::Path;
-use super::spec::{Flag, Group, Kind, Spec};
+use super::spec::{FlagSpec, Group, Kind, Spec};
 
 /// The output of `--help`.
 pub fn help(program: &str, path: &Path) -> String {
@@ -54,7 +54,7 @@ fn push_commands(out: &mut String, spec: &Spec) {
 }
 
 /// The command's own flags, and those that it inherits from its parents, except for global ones.
-fn visible_flags(path: &Path) -> Vec<&'static Flag> {
+fn visible_flags(path: &Path) -> Vec<&'static FlagSpec> {
     let own = path.spec().flags.iter();
     let persistent = path.specs[1..path.specs.len() - 1].iter().filter(|spec| spec.flags_persist);
     own.chain(persistent.flat_map(|spec| spec.flags)).collect()
@@ -62,7 +62,7 @@ fn visible_flags(path: &Path) -> Vec<&'static Flag> {
 
 /// The output of `options`.
 pub fn options(root: &Spec) -> String {
-    let flags: Vec<&Flag> = root.flags.iter().collect();
+    let flags: Vec<&FlagSpec> = root.flags.iter().collect();
     let lines = lines_of(flags.iter().map(|flag| (head(flag), flag.name, tail(flag))).collect());
     let variables = root.variables.map_or(String::new(), |prefix| {
         format!(
@@ -72,7 +72,7 @@ pub fn options(root: &Spec) -> String {
     format!("Global flags, which every command accepts:\n\n{lines}{variables}")
 }
 
-fn flag_lines(flags: &[&Flag]) -> String {
+fn flag_lines(flags: &[&FlagSpec]) -> String {
     let mut rows: Vec<_> = flags.iter().map(|flag| (head(flag), flag.name, tail(flag))).collect();
     rows.push(("  -h, --help".to_owned(), "help", "show this help".to_owned()));
     lines_of(rows)
@@ -85,7 +85,7 @@ fn lines_of(mut rows: Vec<(String, &str, String)>) -> String {
     rows.iter().map(|(head, _, tail)| format!("{head:width$}   {tail}\n")).collect()
 }
 
-fn head(flag: &Flag) -> String {
+fn head(flag: &FlagSpec) -> String {
     let short = flag.short.map_or("      ".to_owned(), |short| format!("  -{short}, "));
     let kind = flag.kind.name();
     let gap = if kind.is_empty() { "" } else { " " };
@@ -93,7 +93,7 @@ fn head(flag: &Flag) -> String {
     format!("{short}--{}{gap}{kind}{if_bare}", flag.name)
 }
 
-fn tail(flag: &Flag) -> String {
+fn tail(flag: &FlagSpec) -> String {
     let default = match (flag.kind, flag.default) {
         (_, "" | "0" | "false") if flag.kind != Kind::Text || flag.default.is_empty() => String::new(),
         (Kind::Text, default) => format!(" (default \"{default}\")"),

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use holdfast_net::dial::dial;
+use holdfast_net::go::system::error_text;
 use holdfast_net::tls::rustls::pki_types::CertificateDer;
 use holdfast_net::tls::with_explained_errors;
 use http::Uri;
@@ -22,7 +23,6 @@ use tower_service::Service;
 use super::endpoint::{Address, Endpoint, Security};
 use super::error::innermost;
 use super::tls;
-use crate::go::system::error_text;
 
 /// How long a server may take to accept a connection, and the same again for the TLS handshake.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);

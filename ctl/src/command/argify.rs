@@ -5,8 +5,9 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
+use holdfast_net::go::quote::unquote_prefix;
+
 use crate::exit::{Code, Exit};
-use crate::go::quote::unquote_prefix;
 
 /// Splits a line into arguments. Errors: an escape that Go does not support.
 pub fn argify(line: &str) -> Result<Vec<OsString>, Exit> {

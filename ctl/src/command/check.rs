@@ -28,14 +28,14 @@ pub static SPEC: Spec = Spec::holder(
 .group(Group::Utility);
 
 const LOADS: &[&str] = &["s", "m", "l", "xl"];
-const LOAD: Flag = Flag::text("load", "s", "size of the workload: s, m, l or xl").values(LOADS);
-const AUTO_COMPACT: Flag =
+const LOAD: Flag<String> = Flag::text("load", "s", "size of the workload: s, m, l or xl").values(LOADS);
+const AUTO_COMPACT: Flag<bool> =
     Flag::bool("auto-compact", "after the test, compact the history of all keys, not only of the test keys");
-const AUTO_DEFRAG: Flag = Flag::bool("auto-defrag", "after the test, defragment each endpoint");
+const AUTO_DEFRAG: Flag<bool> = Flag::bool("auto-defrag", "after the test, defragment each endpoint");
 
 /// The index of the chosen load in the tables of loads.
 fn load(parsed: &ParsedArgs) -> Result<usize, Exit> {
-    match parsed.text("load").as_str() {
+    match parsed.get(LOAD).as_str() {
         "s" | "small" => Ok(0),
         "m" | "medium" => Ok(1),
         "l" | "large" => Ok(2),

@@ -23,6 +23,9 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, Printer, print, print_error_line};
 use crate::probe::{Probe, probe};
 
+const WATCH: Flag<u64> =
+    Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2");
+
 pub static SPEC: Spec =
     Spec::leaf("cluster", "Shows the status of all members, and any problems", |parsed| {
         Box::pin(cluster(parsed))
@@ -35,16 +38,14 @@ The command reads the member list from the endpoints, and queries each member. A
 respond within --dial-timeout is reported as a problem. The exit code is 1 if there is a problem.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[
-        Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2")
-    ]);
+    .flags(&[WATCH.spec]);
 
 /// Moves the cursor of a terminal to the first line, and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     if let Some(word) = parsed.texts().first() {
-        let is_seconds = parsed.is_on_command_line("watch") && word.parse::<u64>().is_ok();
+        let is_seconds = parsed.is_on_command_line(WATCH) && word.parse::<u64>().is_ok();
         let advice = if is_seconds { format!("; write --watch={word}") } else { String::new() };
         return Err(Exit::arguments(format!("cluster command accepts no arguments{advice}")));
     }
@@ -52,7 +53,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     let printer = parsed.printer()?;
     let client = Client::new(config.clone()).await?;
     let mut observer = Observer::new(parsed, config, client);
-    let interval = Duration::from_secs(parsed.uint("watch"));
+    let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {
         return watch(parsed, &mut observer, printer, interval).await;
     }
@@ -103,8 +104,8 @@ pub struct Observer {
 
 impl Observer {
     pub fn new(parsed: &ParsedArgs, config: Config, client: Client) -> Observer {
-        let call_timeout = parsed.duration("command-timeout");
-        let probe_timeout = match parsed.duration("dial-timeout") {
+        let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
+        let probe_timeout = match parsed.get(globals::DIAL_TIMEOUT) {
             Duration::ZERO => call_timeout,
             dial_timeout => dial_timeout,
         };

@@ -1,12 +1,15 @@
 //! `compaction`: deletes the history before a revision.
 
+use holdfast_net::go::number::parse_int;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::go::number::parse_int;
 use crate::output::print_line;
+
+const PHYSICAL: Flag<bool> =
+    Flag::bool("physical", "wait until the member has finished removing the old revisions");
 
 pub static SPEC: Spec =
     Spec::leaf("compaction <revision>", "Discards the history of keys before a revision", |parsed| {
@@ -18,7 +21,7 @@ pub static SPEC: Spec =
 Earlier revisions can no longer be read or watched. The given revision and all later ones remain.",
     )
     .group(Group::KeyValue)
-    .flags(&[Flag::bool("physical", "wait until the member has finished removing the old revisions")]);
+    .flags(&[PHYSICAL.spec]);
 
 async fn compaction(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();
@@ -27,6 +30,6 @@ async fn compaction(parsed: &ParsedArgs) -> CommandResult {
     };
     let revision = parse_int(revision, 10).map_err(Exit::error)?;
     let (client, _) = parsed.connect_bounded().await?;
-    client.compact(pb::CompactionRequest { revision, physical: parsed.bool("physical") }).await?;
+    client.compact(pb::CompactionRequest { revision, physical: parsed.get(PHYSICAL) }).await?;
     print_line(&format!("compacted revision {revision}"))
 }

@@ -8,7 +8,7 @@ use clap_complete::{Shell, generate};
 
 use crate::cli::parse::argument;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::cli::spec::{Flag, Group, Kind, Spec};
+use crate::cli::spec::{FlagSpec, Group, Kind, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print, print_error_line};
 
@@ -80,7 +80,7 @@ fn shell(word: &OsStr) -> Option<Shell> {
 
 /// Converts the table of commands to clap's types. `words`: the program and the commands up to this one.
 fn tree(spec: &'static Spec, words: &str) -> Command {
-    let flag = |flag: &'static Flag| {
+    let flag = |flag: &'static FlagSpec| {
         let arg =
             argument(flag).global(spec.flags_persist).help_heading(spec.flags_persist.then_some(COMMON));
         let arg = match flag.kind {

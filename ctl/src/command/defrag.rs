@@ -1,5 +1,6 @@
 //! `defrag`: defragments the database of each endpoint.
 
+use holdfast_net::go::duration;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::Instant;
 
@@ -9,7 +10,6 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
 use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
-use crate::go::duration;
 use crate::output::{print_error_line, print_line};
 
 pub static SPEC: Spec =
@@ -22,7 +22,7 @@ blocks requests meanwhile. Holdfast needs no defragmentation: a member only fini
 compaction, and resets its reported database size to the size in use.",
         )
         .group(Group::ClusterMaintenance)
-        .persistent_flags(&[CLUSTER]);
+        .persistent_flags(&[CLUSTER.spec]);
 
 /// Defragments one member after the other, since a member of etcd does not serve requests meanwhile.
 async fn defrag(parsed: &ParsedArgs) -> CommandResult {
@@ -32,7 +32,7 @@ async fn defrag(parsed: &ParsedArgs) -> CommandResult {
     for endpoint in endpoints(parsed, &config).await? {
         let client = Client::new(config.at(&endpoint)).await?;
         let began = Instant::now();
-        let client = client.until(began + parsed.duration("command-timeout"));
+        let client = client.until(began + parsed.get(globals::COMMAND_TIMEOUT));
         let response = client.defragment(pb::DefragmentRequest {}).await;
         let took = duration::format(began.elapsed());
         match response {

@@ -2,16 +2,22 @@
 
 use std::time::Duration;
 
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::keys::{prefix_range, range_from};
 use crate::exit::{CommandResult, Exit};
-use crate::go::quote::quoted;
 
 /// Time to cancel the deletion of a range, which the user may have meant as two keys.
 const SECOND_THOUGHT: Duration = Duration::from_secs(2);
+
+const PREFIX: Flag<bool> = Flag::bool("prefix", "delete all keys that start with <key>");
+const PREV_KV: Flag<bool> = Flag::bool("prev-kv", "also print the deleted keys and their values");
+const FROM_KEY: Flag<bool> = Flag::bool("from-key", "delete <key> and all keys that sort after it");
+const RANGE: Flag<bool> =
+    Flag::bool("range", "with range_end, skip the warning and the delay of two seconds");
 
 pub static SPEC: Spec =
     Spec::leaf("del <key> [range_end]", "Deletes a key or a range of keys", |parsed| Box::pin(del(parsed)))
@@ -22,12 +28,7 @@ With range_end, the range is from key up to, but not including, range_end.
 The output is the number of deleted keys.",
         )
         .group(Group::KeyValue)
-        .flags(&[
-            Flag::bool("prefix", "delete all keys that start with <key>"),
-            Flag::bool("prev-kv", "also print the deleted keys and their values"),
-            Flag::bool("from-key", "delete <key> and all keys that sort after it"),
-            Flag::bool("range", "with range_end, skip the warning and the delay of two seconds"),
-        ]);
+        .flags(&[PREFIX.spec, PREV_KV.spec, FROM_KEY.spec, RANGE.spec]);
 
 async fn del(parsed: &ParsedArgs) -> CommandResult {
     let request = request(parsed).await?;
@@ -47,7 +48,7 @@ pub async fn request(parsed: &ParsedArgs) -> Result<pb::DeleteRangeRequest, Exit
             return Err(Exit::arguments(text));
         }
     };
-    let (prefix, from_key) = (parsed.bool("prefix"), parsed.bool("from-key"));
+    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
     if prefix && from_key {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));
@@ -57,7 +58,7 @@ pub async fn request(parsed: &ParsedArgs) -> Result<pb::DeleteRangeRequest, Exit
             let text = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
             return Err(Exit::arguments(text));
         }
-        if !parsed.bool("range") {
+        if !parsed.get(RANGE) {
             crate::output::print_error_line(&format!(
                 "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 \
                  seconds to cancel. You can provide `--range` flag to avoid the delay.",
@@ -74,9 +75,5 @@ pub async fn request(parsed: &ParsedArgs) -> Result<pb::DeleteRangeRequest, Exit
     } else {
         (key, range_end.unwrap_or_default())
     };
-    Ok(pb::DeleteRangeRequest {
-        key: key.into(),
-        range_end: range_end.into(),
-        prev_kv: parsed.bool("prev-kv"),
-    })
+    Ok(pb::DeleteRangeRequest { key: key.into(), range_end: range_end.into(), prev_kv: parsed.get(PREV_KV) })
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::base::KeyValue;
+use holdfast_net::go::number::parse_int;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
@@ -14,11 +15,12 @@ use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::keys::prefix_range;
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
-use crate::go::number::parse_int;
 use crate::output::{Changed, Difference};
 
 /// Number of keys in one response.
 const PAGE_KEYS: i64 = 1000;
+
+const PREFIX: Flag<bool> = Flag::bool("prefix", "compare all keys that start with <key>");
 
 pub static SPEC: Spec = Spec::leaf(
     "diff <from-revision> <to-revision> [key] [range_end]",
@@ -33,7 +35,7 @@ Without a key, all keys are compared. Neither revision may be compacted.
 With range_end, the range is from key up to, but not including, range_end.",
 )
 .group(Group::KeyValue)
-.flags(&[Flag::bool("prefix", "compare all keys that start with <key>")]);
+.flags(&[PREFIX.spec]);
 
 async fn diff(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();
@@ -45,9 +47,9 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
     let (from, to) = (revision(from)?, revision(to)?);
     let (key, range_end) = match keys {
         [] => (vec![0], vec![0]),
-        [prefix] if parsed.bool("prefix") => prefix_range(prefix.clone()),
+        [prefix] if parsed.get(PREFIX) => prefix_range(prefix.clone()),
         [key] => (key.clone(), Vec::new()),
-        [key, end] if !parsed.bool("prefix") => (key.clone(), end.clone()),
+        [key, end] if !parsed.get(PREFIX) => (key.clone(), end.clone()),
         _ => {
             return Err(Exit::arguments(
                 "diff command takes one key with --prefix, else a key and a range_end",

@@ -20,6 +20,9 @@ use crate::signals::Signals;
 /// How long the candidate's key exists after the program was killed.
 const TTL_S: i64 = 60;
 
+const LISTEN: Flag<bool> =
+    Flag::bool("listen", "print each leader and its proposal instead of campaigning").short('l');
+
 pub static SPEC: Spec = Spec::leaf(
     "elect <election-name> [proposal]",
     "Campaigns in a leader election, or observes one",
@@ -32,10 +35,10 @@ With a proposal, the command waits until it is elected, prints its key and the p
 leader until it is interrupted. If it is killed, its leadership ends within about 60 seconds.",
 )
 .group(Group::Concurrency)
-.flags(&[Flag::bool("listen", "print each leader and its proposal instead of campaigning").short('l')]);
+.flags(&[LISTEN.spec]);
 
 async fn elect(parsed: &ParsedArgs) -> CommandResult {
-    let (words, listen) = (parsed.words(), parsed.bool("listen"));
+    let (words, listen) = (parsed.words(), parsed.get(LISTEN));
     let (name, proposal) = match words.as_slice() {
         [name] if listen => (name, None),
         [_] => return Err(Exit::arguments("no proposal argument but -l not set")),

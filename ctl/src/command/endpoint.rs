@@ -1,6 +1,7 @@
 //! `endpoint`: sends requests to each endpoint separately.
 
 use holdfast_core::status::Status as Refusal;
+use holdfast_net::go::duration;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -11,7 +12,6 @@ use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::{Client, Config};
 use crate::diagnosis;
 use crate::exit::{CommandResult, Exit};
-use crate::go::duration;
 use crate::output::{Health, Located, print_error_line};
 
 pub static SPEC: Spec = Spec::holder(
@@ -20,10 +20,11 @@ pub static SPEC: Spec = Spec::holder(
     &[&HEALTH, &STATUS, &HASH_KV],
 )
 .group(Group::ClusterMaintenance)
-.persistent_flags(&[CLUSTER]);
+.persistent_flags(&[CLUSTER.spec]);
 
 /// Used by `defrag` as well.
-pub const CLUSTER: Flag = Flag::bool("cluster", "use the client URLs of all members in the member list");
+pub const CLUSTER: Flag<bool> =
+    Flag::bool("cluster", "use the client URLs of all members in the member list");
 
 static HEALTH: Spec =
     Spec::leaf("health", "Checks the health of each endpoint", |parsed| Box::pin(health(parsed))).long(
@@ -40,6 +41,8 @@ The simple format has one line per endpoint, with these fields: endpoint, member
 version, database size, size in use, percentage not in use, quota, is leader, is learner, Raft term,
 Raft index, applied index, errors, downgrade target version, downgrade enabled.",
     );
+const REV: Flag<i64> = Flag::int("rev", "0", "hash the history up to this revision (0: the latest)");
+
 static HASH_KV: Spec = Spec::leaf("hashkv", "Shows a hash of each endpoint's key-value history", |parsed| {
     Box::pin(hash_kv(parsed))
 })
@@ -48,11 +51,11 @@ static HASH_KV: Spec = Spec::leaf("hashkv", "Shows a hash of each endpoint's key
 
 Members with the same data have the same hash at the same revision and compact revision.",
 )
-.flags(&[Flag::int("rev", "0", "hash the history up to this revision (0: the latest)")]);
+.flags(&[REV.spec]);
 
 /// The endpoints from the flags, or with `--cluster` those of all members.
 pub async fn endpoints(parsed: &ParsedArgs, config: &Config) -> Result<Vec<String>, Exit> {
-    if !parsed.bool("cluster") {
+    if !parsed.get(CLUSTER) {
         return Ok(config.endpoints.clone());
     }
     let client = Client::new(config.clone()).await.map_err(|exit| Exit { code: 1, ..exit })?;
@@ -68,7 +71,7 @@ async fn health(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     let mut asked = JoinSet::new();
-    let timeout = parsed.duration("command-timeout");
+    let timeout = parsed.get(globals::COMMAND_TIMEOUT);
     for (at, endpoint) in endpoints(parsed, &config).await?.into_iter().enumerate() {
         let config = config.at(&endpoint);
         asked.spawn_local(async move { (at, health_of(config, endpoint, timeout).await) });
@@ -125,7 +128,7 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
     let mut failed = false;
     for endpoint in endpoints(parsed, &config).await? {
         let client = Client::new(config.at(&endpoint)).await?;
-        let client = client.until(Instant::now() + parsed.duration("command-timeout"));
+        let client = client.until(Instant::now() + parsed.get(globals::COMMAND_TIMEOUT));
         match client.status(pb::StatusRequest {}).await {
             Ok(response) => all.push(Located { endpoint, response }),
             Err(error) => {
@@ -144,12 +147,12 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
 async fn hash_kv(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let revision = parsed.int("rev");
+    let revision = parsed.get(REV);
     let mut all = Vec::new();
     let mut last_error = None;
     for endpoint in endpoints(parsed, &config).await? {
         let client = Client::new(config.at(&endpoint)).await?;
-        let client = client.until(Instant::now() + parsed.duration("command-timeout"));
+        let client = client.until(Instant::now() + parsed.get(globals::COMMAND_TIMEOUT));
         match client.hash_kv(pb::HashKvRequest { revision }).await {
             Ok(response) => all.push(Located { endpoint, response }),
             Err(error) => {

@@ -1,5 +1,6 @@
 //! `get`: reads keys.
 
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 use pb::range_request::{SortOrder, SortTarget};
 
@@ -10,11 +11,40 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::keys::{prefix_range, range_from};
 use crate::exit::{Code, CommandResult, Exit};
-use crate::go::quote::quoted;
 use crate::output::Format;
 
 const ORDERS: &[&str] = &["ASCEND", "DESCEND"];
 const TARGETS: &[&str] = &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"];
+
+const CONSISTENCY: Flag<String> =
+    Flag::text("consistency", "l", "read consistency: l (linearizable), or s (serializable, may be stale)")
+        .values(&["l", "s"]);
+const ORDER: Flag<String> =
+    Flag::text("order", "", "sort order: ASCEND (the default) or DESCEND").values(ORDERS);
+const SORT_BY: Flag<String> =
+    Flag::text("sort-by", "", "field to sort by: KEY (the default), CREATE, MODIFY, VALUE or VERSION")
+        .values(TARGETS);
+const LIMIT: Flag<i64> = Flag::int("limit", "0", "maximum number of keys to return (0: no limit)");
+const PREFIX: Flag<bool> = Flag::bool("prefix", "read all keys that start with <key>");
+const FROM_KEY: Flag<bool> = Flag::bool("from-key", "read <key> and all keys that sort after it");
+const REV: Flag<i64> = Flag::int("rev", "0", "read at this revision (0: the latest)");
+pub const AT: Flag<String> =
+    Flag::text("at", "", "read at a past time, in RFC 3339 or relative as in -10m (Holdfast servers only)");
+const KEYS_ONLY: Flag<bool> = Flag::bool("keys-only", "print keys without their values");
+const COUNT_ONLY: Flag<bool> =
+    Flag::bool("count-only", "print only the number of keys (requires --write-out=fields)");
+const PRINT_VALUE_ONLY: Flag<bool> =
+    Flag::bool("print-value-only", "print values without their keys (requires --write-out=simple)");
+const MIN_CREATE_REV: Flag<i64> =
+    Flag::int("min-create-rev", "0", "return only keys created at or after this revision");
+const MAX_CREATE_REV: Flag<i64> =
+    Flag::int("max-create-rev", "0", "return only keys created at or before this revision");
+const MIN_MOD_REV: Flag<i64> =
+    Flag::int("min-mod-rev", "0", "return only keys last modified at or after this revision");
+const MAX_MOD_REV: Flag<i64> =
+    Flag::int("max-mod-rev", "0", "return only keys last modified at or before this revision");
+const STREAM: Flag<bool> =
+    Flag::bool("stream", "receive the result in chunks (RangeStream); not with sorting or revision filters");
 
 pub static SPEC: Spec =
     Spec::leaf("get <key> [range_end]", "Reads a key or a range of keys", |parsed| Box::pin(get(parsed)))
@@ -25,50 +55,33 @@ With range_end, the range is from key up to, but not including, range_end.",
         )
         .group(Group::KeyValue)
         .flags(&[
-            Flag::text(
-                "consistency",
-                "l",
-                "read consistency: l (linearizable), or s (serializable, may be stale)",
-            )
-            .values(&["l", "s"]),
-            Flag::text("order", "", "sort order: ASCEND (the default) or DESCEND").values(ORDERS),
-            Flag::text(
-                "sort-by",
-                "",
-                "field to sort by: KEY (the default), CREATE, MODIFY, VALUE or VERSION",
-            )
-            .values(TARGETS),
-            Flag::int("limit", "0", "maximum number of keys to return (0: no limit)"),
-            Flag::bool("prefix", "read all keys that start with <key>"),
-            Flag::bool("from-key", "read <key> and all keys that sort after it"),
-            Flag::int("rev", "0", "read at this revision (0: the latest)"),
-            Flag::text(
-                "at",
-                "",
-                "read at a past time, in RFC 3339 or relative as in -10m (Holdfast servers only)",
-            ),
-            Flag::bool("keys-only", "print keys without their values"),
-            Flag::bool("count-only", "print only the number of keys (requires --write-out=fields)"),
-            Flag::bool("print-value-only", "print values without their keys (requires --write-out=simple)"),
-            Flag::int("min-create-rev", "0", "return only keys created at or after this revision"),
-            Flag::int("max-create-rev", "0", "return only keys created at or before this revision"),
-            Flag::int("min-mod-rev", "0", "return only keys last modified at or after this revision"),
-            Flag::int("max-mod-rev", "0", "return only keys last modified at or before this revision"),
-            Flag::bool(
-                "stream",
-                "receive the result in chunks (RangeStream); not with sorting or revision filters",
-            ),
+            CONSISTENCY.spec,
+            ORDER.spec,
+            SORT_BY.spec,
+            LIMIT.spec,
+            PREFIX.spec,
+            FROM_KEY.spec,
+            REV.spec,
+            AT.spec,
+            KEYS_ONLY.spec,
+            COUNT_ONLY.spec,
+            PRINT_VALUE_ONLY.spec,
+            MIN_CREATE_REV.spec,
+            MAX_CREATE_REV.spec,
+            MIN_MOD_REV.spec,
+            MAX_MOD_REV.spec,
+            STREAM.spec,
         ]);
 
 async fn get(parsed: &ParsedArgs) -> CommandResult {
     let mut request = request(parsed)?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let at = parsed.text("at");
+    let at = parsed.get(AT);
     if !at.is_empty() {
         request.revision = revision_at(&client, &at).await?.revision;
     }
     let revision = request.revision;
-    let response = match parsed.bool("stream") {
+    let response = match parsed.get(STREAM) {
         true => client.range_stream(request).await,
         false => client.range(request).await,
     };
@@ -76,10 +89,10 @@ async fn get(parsed: &ParsedArgs) -> CommandResult {
         true => Exit::error(format!("{error} (revision {revision}, that of {at})")),
         false => error.into(),
     })?;
-    if parsed.bool("count-only") && printer.format != Format::Fields {
+    if parsed.get(COUNT_ONLY) && printer.format != Format::Fields {
         return Err(Exit::arguments("--count-only is only for `--write-out=fields`"));
     }
-    if !parsed.bool("print-value-only") {
+    if !parsed.get(PRINT_VALUE_ONLY) {
         return printer.print(&response);
     }
     if printer.format != Format::Simple {
@@ -95,19 +108,19 @@ pub fn request(parsed: &ParsedArgs) -> Result<pb::RangeRequest, Exit> {
         let text = "get command needs one argument as key and an optional argument as range_end";
         return Err(Exit::arguments(text));
     };
-    let (prefix, from_key) = (parsed.bool("prefix"), parsed.bool("from-key"));
+    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
     if prefix && from_key {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));
     }
-    if parsed.bool("keys-only") && parsed.bool("count-only") {
+    if parsed.get(KEYS_ONLY) && parsed.get(COUNT_ONLY) {
         let text = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));
     }
-    if parsed.is_on_command_line("at") && parsed.is_on_command_line("rev") {
+    if parsed.is_on_command_line(AT) && parsed.is_on_command_line(REV) {
         return Err(Exit::arguments("`--at` and `--rev` cannot be set at the same time, choose one"));
     }
-    let serializable = is_serializable(&parsed.text("consistency"))?;
+    let serializable = is_serializable(&parsed.get(CONSISTENCY))?;
     let range_end = words.next();
     if range_end.is_some() && (prefix || from_key) {
         let text = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
@@ -124,17 +137,17 @@ pub fn request(parsed: &ParsedArgs) -> Result<pb::RangeRequest, Exit> {
     Ok(pb::RangeRequest {
         key: key.into(),
         range_end: range_end.into(),
-        limit: parsed.int("limit"),
-        revision: parsed.int("rev").max(0),
+        limit: parsed.get(LIMIT),
+        revision: parsed.get(REV).max(0),
         sort_order: order.into(),
         sort_target: target.into(),
         serializable,
-        keys_only: parsed.bool("keys-only"),
-        count_only: parsed.bool("count-only"),
-        min_create_revision: parsed.int("min-create-rev").max(0),
-        max_create_revision: bound(parsed, "CreateRev", "create-rev")?,
-        min_mod_revision: parsed.int("min-mod-rev").max(0),
-        max_mod_revision: bound(parsed, "ModRev", "mod-rev")?,
+        keys_only: parsed.get(KEYS_ONLY),
+        count_only: parsed.get(COUNT_ONLY),
+        min_create_revision: parsed.get(MIN_CREATE_REV).max(0),
+        max_create_revision: bound(parsed, "CreateRev", MIN_CREATE_REV, MAX_CREATE_REV)?,
+        min_mod_revision: parsed.get(MIN_MOD_REV).max(0),
+        max_mod_revision: bound(parsed, "ModRev", MIN_MOD_REV, MAX_MOD_REV)?,
     })
 }
 
@@ -151,7 +164,7 @@ pub fn is_serializable(consistency: &str) -> Result<bool, Exit> {
 
 /// The server sorts by key anyway, so that ascending keys need no order.
 fn order(parsed: &ParsedArgs) -> Result<SortOrder, Exit> {
-    let text = parsed.text("order");
+    let text = parsed.get(ORDER);
     match text.to_uppercase().as_str() {
         "" => Ok(SortOrder::None),
         "ASCEND" if target(parsed)? == SortTarget::Key => Ok(SortOrder::None),
@@ -162,7 +175,7 @@ fn order(parsed: &ParsedArgs) -> Result<SortOrder, Exit> {
 }
 
 fn target(parsed: &ParsedArgs) -> Result<SortTarget, Exit> {
-    let text = parsed.text("sort-by");
+    let text = parsed.get(SORT_BY);
     match text.to_uppercase().as_str() {
         "" | "KEY" => Ok(SortTarget::Key),
         "CREATE" => Ok(SortTarget::Create),
@@ -174,8 +187,9 @@ fn target(parsed: &ParsedArgs) -> Result<SortTarget, Exit> {
 }
 
 /// Returns an upper bound. Errors: it is less than the lower bound.
-fn bound(parsed: &ParsedArgs, name: &str, flag: &str) -> Result<i64, Exit> {
-    let (min, max) = (parsed.int(&format!("min-{flag}")), parsed.int(&format!("max-{flag}")));
+fn bound(parsed: &ParsedArgs, name: &str, min: Flag<i64>, max: Flag<i64>) -> Result<i64, Exit> {
+    let min = parsed.get(min);
+    let max = parsed.get(max);
     if max > 0 && min > max {
         let text = format!("getMin{name}(={min}) > getMax{name}(={max})");
         return Err(Exit::new(Code::BadFeature, text));

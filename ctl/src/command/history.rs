@@ -20,6 +20,9 @@ use crate::output::{History, print_error_line};
 /// How often the server is asked whether all events have been sent.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 
+const PREFIX: Flag<bool> = Flag::bool("prefix", "list the changes to all keys that start with <key>");
+const LIMIT: Flag<i64> = Flag::int("limit", "0", "print only this many of the latest changes (0: no limit)");
+
 pub static SPEC: Spec = Spec::leaf(
     "history <key> [range_end]",
     "Lists the changes to a key or a range since the last compaction",
@@ -33,17 +36,14 @@ Each put and delete is printed with its revision, oldest first.
 With range_end, the range is from key up to, but not including, range_end.",
 )
 .group(Group::KeyValue)
-.flags(&[
-    Flag::bool("prefix", "list the changes to all keys that start with <key>"),
-    Flag::int("limit", "0", "print only this many of the latest changes (0: no limit)"),
-]);
+.flags(&[PREFIX.spec, LIMIT.spec]);
 
 async fn history(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();
     let (key, range_end) = match &words[..] {
-        [key] if parsed.bool("prefix") => prefix_range(key.clone()),
+        [key] if parsed.get(PREFIX) => prefix_range(key.clone()),
         [key] => (key.clone(), Vec::new()),
-        [key, end] if !parsed.bool("prefix") => (key.clone(), end.clone()),
+        [key, end] if !parsed.get(PREFIX) => (key.clone(), end.clone()),
         _ => {
             return Err(Exit::arguments(
                 "history command needs one argument as key and an optional range_end",
@@ -53,7 +53,7 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
     let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
     let mut found = client.bounded(read(&client, range)).await??;
-    let limit = usize::try_from(parsed.int("limit")).unwrap_or(0);
+    let limit = usize::try_from(parsed.get(LIMIT)).unwrap_or(0);
     if limit > 0 {
         found.events.drain(..found.events.len().saturating_sub(limit));
     }

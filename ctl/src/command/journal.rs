@@ -1,6 +1,7 @@
 //! `journal`: shows what one member records in addition to its data. Only Holdfast supports it.
 
 use chrono::{DateTime, Utc};
+use holdfast_net::go::duration;
 use holdfast_net::proto::holdfast::v1::{EventsRequest, RevisionAtRequest, RevisionAtResponse};
 use tonic::Code;
 
@@ -8,8 +9,9 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
-use crate::go::duration;
 use crate::output::{MemberJournal, print_error_line};
+
+const SINCE: Flag<String> = Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m");
 
 pub static SPEC: Spec =
     Spec::leaf("journal", "Shows a member's record of administrative and slow requests", |parsed| {
@@ -23,10 +25,10 @@ Each entry has the time, method, duration, result, user and client address. A me
 requests that it received, so query each member separately. Only Holdfast servers have a journal.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m")]);
+    .flags(&[SINCE.spec]);
 
 async fn journal(parsed: &ParsedArgs) -> CommandResult {
-    let since_unix_ms = parse_time(&parsed.text("since"), Utc::now()).map_err(Exit::arguments)?;
+    let since_unix_ms = parse_time(&parsed.get(SINCE), Utc::now()).map_err(Exit::arguments)?;
     let (client, printer) = parsed.connect_bounded().await?;
     let response = client.events(EventsRequest { since_unix_ms }).await.map_err(explained)?;
     let journal = MemberJournal(response);
@@ -61,7 +63,7 @@ fn explained(error: CallError) -> Exit {
 /// Parses a time: RFC 3339, or a duration before `now`. Returns milliseconds since 1970.
 fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, String> {
     if let Some(ago) = text.strip_prefix('-') {
-        let ago = duration::parse(ago)?;
+        let ago = duration::parse(ago).map_err(|error| error.to_string())?;
         return Ok(now.timestamp_millis().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));
     }
     match DateTime::parse_from_rfc3339(text) {

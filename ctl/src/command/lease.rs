@@ -1,11 +1,11 @@
 //! `lease`: creates, renews, shows and revokes leases.
 
+use holdfast_net::go::number::parse_int;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
-use crate::go::number::parse_int;
 use crate::output::{Format, Renewed, Revoked, hex16, print_line};
 
 pub static SPEC: Spec = Spec::holder(
@@ -27,16 +27,19 @@ static REVOKE: Spec =
     Spec::leaf("revoke <lease-id>", "Revokes a lease and deletes the keys attached to it", |parsed| {
         Box::pin(revoke(parsed))
     });
+const KEYS: Flag<bool> = Flag::bool("keys", "also list the keys attached to the lease");
+const ONCE: Flag<bool> = Flag::bool("once", "renew the lease once and exit");
+
 static TIME_TO_LIVE: Spec =
     Spec::leaf("timetolive <lease-id>", "Shows the remaining time to live of a lease", |parsed| {
         Box::pin(time_to_live(parsed))
     })
-    .flags(&[Flag::bool("keys", "also list the keys attached to the lease")]);
+    .flags(&[KEYS.spec]);
 static LIST: Spec = Spec::leaf("list", "Lists the IDs of all leases", |parsed| Box::pin(list(parsed)));
 static KEEP_ALIVE: Spec = Spec::leaf("keep-alive <lease-id>", "Renews a lease until interrupted", |parsed| {
     Box::pin(keep_alive(parsed))
 })
-.flags(&[Flag::bool("once", "renew the lease once and exit")]);
+.flags(&[ONCE.spec]);
 
 async fn grant(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();
@@ -66,7 +69,7 @@ async fn revoke(parsed: &ParsedArgs) -> CommandResult {
 
 async fn time_to_live(parsed: &ParsedArgs) -> CommandResult {
     let id = one_lease(parsed, "lease timetolive command needs lease ID as argument")?;
-    let keys = parsed.bool("keys");
+    let keys = parsed.get(KEYS);
     let (client, printer) = parsed.connect().await?;
     let response = client.lease_time_to_live(pb::LeaseTimeToLiveRequest { id, keys }).await;
     printer.print(&(response.map_err(bad_connection)?, keys))
@@ -84,7 +87,7 @@ async fn list(parsed: &ParsedArgs) -> CommandResult {
 async fn keep_alive(parsed: &ParsedArgs) -> CommandResult {
     let id = one_lease(parsed, "lease keep-alive command needs lease ID as argument")?;
     let (client, printer) = parsed.connect().await?;
-    if parsed.bool("once") {
+    if parsed.get(ONCE) {
         return printer.print(&Renewed(client.keep_alive_once(id).await.map_err(bad_connection)?));
     }
     let (mut responses, _task) = client.keep_alive(id);

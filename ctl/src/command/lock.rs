@@ -2,14 +2,17 @@
 
 use std::process::Stdio;
 
+use holdfast_net::go::system::{signal_text, start_error};
+
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::lease::Session;
 use crate::client::queue::QueueEntry;
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
-use crate::go::system::{signal_text, start_error};
 use crate::signals::Signals;
+
+const TTL: Flag<i64> = Flag::int("ttl", "10", "time to live of the lock's lease in seconds");
 
 pub static SPEC: Spec =
     Spec::leaf("lock <lock-name> [-- command [argument...]]", "Acquires a distributed lock", |parsed| {
@@ -25,7 +28,7 @@ receives the lock's key in ETCD_LOCK_KEY, and in ETCD_LOCK_REV a revision for us
 It is not stopped if the lock's lease expires.",
     )
     .group(Group::Concurrency)
-    .flags(&[Flag::int("ttl", "10", "time to live of the lock's lease in seconds")]);
+    .flags(&[TTL.spec]);
 
 async fn lock(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();
@@ -34,7 +37,7 @@ async fn lock(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments(text));
     };
     let (client, printer) = parsed.connect_to_stay().await?;
-    let ttl_s = match parsed.int("ttl") {
+    let ttl_s = match parsed.get(TTL) {
         ttl_s @ 1.. => ttl_s,
         _ => 60,
     };

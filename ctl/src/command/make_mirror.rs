@@ -26,6 +26,31 @@ const BATCH: i64 = 1000;
 /// How often the number of copied keys is printed.
 const PRINT_INTERVAL: Duration = Duration::from_secs(30);
 
+const PREFIX: Flag<String> = Flag::text("prefix", "", "mirror only keys with this prefix");
+const REV: Flag<i64> = Flag::int(
+    "rev",
+    "0",
+    "copy only the changes from this revision on (0 or 1: copy the existing keys first)",
+);
+const MAX_TXN_OPS: Flag<u64> =
+    Flag::uint("max-txn-ops", "128", "maximum number of operations in a transaction on the destination");
+const DEST_PREFIX: Flag<String> =
+    Flag::text("dest-prefix", "", "prefix that replaces --prefix on the destination");
+const NO_DEST_PREFIX: Flag<bool> =
+    Flag::bool("no-dest-prefix", "remove --prefix from the keys on the destination");
+const DEST_CERT: Flag<String> =
+    Flag::text("dest-cert", "", "TLS client certificate file for the destination");
+const DEST_KEY: Flag<String> = Flag::text("dest-key", "", "private key file of --dest-cert");
+const DEST_CACERT: Flag<String> =
+    Flag::text("dest-cacert", "", "CA file for verifying the destination's certificate");
+const DEST_INSECURE_TRANSPORT: Flag<bool> = Flag::bool_on(
+    "dest-insecure-transport",
+    "connect without TLS unless the destination or a TLS flag requires it",
+);
+const DEST_USER: Flag<String> =
+    Flag::text("dest-user", "", "user on the destination, name[:password]; prompts for a missing password");
+const DEST_PASSWORD: Flag<String> = Flag::text("dest-password", "", "password of --dest-user");
+
 pub static SPEC: Spec = Spec::leaf(
     "make-mirror <destination-endpoint>",
     "Mirrors keys to another cluster continuously",
@@ -40,24 +65,17 @@ deletes that it has copied.",
 )
 .group(Group::Utility)
 .flags(&[
-    Flag::text("prefix", "", "mirror only keys with this prefix"),
-    Flag::int(
-        "rev",
-        "0",
-        "copy only the changes from this revision on (0 or 1: copy the existing keys first)",
-    ),
-    Flag::uint("max-txn-ops", "128", "maximum number of operations in a transaction on the destination"),
-    Flag::text("dest-prefix", "", "prefix that replaces --prefix on the destination"),
-    Flag::bool("no-dest-prefix", "remove --prefix from the keys on the destination"),
-    Flag::text("dest-cert", "", "TLS client certificate file for the destination"),
-    Flag::text("dest-key", "", "private key file of --dest-cert"),
-    Flag::text("dest-cacert", "", "CA file for verifying the destination's certificate"),
-    Flag::bool_on(
-        "dest-insecure-transport",
-        "connect without TLS unless the destination or a TLS flag requires it",
-    ),
-    Flag::text("dest-user", "", "user on the destination, name[:password]; prompts for a missing password"),
-    Flag::text("dest-password", "", "password of --dest-user"),
+    PREFIX.spec,
+    REV.spec,
+    MAX_TXN_OPS.spec,
+    DEST_PREFIX.spec,
+    NO_DEST_PREFIX.spec,
+    DEST_CERT.spec,
+    DEST_KEY.spec,
+    DEST_CACERT.spec,
+    DEST_INSECURE_TRANSPORT.spec,
+    DEST_USER.spec,
+    DEST_PASSWORD.spec,
 ]);
 
 /// Replaces the prefix of keys.
@@ -83,48 +101,48 @@ async fn make_mirror(parsed: &ParsedArgs) -> CommandResult {
     };
     let to = Client::new(destination_config(parsed, destination)?).await?;
     let (from, _) = parsed.connect_to_stay().await?;
-    let (no_prefix, dest_prefix) = (parsed.bool("no-dest-prefix"), text(parsed, "dest-prefix"));
+    let (no_prefix, dest_prefix) = (parsed.get(NO_DEST_PREFIX), text(parsed, DEST_PREFIX));
     if no_prefix && !dest_prefix.is_empty() {
         let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));
     }
-    let prefix = text(parsed, "prefix");
+    let prefix = text(parsed, PREFIX);
     let becomes = if dest_prefix.is_empty() && !no_prefix { prefix.clone() } else { dest_prefix };
-    let ops_max = usize::try_from(parsed.uint("max-txn-ops")).unwrap_or(usize::MAX).max(1);
+    let ops_max = usize::try_from(parsed.get(MAX_TXN_OPS)).unwrap_or(usize::MAX).max(1);
     let copied = Arc::new(AtomicU64::new(0));
     let mirror =
         Mirror { from, to, renaming: Renaming { prefix, becomes }, ops_max, copied: Arc::clone(&copied) };
     let telling = tokio::spawn(print_count(copied));
-    let ended = mirror.run(parsed.int("rev")).await;
+    let ended = mirror.run(parsed.get(REV)).await;
     telling.abort();
     // The copy never ends without an error.
     ended.and_then(|()| Err(Exit::error("<nil>")))
 }
 
-fn text(parsed: &ParsedArgs, flag: &str) -> Vec<u8> {
+fn text(parsed: &ParsedArgs, flag: Flag<String>) -> Vec<u8> {
     crate::cli::parse::bytes(&parsed.os_text(flag))
 }
 
 fn destination_config(parsed: &ParsedArgs, destination: &str) -> Result<Config, Exit> {
     let flags = tls::Flags {
-        cert: parsed.text("dest-cert"),
-        key: parsed.text("dest-key"),
-        cacert: parsed.text("dest-cacert"),
-        insecure_transport: parsed.bool("dest-insecure-transport"),
+        cert: parsed.get(DEST_CERT),
+        key: parsed.get(DEST_KEY),
+        cacert: parsed.get(DEST_CACERT),
+        insecure_transport: parsed.get(DEST_INSECURE_TRANSPORT),
         ..tls::Flags::default()
     };
     let prompt = "Destination Password: ";
-    let bytes = |name| usize::try_from(parsed.int(name)).unwrap_or(0);
+    let bytes = |flag: Flag<i64>| usize::try_from(parsed.get(flag)).unwrap_or(0);
     Ok(Config {
         endpoints: vec![destination.to_owned()],
-        dial_timeout: parsed.duration("dial-timeout"),
+        dial_timeout: parsed.get(globals::DIAL_TIMEOUT),
         connect_timeout: Duration::ZERO,
-        keepalive_time: parsed.duration("keepalive-time"),
-        keepalive_timeout: parsed.duration("keepalive-timeout"),
-        send_bytes_max: bytes("max-request-bytes"),
-        receive_bytes_max: bytes("max-recv-bytes"),
+        keepalive_time: parsed.get(globals::KEEPALIVE_TIME),
+        keepalive_timeout: parsed.get(globals::KEEPALIVE_TIMEOUT),
+        send_bytes_max: bytes(globals::MAX_REQUEST_BYTES),
+        receive_bytes_max: bytes(globals::MAX_RECV_BYTES),
         tls: tls::Config::new(&flags).map_err(Exit::arguments)?.map(Arc::new),
-        identity: globals::named(parsed.text("dest-user"), parsed.text("dest-password"), prompt)?,
+        identity: globals::named(parsed.get(DEST_USER), parsed.get(DEST_PASSWORD), prompt)?,
     })
 }
 

@@ -1,5 +1,6 @@
 //! `member`: lists and changes the members of the cluster.
 
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use super::get::is_serializable;
@@ -8,7 +9,6 @@ use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
-use crate::go::quote::quoted;
 use crate::output::{Format, MemberChange, MemberChanged, print};
 
 pub static SPEC: Spec = Spec::holder(
@@ -18,8 +18,13 @@ pub static SPEC: Spec = Spec::holder(
 )
 .group(Group::ClusterMaintenance);
 
-const PEER_URLS: Flag =
+const PEER_URLS: Flag<String> =
     Flag::text("peer-urls", "", "peer URLs of the member, separated by commas (required)");
+
+const LEARNER: Flag<bool> = Flag::bool("learner", "add the member as a learner, which does not vote");
+const CONSISTENCY: Flag<String> =
+    Flag::text("consistency", "l", "read consistency: l (linearizable), or s (serializable, may be stale)")
+        .values(&["l", "s"]);
 
 static ADD: Spec = Spec::leaf("add <name>", "Adds a member to the cluster", |parsed| Box::pin(add(parsed)))
     .long(
@@ -28,14 +33,14 @@ static ADD: Spec = Spec::leaf("add <name>", "Adds a member to the cluster", |par
 Start the new member with the printed settings and an empty data directory. A voting member counts
 toward the quorum at once, even before it starts, so it is safer to add a learner and promote it.",
     )
-    .flags(&[PEER_URLS, Flag::bool("learner", "add the member as a learner, which does not vote")]);
+    .flags(&[PEER_URLS.spec, LEARNER.spec]);
 static REMOVE: Spec = Spec::leaf("remove <member-id|name>", "Removes a member from the cluster", |parsed| {
     Box::pin(change(parsed, MemberChange::Removed))
 });
 static UPDATE: Spec = Spec::leaf("update <member-id|name>", "Changes the peer URLs of a member", |parsed| {
     Box::pin(change(parsed, MemberChange::Updated))
 })
-.flags(&[PEER_URLS]);
+.flags(&[PEER_URLS.spec]);
 static PROMOTE: Spec =
     Spec::leaf("promote <member-id|name>", "Promotes a learner to a voting member", |parsed| {
         Box::pin(change(parsed, MemberChange::Promoted))
@@ -52,12 +57,7 @@ static LIST: Spec = Spec::leaf("list", "Lists the members of the cluster", |pars
 The simple format has one line per member, with these fields: ID, status, name, peer URLs, client URLs,
 is learner.",
     )
-    .flags(&[Flag::text(
-        "consistency",
-        "l",
-        "read consistency: l (linearizable), or s (serializable, may be stale)",
-    )
-    .values(&["l", "s"])]);
+    .flags(&[CONSISTENCY.spec]);
 
 async fn add(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.texts();
@@ -72,8 +72,7 @@ async fn add(parsed: &ParsedArgs) -> CommandResult {
     };
     let peer_urls = peer_urls(parsed)?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let request =
-        pb::MemberAddRequest { peer_ur_ls: checked(&peer_urls)?, is_learner: parsed.bool("learner") };
+    let request = pb::MemberAddRequest { peer_ur_ls: checked(&peer_urls)?, is_learner: parsed.get(LEARNER) };
     let response = client.member_add(request).await?;
     printer.print(&response)?;
     if printer.format != Format::Simple {
@@ -83,7 +82,7 @@ async fn add(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn peer_urls(parsed: &ParsedArgs) -> Result<String, Exit> {
-    let urls = parsed.text("peer-urls");
+    let urls = parsed.get(PEER_URLS);
     if urls.is_empty() { Err(Exit::arguments("member peer urls not provided")) } else { Ok(urls) }
 }
 
@@ -159,7 +158,7 @@ async fn send(client: &Client, change: MemberChange, id: u64, urls: &str) -> Res
 }
 
 async fn list(parsed: &ParsedArgs) -> CommandResult {
-    let linearizable = !is_serializable(&parsed.text("consistency"))?;
+    let linearizable = !is_serializable(&parsed.get(CONSISTENCY))?;
     let (client, printer) = parsed.connect_bounded().await?;
     printer.print(&client.member_list(pb::MemberListRequest { linearizable }).await?)
 }

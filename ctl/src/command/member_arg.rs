@@ -1,12 +1,12 @@
 //! Members as arguments of commands: their ids in hexadecimal, as in etcdctl, or their names.
 
 use holdfast_core::status::Status as Refusal;
+use holdfast_net::go::number::{NumberError, parse_uint};
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::client::Client;
 use crate::exit::Exit;
-use crate::go::number::parse_uint;
-use crate::go::quote::quoted;
 
 /// An argument that selects a member. If it can be read as an id, it is one, whatever the names of the members are.
 pub struct MemberArg {
@@ -17,7 +17,7 @@ pub struct MemberArg {
 
 impl MemberArg {
     /// `invalid`: etcdctl's error for an argument that is no id, with the reason as its argument.
-    pub fn parse(text: &str, invalid: impl FnOnce(String) -> String) -> MemberArg {
+    pub fn parse(text: &str, invalid: impl FnOnce(NumberError) -> String) -> MemberArg {
         MemberArg { text: text.to_owned(), id: parse_uint(text, 16).map_err(invalid) }
     }
 

@@ -27,7 +27,7 @@ async fn move_leader(parsed: &ParsedArgs) -> CommandResult {
     let [target] = words.as_slice() else {
         return Err(Exit::arguments("move-leader command needs 1 argument"));
     };
-    let target = MemberArg::parse(target, |why| why);
+    let target = MemberArg::parse(target, |why| why.to_string());
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     for endpoint in &config.endpoints {

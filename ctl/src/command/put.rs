@@ -2,12 +2,18 @@
 
 use std::io::Read as _;
 
+use holdfast_net::go::number::parse_int;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::go::number::parse_int;
+
+const LEASE: Flag<String> =
+    Flag::text("lease", "0", "ID of the lease to attach the key to, in hexadecimal; 0 means none");
+const PREV_KV: Flag<bool> = Flag::bool("prev-kv", "also print the key and its previous value");
+pub const IGNORE_VALUE: Flag<bool> = Flag::bool("ignore-value", "keep the current value; the key must exist");
+const IGNORE_LEASE: Flag<bool> = Flag::bool("ignore-lease", "keep the current lease; the key must exist");
 
 pub static SPEC: Spec =
     Spec::leaf("put <key> [value]", "Sets the value of a key", |parsed| Box::pin(put(parsed)))
@@ -23,12 +29,7 @@ Write -- before a key or value that starts with a hyphen:
   {program} put -- offset -5",
         )
         .group(Group::KeyValue)
-        .flags(&[
-            Flag::text("lease", "0", "ID of the lease to attach the key to, in hexadecimal; 0 means none"),
-            Flag::bool("prev-kv", "also print the key and its previous value"),
-            Flag::bool("ignore-value", "keep the current value; the key must exist"),
-            Flag::bool("ignore-lease", "keep the current lease; the key must exist"),
-        ]);
+        .flags(&[LEASE.spec, PREV_KV.spec, IGNORE_VALUE.spec, IGNORE_LEASE.spec]);
 
 pub const NEEDS: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
@@ -42,7 +43,7 @@ async fn put(parsed: &ParsedArgs) -> CommandResult {
 pub fn request(parsed: &ParsedArgs) -> Result<pb::PutRequest, Exit> {
     let mut words = parsed.words().into_iter();
     let Some(key) = words.next() else { return Err(Exit::arguments(NEEDS)) };
-    let (value, ignore_value) = (words.next(), parsed.bool("ignore-value"));
+    let (value, ignore_value) = (words.next(), parsed.get(IGNORE_VALUE));
     let value = match value {
         Some(_) if ignore_value => {
             let text = "put command needs only 1 argument when 'ignore-value' is set";
@@ -52,15 +53,15 @@ pub fn request(parsed: &ParsedArgs) -> Result<pb::PutRequest, Exit> {
         None if ignore_value => Vec::new(),
         None => standard_input()?,
     };
-    let lease = parse_int(&parsed.text("lease"), 16)
+    let lease = parse_int(&parsed.get(LEASE), 16)
         .map_err(|why| Exit::arguments(format!("bad lease ID ({why}), expecting ID in Hex")))?;
     Ok(pb::PutRequest {
         key: key.into(),
         value: value.into(),
         lease,
-        prev_kv: parsed.bool("prev-kv"),
+        prev_kv: parsed.get(PREV_KV),
         ignore_value,
-        ignore_lease: parsed.bool("ignore-lease"),
+        ignore_lease: parsed.get(IGNORE_LEASE),
     })
 }
 

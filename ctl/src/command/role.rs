@@ -3,7 +3,7 @@
 use holdfast_net::proto::{authpb, etcdserverpb as pb};
 
 use crate::cli::parsed_args::ParsedArgs;
-use crate::cli::spec::{Flag, Group, Spec};
+use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
 use crate::client::keys::prefix_end;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{HeaderOnly, PermissionRevoked, RoleGot};
@@ -15,10 +15,10 @@ pub static SPEC: Spec = Spec::holder(
 )
 .group(Group::Authentication);
 
-const RANGE: &[Flag] = &[
-    Flag::bool("prefix", "select all keys that start with <key>"),
-    Flag::bool("from-key", "select <key> and all keys that sort after it"),
-];
+const PREFIX: Flag<bool> = Flag::bool("prefix", "select all keys that start with <key>");
+const FROM_KEY: Flag<bool> = Flag::bool("from-key", "select <key> and all keys that sort after it");
+
+const RANGE: &[FlagSpec] = &[PREFIX.spec, FROM_KEY.spec];
 
 static ADD: Spec =
     Spec::leaf("add <role>", "Creates a role without permissions", |parsed| Box::pin(add(parsed)));
@@ -136,7 +136,7 @@ async fn revoke(parsed: &ParsedArgs) -> CommandResult {
 
 /// The start and end of the range for a permission.
 fn range(parsed: &ParsedArgs, words: &[Vec<u8>]) -> Result<(Vec<u8>, Vec<u8>), Exit> {
-    let (prefix, from_key) = (parsed.bool("prefix"), parsed.bool("from-key"));
+    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
     let both = || Exit::arguments("--from-key and --prefix flags are mutually exclusive");
     let key = words[0].clone();
     if key.is_empty() {

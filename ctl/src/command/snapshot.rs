@@ -13,6 +13,7 @@ use std::io::{IsTerminal as _, stdout};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_net::go::system::error_text;
 use tokio::io::AsyncWriteExt as _;
 
 use self::download::Download;
@@ -22,7 +23,6 @@ use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
-use crate::go::system::error_text;
 use crate::output::{print_error_line, print_line};
 
 /// The filename that stands for standard output.
@@ -54,6 +54,12 @@ To inspect or restore a snapshot, use holdfastutl.",
         .example(EXAMPLES)
         .group(Group::ClusterMaintenance);
 
+const EVERY: Flag<Duration> =
+    Flag::duration("every", "0", "save a snapshot into the directory <filename> at this interval");
+const KEEP: Flag<u64> = Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)");
+const METRICS_FILE: Flag<String> =
+    Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter");
+
 static SAVE: Spec =
     Spec::leaf("save <filename>", "Saves a snapshot of a member's database to a file", |parsed| {
         Box::pin(save(parsed))
@@ -70,11 +76,7 @@ the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to 
 A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.",
     )
     .example(EXAMPLES)
-    .flags(&[
-        Flag::duration("every", "0", "save a snapshot into the directory <filename> at this interval"),
-        Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)"),
-        Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter"),
-    ]);
+    .flags(&[EVERY.spec, KEEP.spec, METRICS_FILE.spec]);
 
 async fn save(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
@@ -85,7 +87,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     check_flags(parsed, &path)?;
     let config = globals::config(parsed).await?;
     parsed.printer()?;
-    if parsed.is_on_command_line("every") {
+    if parsed.is_on_command_line(EVERY) {
         return ScheduledBackups::new(parsed, config, &path)?.run_until_signal().await;
     }
     if config.endpoints.len() != 1 {
@@ -95,7 +97,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
         )));
     }
     // A snapshot may be large, so there is a deadline only if the user sets one.
-    let deadline = parsed.is_set("command-timeout").then(|| parsed.deadline());
+    let deadline = parsed.is_set(globals::COMMAND_TIMEOUT).then(|| parsed.deadline());
     let download = Download::connect(config, deadline).await?;
     if path == Path::new(STDOUT) {
         write_to_stdout(&download).await
@@ -106,12 +108,12 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
 
 /// Refuses combinations of flags and the filename.
 fn check_flags(parsed: &ParsedArgs, path: &Path) -> CommandResult {
-    let is_scheduled = parsed.is_on_command_line("every");
-    let mut scheduled_only = ["keep", "metrics-file"].into_iter().filter(|_| !is_scheduled);
-    if let Some(flag) = scheduled_only.find(|flag| parsed.is_on_command_line(flag)) {
-        return Err(Exit::arguments(format!("--{flag} can only be used with --every")));
+    let is_scheduled = parsed.is_on_command_line(EVERY);
+    let mut scheduled_only = [KEEP.spec, METRICS_FILE.spec].into_iter().filter(|_| !is_scheduled);
+    if let Some(flag) = scheduled_only.find(|flag| parsed.is_on_command_line(*flag)) {
+        return Err(Exit::arguments(format!("--{} can only be used with --every", flag.name)));
     }
-    if is_scheduled && parsed.duration("every") < EVERY_MIN {
+    if is_scheduled && parsed.get(EVERY) < EVERY_MIN {
         return Err(Exit::arguments("--every must be at least 1s"));
     }
     if path != Path::new(STDOUT) {

@@ -22,6 +22,8 @@ use crate::client::Client;
 use crate::client::keys::prefix_range;
 use crate::exit::{CommandResult, Exit};
 
+const LIMIT: Flag<u64> = Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show");
+
 pub static SPEC: Spec =
     Spec::leaf("top [prefix]", "Shows the key prefixes and clients that use the most resources", |parsed| {
         Box::pin(top(parsed))
@@ -35,7 +37,7 @@ samples their values and the latest changes. The last lines of the output state 
 Only Holdfast servers report clients and their watches.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show")]);
+    .flags(&[LIMIT.spec]);
 
 /// What takes most in a cluster.
 #[derive(Debug)]
@@ -70,7 +72,7 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     };
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let timeout = parsed.duration("command-timeout");
+    let timeout = parsed.get(globals::COMMAND_TIMEOUT);
     let client = Client::new(config.clone()).await?;
     let overview = Observer::new(parsed, config, client.clone()).observe().await?;
     let members = member_clients(&client, &overview).await;
@@ -91,7 +93,7 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let unused = || leases.iter().filter(|lease| !sample.leases.contains(&lease.id)).count();
     let is_complete = prefix.is_empty() && sample.value_count == prefixes.total().keys;
     let leases = Leases { count: leases.len(), unused: is_complete.then(unused) };
-    let count_max = usize::try_from(parsed.uint("limit")).unwrap_or(usize::MAX);
+    let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
     let mut top = Top {
         total: prefixes.total(),
         rows: prefixes.heaviest(count_max),

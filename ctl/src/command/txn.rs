@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, IsTerminal as _};
 
+use holdfast_net::go::number::parse_int;
+use holdfast_net::go::quote::{quoted, unquote_prefix};
 use holdfast_net::proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
@@ -13,9 +15,9 @@ use crate::cli::parse;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{Code, CommandResult, Exit};
-use crate::go::number::parse_int;
-use crate::go::quote::{quoted, unquote_prefix};
 use crate::output::print_line;
+
+const INTERACTIVE: Flag<bool> = Flag::bool("interactive", "prompt for each section").short('i');
 
 pub static SPEC: Spec =
     Spec::leaf("txn", "Runs an atomic transaction read from standard input", |parsed| Box::pin(txn(parsed)))
@@ -38,7 +40,7 @@ A request is a get, put or del with its flags. Lines that start with # are comme
 after its last request.",
         )
         .group(Group::KeyValue)
-        .flags(&[Flag::bool("interactive", "prompt for each section").short('i')]);
+        .flags(&[INTERACTIVE.spec]);
 
 async fn txn(parsed: &ParsedArgs) -> CommandResult {
     if !parsed.os_arguments().is_empty() {
@@ -46,7 +48,7 @@ async fn txn(parsed: &ParsedArgs) -> CommandResult {
     }
     let (client, printer) = parsed.connect().await?;
     let mut lines = Lines::new(std::io::stdin().lock(), std::io::stdin().is_terminal());
-    let interactive = parsed.bool("interactive");
+    let interactive = parsed.get(INTERACTIVE);
     let prompt = |text| if interactive { print_line(text) } else { Ok(()) };
     prompt("compares:")?;
     let mut compare = Vec::new();
@@ -131,12 +133,12 @@ async fn parse_op(line: &str) -> Result<pb::RequestOp, Exit> {
     let matches = parse::parse(&path, &words[1..]).map_err(|_| wrong())?;
     let parsed = ParsedArgs::new(String::new(), path, matches);
     let request = match parsed.path.spec().name() {
-        "get" if parsed.is_on_command_line("at") => {
+        "get" if parsed.is_on_command_line(get::AT) => {
             return Err(invalid("`--at` is not for transactions".to_owned()));
         }
         "get" => Op::RequestRange(get::request(&parsed)?),
         // Standard input contains the next line, and not the value.
-        "put" if parsed.os_arguments().len() < 2 && !parsed.bool("ignore-value") => {
+        "put" if parsed.os_arguments().len() < 2 && !parsed.get(put::IGNORE_VALUE) => {
             return Err(Exit::arguments(put::NEEDS));
         }
         "put" => Op::RequestPut(put::request(&parsed)?),

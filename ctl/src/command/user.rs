@@ -17,8 +17,15 @@ pub static SPEC: Spec = Spec::holder(
 )
 .group(Group::Authentication);
 
-const INTERACTIVE: Flag =
+const INTERACTIVE: Flag<bool> =
     Flag::bool_on("interactive", "prompt for the password; if false, read one word from standard input");
+
+const NEW_USER_PASSWORD: Flag<String> = Flag::text("new-user-password", "", "password of the new user");
+const NO_PASSWORD: Flag<bool> = Flag::bool(
+    "no-password",
+    "create a user that cannot log in with a password, for use with a client certificate",
+);
+const DETAIL: Flag<bool> = Flag::bool("detail", "also show the permissions of each role");
 
 static ADD: Spec = Spec::leaf("add <user>[:password]", "Creates a user", |parsed| Box::pin(add(parsed)))
     .long(
@@ -26,21 +33,14 @@ static ADD: Spec = Spec::leaf("add <user>[:password]", "Creates a user", |parsed
 
 The command prompts for a password unless the argument or a flag provides one, or --no-password is set.",
     )
-    .flags(&[
-        INTERACTIVE,
-        Flag::text("new-user-password", "", "password of the new user"),
-        Flag::bool(
-            "no-password",
-            "create a user that cannot log in with a password, for use with a client certificate",
-        ),
-    ]);
+    .flags(&[INTERACTIVE.spec, NEW_USER_PASSWORD.spec, NO_PASSWORD.spec]);
 static DELETE: Spec = Spec::leaf("delete <user>", "Deletes a user", |parsed| Box::pin(delete(parsed)));
 static GET: Spec = Spec::leaf("get <user>", "Shows the roles of a user", |parsed| Box::pin(get(parsed)))
-    .flags(&[Flag::bool("detail", "also show the permissions of each role")]);
+    .flags(&[DETAIL.spec]);
 static LIST: Spec = Spec::leaf("list", "Lists all users", |parsed| Box::pin(list(parsed)));
 static PASSWD: Spec =
     Spec::leaf("passwd <user>", "Changes the password of a user", |parsed| Box::pin(passwd(parsed)))
-        .flags(&[INTERACTIVE]);
+        .flags(&[INTERACTIVE.spec]);
 static GRANT_ROLE: Spec =
     Spec::leaf("grant-role <user> <role>", "Grants a role to a user", |parsed| Box::pin(grant_role(parsed)));
 static REVOKE_ROLE: Spec = Spec::leaf("revoke-role <user> <role>", "Revokes a role from a user", |parsed| {
@@ -56,7 +56,7 @@ fn one_argument(parsed: &ParsedArgs, command: &str) -> Result<String, Exit> {
 
 /// Prompts for the password twice. With `--interactive=false` it is a line of standard input.
 fn prompt_for_password(parsed: &ParsedArgs, user: &str) -> Result<String, Exit> {
-    if !parsed.bool("interactive") {
+    if !parsed.get(INTERACTIVE) {
         let mut line = String::new();
         std::io::stdin().lock().read_line(&mut line).map_err(Exit::error)?;
         return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
@@ -83,8 +83,8 @@ async fn add(parsed: &ParsedArgs) -> CommandResult {
         // deadline.
         return Err(empty());
     }
-    let no_password = parsed.bool("no-password");
-    let from_flag = parsed.text("new-user-password");
+    let no_password = parsed.get(NO_PASSWORD);
+    let from_flag = parsed.get(NEW_USER_PASSWORD);
     let (name, password) = if no_password {
         (word, String::new())
     } else if !from_flag.is_empty() {
@@ -118,7 +118,7 @@ async fn get(parsed: &ParsedArgs) -> CommandResult {
     let name = one_argument(parsed, "get")?;
     let (client, printer) = parsed.connect().await?;
     let response = client.user_get(pb::AuthUserGetRequest { name: name.clone() }).await?;
-    if !parsed.bool("detail") {
+    if !parsed.get(DETAIL) {
         return printer.print(&UserGot { user: &name, response });
     }
     printer.print_names(&format!("User: {name}"))?;

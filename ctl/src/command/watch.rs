@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::process::Stdio;
 
 use holdfast_core::boundary::Event;
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::broadcast;
@@ -17,8 +18,18 @@ use crate::client::Client;
 use crate::client::keys::prefix_range;
 use crate::client::watch::{WatchUpdate, Watcher};
 use crate::exit::{Code, CommandResult, Exit};
-use crate::go::quote::quoted;
 use crate::output::{Printer, event_kind, print_error_line, print_line};
+
+const INTERACTIVE: Flag<bool> = Flag::bool(
+    "interactive",
+    "read the commands \"watch [flags] <key> [range_end]\" and \"progress\" from standard input",
+)
+.short('i');
+const PREFIX: Flag<bool> = Flag::bool("prefix", "watch all keys that start with <key>");
+const REV: Flag<i64> = Flag::int("rev", "0", "start at this revision (0: only future changes)");
+const PREV_KV: Flag<bool> = Flag::bool("prev-kv", "also print the previous value with each event");
+const PROGRESS_NOTIFY: Flag<bool> =
+    Flag::bool("progress-notify", "print the current revision periodically while there are no events");
 
 pub static SPEC: Spec = Spec::leaf(
     "watch [key] [range_end] [-- command [argument...]]",
@@ -35,17 +46,7 @@ A command after -- runs once for each event, with the variables ETCD_WATCH_EVENT
 ETCD_WATCH_VALUE and ETCD_WATCH_REVISION. If the command fails, the watch ends.",
 )
 .group(Group::KeyValue)
-.flags(&[
-    Flag::bool(
-        "interactive",
-        "read the commands \"watch [flags] <key> [range_end]\" and \"progress\" from standard input",
-    )
-    .short('i'),
-    Flag::bool("prefix", "watch all keys that start with <key>"),
-    Flag::int("rev", "0", "start at this revision (0: only future changes)"),
-    Flag::bool("prev-kv", "also print the previous value with each event"),
-    Flag::bool("progress-notify", "print the current revision periodically while there are no events"),
-]);
+.flags(&[INTERACTIVE.spec, PREFIX.spec, REV.spec, PREV_KV.spec, PROGRESS_NOTIFY.spec]);
 
 const BAD_NUMBER: &str = "bad number of arguments";
 const CONFLICT: &str = "bad number of arguments (found conflicting environment key)";
@@ -83,7 +84,7 @@ impl Environment {
 
 async fn watch(parsed: &ParsedArgs) -> CommandResult {
     let environment = Environment::read()?;
-    if parsed.bool("interactive") {
+    if parsed.get(INTERACTIVE) {
         return interactive(parsed, &environment).await;
     }
     let typed: Vec<OsString> = std::env::args_os().skip(1).collect();
@@ -126,7 +127,7 @@ fn parse_args(
 }
 
 fn request(parsed: &ParsedArgs, words: &[Vec<u8>]) -> Result<pb::WatchCreateRequest, &'static str> {
-    let prefix = parsed.bool("prefix");
+    let prefix = parsed.get(PREFIX);
     let (key, range_end) = match words {
         [] => return Err(BAD_NUMBER),
         [_, _] if prefix => return Err("`range_end` and `--prefix` are mutually exclusive"),
@@ -137,9 +138,9 @@ fn request(parsed: &ParsedArgs, words: &[Vec<u8>]) -> Result<pb::WatchCreateRequ
     Ok(pb::WatchCreateRequest {
         key: key.into(),
         range_end: range_end.into(),
-        start_revision: parsed.int("rev"),
-        prev_kv: parsed.bool("prev-kv"),
-        progress_notify: parsed.bool("progress-notify"),
+        start_revision: parsed.get(REV),
+        prev_kv: parsed.get(PREV_KV),
+        progress_notify: parsed.get(PROGRESS_NOTIFY),
         ..pb::WatchCreateRequest::default()
     })
 }
@@ -177,7 +178,7 @@ async fn run(command: &[OsString], update: &WatchUpdate, event: &Event) -> Comma
     let why = match status {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => status.to_string().replace("exit status: ", "exit status "),
-        Err(error) => crate::go::system::start_error(&command[0], &error),
+        Err(error) => holdfast_net::go::system::start_error(&command[0], &error),
     };
     let words: Vec<String> = command.iter().map(|word| quoted(word.as_encoded_bytes())).collect();
     print_error_line(&format!("command [{}] error ({why})", words.join(" ")));

@@ -105,7 +105,7 @@ pub fn string(text: &str) -> String {
 pub fn printable(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {
-        if c.is_ascii_graphic() || super::quote::is_print(c) {
+        if c.is_ascii_graphic() || holdfast_net::go::quote::is_print(c) {
             out.push(c);
         } else {
             out.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));

@@ -1,5 +1,6 @@
 //! Users, roles and permissions.
 
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::authpb;
 use holdfast_net::proto::authpb::permission::Type;
 use holdfast_net::proto::etcdserverpb as pb;
@@ -9,7 +10,6 @@ use super::cluster::header_only;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
 use crate::client::keys::prefix_end;
 use crate::go::json::{self, Object};
-use crate::go::quote::quoted;
 
 /// A response that only has a header, after a change of a user or role.
 pub struct HeaderOnly {

@@ -2,6 +2,7 @@
 
 use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{Event, EventKind};
+use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use super::kv::{kv_fields, kv_json};
@@ -9,7 +10,6 @@ use super::table::Table;
 use super::watch::{event_json, kind_name};
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
 use crate::go::json::Object;
-use crate::go::quote::quoted;
 
 /// Changes of keys, oldest first.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Text for a screen of 100 columns: tables without lines, and paragraphs.
 
-use crate::go::quote::quoted;
+use holdfast_net::go::quote::quoted;
 
 pub const WIDTH: usize = 100;
 

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use crate::go::quote;
+use holdfast_net::go::quote;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {

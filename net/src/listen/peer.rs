@@ -1,13 +1,14 @@
 //! The peer port: gRPC for members, plain HTTP for operators and etcd's tools.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::body::Body;
@@ -18,6 +19,7 @@ use super::http_router::{PlainHttp, Response, is_grpc};
 use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
+use crate::http_client;
 use crate::peer::{PeerService, PeerTransport, RECEIVE_BYTES_MAX};
 
 /// A header of every plain HTTP response of a Holdfast peer port. etcd's responses do not have it.
@@ -29,7 +31,7 @@ const CONNECTIONS_MAX: usize = 64;
 
 /// How long a server may take to report its version, and how much of its response is read.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-const PROBE_BYTES_MAX: u64 = 16 << 10;
+const PROBE_BYTES_MAX: usize = 16 << 10;
 
 /// Serves peer ports until `closed` is true.
 pub async fn serve_peers(
@@ -94,23 +96,16 @@ pub async fn is_real_etcd(transport: &PeerTransport, url: &str) -> bool {
     }
 }
 
-async fn request_version(transport: &PeerTransport, url: &str) -> std::io::Result<String> {
+async fn request_version(transport: &PeerTransport, url: &str) -> io::Result<http::Response<Bytes>> {
     let address = url.split_once("://").map_or(url, |(_, address)| address);
-    let mut stream = transport.connect_http1(url).await?;
-    let http_request = format!("GET /version HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(http_request.as_bytes()).await?;
-    let (mut stream, mut response) = (stream.take(PROBE_BYTES_MAX), Vec::new());
-    // etcd closes the connection only five seconds after its response, so reading stops as soon as the version has
-    // arrived.
-    while !is_etcd_response(&String::from_utf8_lossy(&response)) && stream.read_buf(&mut response).await? > 0
-    {
-    }
-    Ok(String::from_utf8_lossy(&response).into_owned())
+    let request = http::Request::get("/version").header(http::header::HOST, address).body(Bytes::new());
+    let request = request.map_err(io::Error::other)?;
+    http_client::send(transport.connect_http1(url).await?, request, PROBE_BYTES_MAX).await
 }
 
-fn is_etcd_response(response: &str) -> bool {
-    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((response, ""));
-    body.contains("\"etcdserver\"") && !head.to_ascii_lowercase().contains(PROTOCOL_HEADER)
+fn is_etcd_response(response: &http::Response<Bytes>) -> bool {
+    let has_version = String::from_utf8_lossy(response.body()).contains("\"etcdserver\"");
+    has_version && !response.headers().contains_key(PROTOCOL_HEADER)
 }
 
 #[cfg(test)]
@@ -120,11 +115,11 @@ mod tests {
     #[test]
     fn real_etcd_is_recognized_by_its_response() {
         let body = r#"{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
-        let etcd = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{body}");
-        assert!(is_etcd_response(&etcd));
-        let holdfast = format!("HTTP/1.1 200 OK\r\nX-Holdfast-Peer-Protocol: 1\r\n\r\n{body}");
-        assert!(!is_etcd_response(&holdfast));
-        assert!(!is_etcd_response("HTTP/1.1 404 Not Found\r\n\r\n"));
-        assert!(!is_etcd_response(""));
+        let response = |header, body| {
+            http::Response::builder().header(header, "1").body(Bytes::from(body)).expect("it is valid")
+        };
+        assert!(is_etcd_response(&response("Content-Type", body)));
+        assert!(!is_etcd_response(&response("X-Holdfast-Peer-Protocol", body)));
+        assert!(!is_etcd_response(&response("Content-Type", "404 page not found")));
     }
 }

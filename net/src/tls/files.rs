@@ -1,6 +1,5 @@
 //! Reads PEM files with certificates, keys and authorities.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use super::rustls::pki_types::pem::{self, PemObject};
 use super::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use super::signing_key::{self, SUPPORTED_KEYS};
+use crate::go::system::error_text;
 
 /// Reads a certificate with its intermediates and its key, and converts them for rustls.
 /// Errors: a file that cannot be read or used, in one line.
@@ -91,15 +91,7 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
 
 /// Reads a whole file. Errors: the text is that of Go.
 pub fn read(path: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(Path::new(path)).map_err(|error| format!("open {path}: {}", system_text(&error)))
-}
-
-/// The text of a system error as in Go: in lower case, and without the number that Rust adds.
-fn system_text(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or(&text);
-    let mut chars = text.chars();
-    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
+    std::fs::read(Path::new(path)).map_err(|error| format!("open {path}: {}", error_text(&error)))
 }
 
 #[cfg(test)]

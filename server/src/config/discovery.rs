@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
-use super::check::duration;
-use super::value::Settings;
+use thiserror::Error;
+
+use super::value::{NegativeDuration, Settings};
 
 /// The source of the list of members of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,15 +47,25 @@ pub struct Service {
     pub auth_token: String,
 }
 
+#[derive(Debug, Error)]
+pub enum DiscoveryFlagError {
+    #[error("both --discovery-token and --discovery-endpoints must be set")]
+    Incomplete,
+    #[error("--discovery-endpoints must not contain empty endpoints")]
+    EmptyEndpoint,
+    #[error(transparent)]
+    Duration(#[from] NegativeDuration),
+}
+
 /// Reads the discovery settings.
-/// Errors: only one of token and endpoints is set, or an endpoint is empty.
-pub fn read(settings: &Settings) -> Result<Discovery, String> {
-    let (token, endpoints) = (settings.text("discovery-token"), settings.list("discovery-endpoints"));
+pub fn read(settings: &Settings) -> Result<Discovery, DiscoveryFlagError> {
+    let token = settings.text("discovery-token");
+    let endpoints = settings.list("discovery-endpoints");
     if token.is_empty() != endpoints.is_empty() {
-        return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());
+        return Err(DiscoveryFlagError::Incomplete);
     }
     if endpoints.iter().any(|endpoint| endpoint.trim().is_empty()) {
-        return Err("--discovery-endpoints must not contain empty endpoints".to_owned());
+        return Err(DiscoveryFlagError::EmptyEndpoint);
     }
     if endpoints.is_empty() {
         let (domain, suffix) = (settings.text("discovery-srv"), settings.text("discovery-srv-name"));
@@ -64,10 +75,10 @@ pub fn read(settings: &Settings) -> Result<Discovery, String> {
     Ok(Discovery::Service(Box::new(Service {
         token,
         endpoints,
-        dial_timeout: duration(settings, "discovery-dial-timeout")?,
-        request_timeout: duration(settings, "discovery-request-timeout")?,
-        keepalive_time: duration(settings, "discovery-keepalive-time")?,
-        keepalive_timeout: duration(settings, "discovery-keepalive-timeout")?,
+        dial_timeout: settings.duration("discovery-dial-timeout")?,
+        request_timeout: settings.duration("discovery-request-timeout")?,
+        keepalive_time: settings.duration("discovery-keepalive-time")?,
+        keepalive_timeout: settings.duration("discovery-keepalive-timeout")?,
         send_bytes_max: bytes_max("discovery-max-request-bytes"),
         receive_bytes_max: bytes_max("discovery-max-recv-bytes"),
         insecure_transport: settings.bool("discovery-insecure-transport"),

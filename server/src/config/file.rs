@@ -7,7 +7,7 @@ use super::flags::{FILE_ONLY, FLAGS};
 use super::hint::hint;
 use super::report::Report;
 use super::table::{FILE_ONLY_UNSUPPORTED, Flag, Kind};
-use super::value::{Settings, SourceText, Value, ValueSource};
+use super::value::{Settings, SourceText, Value, ValueError, ValueSource};
 use super::yaml::{self, Entry, Node};
 use super::{misspelt_keys, table};
 
@@ -18,7 +18,7 @@ pub fn read(path: &str, text: &str, report: &mut Report) -> Settings {
     let root = match yaml::parse(text) {
         Ok(root) => root.filter(|root| !root.is_null()),
         Err(why) => {
-            report.refuse(format!("{path}: {why}"));
+            report.refuse(format!("{path}: {why}{}", yaml::invisible_cause(text)));
             return settings;
         }
     };
@@ -55,7 +55,7 @@ pub fn read(path: &str, text: &str, report: &mut Report) -> Settings {
     settings
 }
 
-fn refusal(flag: &Flag, entry: &Entry, why: &str) -> String {
+fn refusal(flag: &Flag, entry: &Entry, why: &NodeError) -> String {
     let advice = match &entry.value {
         Node::Scalar { text, .. } => hint(flag, text),
         Node::List(_) | Node::Map(_) => String::new(),
@@ -77,24 +77,35 @@ fn text_of(node: &Node) -> String {
     }
 }
 
+/// Why a node of the file is no value for its flag.
+#[derive(Debug, thiserror::Error)]
+enum NodeError {
+    #[error("expected a list of strings")]
+    NestedList,
+    #[error("a list is not expected here")]
+    List,
+    #[error("a map is not expected here")]
+    Map,
+    #[error("invalid value {text:?}: {error}")]
+    Value { text: String, error: ValueError },
+}
+
 /// Parses a value of the file for its flag.
-fn read_value(flag: &Flag, node: &Node) -> Result<Value, String> {
+fn read_value(flag: &Flag, node: &Node) -> Result<Value, NodeError> {
     match node {
         Node::Scalar { .. } => {}
         Node::List(items) if matches!(flag.kind, Kind::Set | Kind::List) => {
             if !items.iter().all(|item| matches!(item, Node::Scalar { .. })) {
-                return Err("expected a list of strings".to_owned());
+                return Err(NodeError::NestedList);
             }
         }
-        Node::List(_) => return Err("a list is not expected here".to_owned()),
-        Node::Map(_) => return Err("a map is not expected here".to_owned()),
+        Node::List(_) => return Err(NodeError::List),
+        Node::Map(_) => return Err(NodeError::Map),
     }
     let text = text_of(node);
-    let invalid = |reason: String| format!("invalid value {text:?}: {reason}");
+    let invalid = |error| NodeError::Value { text: text.clone(), error };
     match flag.kind {
-        Kind::Bool => {
-            read_bool(&text).map(Value::Bool).ok_or_else(|| invalid("expected true or false".to_owned()))
-        }
+        Kind::Bool => read_bool(&text).map(Value::Bool).ok_or_else(|| invalid(ValueError::NotYamlBool)),
         // In a config file, etcd accepts durations only as nanoseconds. This server also accepts texts such as `10m`.
         Kind::Duration => match text.parse() {
             Ok(nanoseconds) => Ok(Value::Duration(nanoseconds)),

@@ -102,8 +102,8 @@ pub const FLAGS: &[Flag] = flags! {
             "Memory that the server may use, in bytes or with a unit. It lowers the quota to two thirds of this. 0 \
              means the limit of the control group, and a negative value means no limit. etcd does not have this flag."
         "client-memory-bytes" UnsignedBytes, "0", Supported;
-            "Memory for large responses that are being read or sent, in bytes or with a unit. Further ones wait. 0 \
-             means 512 MiB, or an eighth of the memory limit if that is less. etcd does not have this flag."
+            "Memory for requests, responses and watch events, in bytes or with a unit. Beyond it, large ones wait. 0 \
+             means 1 GiB, or an eighth of the memory limit if that is less. etcd does not have this flag."
         "backend-bbolt-freelist-type" Text, "map", NoEffect(NO_BBOLT);
             "Type of the freelist in etcd's bbolt database: map or array."
         "backend-batch-interval" Duration, "0s", NoEffect(NO_BBOLT);

@@ -1,7 +1,9 @@
 //! Feature gates: their names, stages and defaults.
 //! Source: etcd v3.7.4 pkg/featuregate/feature_gate.go, server/features/etcd_features.go.
 
-use super::number::parse_bool;
+use holdfast_net::go::number::{NumberError, parse_bool};
+use thiserror::Error;
+
 use super::value::Settings;
 
 /// A feature gate.
@@ -91,22 +93,30 @@ pub fn all(settings: &Settings) -> Vec<(&'static str, &'static str, bool)> {
     GATES.iter().map(|gate| (gate.name, gate.stage, settings.is_gate_open(gate.name))).collect()
 }
 
+/// A mistake in `--feature-gates`, in the words of etcd.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum GateError {
+    #[error("missing bool value for {0}")]
+    NoValue(String),
+    #[error("invalid value of {setting}, err: {error}")]
+    InvalidValue { setting: String, error: NumberError },
+    #[error("unrecognized feature gate: {0}")]
+    Unknown(String),
+}
+
 /// Parses `--feature-gates`, and returns the gates that differ from their defaults. If a gate is listed twice, the last
 /// value is used.
-pub fn parse(text: &str) -> Result<Vec<(&'static str, bool)>, String> {
+pub fn parse(text: &str) -> Result<Vec<(&'static str, bool)>, GateError> {
     let mut listed: Vec<(&'static Gate, bool)> = Vec::new();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (name, value) = match part.split_once('=') {
             Some((name, value)) => (name.trim(), value.trim()),
-            None => return Err(format!("missing bool value for {}", part.trim())),
+            None => return Err(GateError::NoValue(part.trim().to_owned())),
         };
-        let Some(enabled) = parse_bool(value) else {
-            return Err(format!(
-                "invalid value of {name}={value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax"
-            ));
-        };
+        let invalid = |error| GateError::InvalidValue { setting: format!("{name}={value}"), error };
+        let enabled = parse_bool(value).map_err(invalid)?;
         let Some(gate) = GATES.iter().find(|gate| gate.name == name) else {
-            return Err(format!("unrecognized feature gate: {name}"));
+            return Err(GateError::Unknown(name.to_owned()));
         };
         listed.retain(|(other, _)| other.name != gate.name);
         listed.push((gate, enabled));
@@ -174,6 +184,7 @@ mod tests {
 
     #[test]
     fn invalid_gates_are_refused_with_the_texts_of_etcd() {
+        let parse = |text| parse(text).map_err(|error| error.to_string());
         assert_eq!(parse("Foo=true"), Err("unrecognized feature gate: Foo".to_owned()));
         assert_eq!(parse("AllAlpha"), Err("missing bool value for AllAlpha".to_owned()));
         assert_eq!(

@@ -84,7 +84,7 @@ fn wrap(text: &str, indent: &str) -> String {
 }
 
 /// What a flag is for, and whether it has an effect.
-pub(super) fn description(flag: &Flag) -> String {
+pub fn description(flag: &Flag) -> String {
     let status = match flag.status {
         Status::Supported => String::new(),
         Status::OnlyDefault => format!(" The only valid value is {}.", flag.default),

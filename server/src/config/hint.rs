@@ -1,6 +1,7 @@
 //! Advice on what to write instead of a value that cannot be parsed.
 
-use super::duration;
+use holdfast_net::go::duration;
+
 use super::size;
 use super::table::{Flag, Kind};
 use super::value::Value;
@@ -63,7 +64,7 @@ fn duration_text(text: &str) -> Option<String> {
 
 fn number(flag: &Flag, text: &str) -> Option<String> {
     if let Some((_, unit, unit_ns)) = WITHOUT_UNIT.iter().find(|(name, ..)| *name == flag.name) {
-        let ns = duration::parse(text).filter(|ns| ns % unit_ns == 0);
+        let ns = duration::parse_ns(text).ok().filter(|ns| ns % unit_ns == 0);
         return Some(match ns {
             Some(ns) => format!("it is a number of {unit}: write {}", ns / unit_ns),
             None => format!("write a number of {unit}"),

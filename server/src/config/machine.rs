@@ -1,13 +1,11 @@
-//! Settings that concern the machine: directories, memory, sockets.
+//! Settings that concern the machine: its memory, sockets and addresses.
 
-use std::net::IpAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
+use holdfast_net::go::duration::GoDuration;
 use holdfast_net::peer::PeerTimeouts;
 
-use super::check::duration;
-use super::duration::GoDuration;
 use super::report::Report;
 use super::url::{Url, join};
 use super::value::Settings;
@@ -15,8 +13,6 @@ use super::value::Settings;
 /// Settings that concern the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// `--wal-dir`; `None` means that the log is in the data directory.
-    pub wal_dir: Option<PathBuf>,
     /// `--memory-mlock`
     pub is_memory_locked: bool,
     /// `--socket-reuse-port`
@@ -28,9 +24,7 @@ pub struct Machine {
 }
 
 pub fn read(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Machine {
-    let wal_dir = settings.text("wal-dir");
     Machine {
-        wal_dir: (!wal_dir.is_empty()).then(|| PathBuf::from(wal_dir)),
         is_memory_locked: settings.bool("memory-mlock"),
         is_port_shared: settings.bool("socket-reuse-port"),
         local_address: local_address(settings, peer_urls, report),
@@ -44,7 +38,7 @@ pub fn read(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Mach
 /// Reads a duration, and raises it to `minimum` if it is shorter.
 /// Source: etcd 3.7.4 server/etcdmain/config.go (configFromCmdLine).
 fn at_least(settings: &Settings, name: &str, minimum: Duration, report: &mut Report) -> Duration {
-    let value = report.take(duration(settings, name), minimum);
+    let value = report.take(settings.duration(name), minimum);
     if value < minimum {
         report.notes.push(format!("{name} increased to minimum value: {}", GoDuration::from(minimum)));
     }
@@ -69,6 +63,18 @@ fn local_address(settings: &Settings, peer_urls: &[Url], report: &mut Report) ->
     found
 }
 
+/// Returns the address from which this machine sends packets to other networks; `None`: there is no route. No packet is
+/// sent: connecting a UDP socket only selects a route.
+pub fn default_host() -> Option<String> {
+    // These addresses are reserved for documentation, so only the default route applies to them.
+    [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")].into_iter().find_map(|(from, to)| {
+        let socket = UdpSocket::bind(from).ok()?;
+        socket.connect(to).ok()?;
+        let address: IpAddr = socket.local_addr().ok()?.ip();
+        (!address.is_unspecified() && !address.is_loopback()).then(|| address.to_string())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tests::config;
@@ -81,7 +87,9 @@ mod tests {
             config.machine.peer_timeouts,
             PeerTimeouts { write: Duration::from_secs(7), ..PeerTimeouts::MIN }
         );
-        assert!(config.notes.contains(&"raft-read-timeout increased to minimum value: 5s".to_owned()));
+        assert!(
+            config.remarks.notes.contains(&"raft-read-timeout increased to minimum value: 5s".to_owned())
+        );
     }
 
     #[test]
@@ -93,7 +101,11 @@ mod tests {
         let without_urls = config(&[gate]);
         assert_eq!(without_urls.machine.local_address, None);
         assert!(
-            without_urls.warnings.iter().any(|text| text.starts_with("unable to set a member local address"))
+            without_urls
+                .remarks
+                .warnings
+                .iter()
+                .any(|text| text.starts_with("unable to set a member local address"))
         );
     }
 }

@@ -6,6 +6,8 @@ use holdfast_core::boundary::Limits;
 
 use super::value::Settings;
 
+const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
+
 /// The budget for clients, unless the limit is small.
 const CLIENT_BYTES_DEFAULT: u64 = 1 << 30;
 
@@ -13,6 +15,8 @@ const CLIENT_BYTES_DEFAULT: u64 = 1 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemorySettings {
+    /// `--quota-backend-bytes`: 2 GiB if it was 0, `None` (no quota) if it was negative.
+    pub quota_backend_bytes: Option<u64>,
     limit: Limit,
     /// `--client-memory-bytes`; `None` if it was 0.
     client_bytes: Option<u64>,
@@ -35,6 +39,10 @@ impl MemorySettings {
             bytes => Limit::Bytes(bytes.cast_unsigned()),
         };
         MemorySettings {
+            quota_backend_bytes: match settings.int("quota-backend-bytes") {
+                0 => Some(QUOTA_BYTES_DEFAULT),
+                bytes => u64::try_from(bytes).ok(),
+            },
             limit,
             client_bytes: Some(settings.uint("client-memory-bytes")).filter(|bytes| *bytes > 0),
         }
@@ -71,10 +79,10 @@ impl MemorySettings {
         self.client_bytes() / 4
     }
 
-    /// The quota with which the data fits into the memory. `quota_bytes`: `--quota-backend-bytes`.
-    pub fn fit_quota(&self, quota_bytes: Option<u64>) -> Option<u64> {
+    /// The quota with which the data fits into the memory.
+    pub fn quota_bytes(&self) -> Option<u64> {
         let fitting_bytes = self.limit_bytes().map(|limit_bytes| limit_bytes / 3 * 2);
-        [quota_bytes, fitting_bytes].into_iter().flatten().min()
+        [self.quota_backend_bytes, fitting_bytes].into_iter().flatten().min()
     }
 
     /// Lowers the limits for the log in memory, so that it fits beside the data.
@@ -105,7 +113,7 @@ mod tests {
     fn parts(flags: &[&str], system_bytes: Option<u64>) -> (Option<u64>, u64) {
         let mut config = config(flags);
         config.memory.set_system_limit(system_bytes);
-        (config.memory.fit_quota(config.quota_backend_bytes), config.memory.client_bytes())
+        (config.memory.quota_bytes(), config.memory.client_bytes())
     }
 
     #[test]
@@ -122,9 +130,9 @@ mod tests {
 
     #[test]
     fn parts_leave_an_eighth_of_the_limit() {
-        let memory = config(&["--memory-limit-bytes=1GiB"]).memory;
+        let memory = config(&["--memory-limit-bytes=1GiB", "--quota-backend-bytes=-1"]).memory;
         let log = memory.fit_log(Limits::default());
-        let data_bytes = memory.fit_quota(None).expect("there is a limit");
+        let data_bytes = memory.quota_bytes().expect("there is a limit");
         let sum = data_bytes + memory.client_bytes() + log.log_lag_bytes_max + log.proposals_bytes_max;
         assert!(sum <= GIB / 8 * 7, "{sum}");
     }

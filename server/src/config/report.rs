@@ -1,6 +1,7 @@
 //! Problems, warnings and notes that are collected while the settings are read.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 /// A problem with the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +32,8 @@ impl Report {
 
     /// Adds any other problem. It is ignored if it concerns a flag whose value could not be parsed: the value was
     /// replaced with the default, so the problem would be misleading.
-    pub fn refuse(&mut self, text: String) {
+    pub fn refuse(&mut self, problem: impl Display) {
+        let text = problem.to_string();
         if !self.unreadable.iter().any(|name| names_flag(&text, name)) {
             self.problems.push(Problem { code: 1, text });
         }
@@ -39,14 +41,15 @@ impl Report {
 
     /// Adds a problem unless an earlier check has reported it.
     #[cfg(not(madsim))]
-    pub fn refuse_once(&mut self, text: String) {
+    pub fn refuse_once(&mut self, problem: impl Display) {
+        let text = problem.to_string();
         if !self.problems.iter().any(|problem| problem.text == text) {
             self.refuse(text);
         }
     }
 
     /// Returns the value. If there is an error, adds it to the problems and returns `otherwise`.
-    pub fn take<T>(&mut self, result: Result<T, String>, otherwise: T) -> T {
+    pub fn take<T>(&mut self, result: Result<T, impl Display>, otherwise: T) -> T {
         result.unwrap_or_else(|why| {
             self.refuse(why);
             otherwise

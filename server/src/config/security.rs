@@ -57,6 +57,21 @@ pub struct Security {
     pub self_signed_years: u64,
 }
 
+/// A mistake in the flags for TLS versions or cipher suites.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsFlagError {
+    #[error("unexpected TLS version {0:?} (must be one of: TLS1.2, TLS1.3)")]
+    UnknownVersion(String),
+    #[error("min version ({oldest}) is greater than max version ({newest})")]
+    NoVersion { oldest: String, newest: String },
+    #[error("cipher suites cannot be configured when only TLS1.3 is enabled")]
+    SuitesWithTls13,
+    #[error("unexpected TLS cipher suite {0:?}")]
+    UnknownSuite(String),
+    #[error("--cipher-suites: none of {} is supported", .0.join(","))]
+    NoSupportedSuite(Vec<String>),
+}
+
 /// Reads the TLS settings, but no files. Problems are reported with etcd's texts.
 pub fn read(settings: &Settings, report: &mut Report) -> Security {
     let suites = settings.list("cipher-suites");
@@ -64,9 +79,10 @@ pub fn read(settings: &Settings, report: &mut Report) -> Security {
     let (version_min, version_max) =
         report.take(check_versions(&versions, &suites), (Version::Tls12, Version::Tls13));
     let uses_client_tls = settings.bool("auto-tls") || !settings.text("cert-file").is_empty();
-    let cipher_suites = match uses_client_tls || uses_peer_tls(settings) {
-        true => check_cipher_suites(suites, version_max, &mut report.warnings),
-        false => check_suite_names(&suites).map(|()| Vec::new()),
+    let cipher_suites = if uses_client_tls || uses_peer_tls(settings) {
+        check_cipher_suites(suites, version_max, &mut report.warnings)
+    } else {
+        check_suite_names(&suites).map(|()| Vec::new())
     };
     let cipher_suites = report.take(cipher_suites, Vec::new());
     let shared = Tls { version_min, version_max, cipher_suites, ..Tls::default() };
@@ -104,7 +120,7 @@ pub fn read(settings: &Settings, report: &mut Report) -> Security {
     let peer_auto = auto("peer-auto-tls", "peer", &peer);
     let self_signed_years = settings.uint("self-signed-cert-validity");
     if (client_auto || peer_auto) && self_signed_years == 0 {
-        report.refuse("selfSignedCertValidity is invalid,it should be greater than 0".to_owned());
+        report.refuse("selfSignedCertValidity is invalid,it should be greater than 0");
     }
     let security = Security { client, peer, client_auto, peer_auto, self_signed_years };
     security.check_ports(settings, report);
@@ -145,8 +161,7 @@ impl Security {
         }
         if metrics.iter().any(|url| is_secure(url) && !has_certificate) {
             report.refuse(
-                "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
-                    .to_owned(),
+                "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
             );
         }
         if has_certificate && !self.client_auto && clients.iter().chain(&metrics).any(is_secure) {
@@ -209,19 +224,19 @@ fn is_secure(url: &Url) -> bool {
 pub(crate) fn check_versions(
     [oldest, newest]: &[String; 2],
     suites: &[String],
-) -> Result<(Version, Version), String> {
+) -> Result<(Version, Version), TlsFlagError> {
     let read = |text: &str, default| match text {
         "" => Ok(default),
         "TLS1.2" => Ok(Version::Tls12),
         "TLS1.3" => Ok(Version::Tls13),
-        _ => Err(format!("unexpected TLS version {text:?} (must be one of: TLS1.2, TLS1.3)")),
+        _ => Err(TlsFlagError::UnknownVersion(text.to_owned())),
     };
     let (min, max) = (read(oldest, Version::Tls12)?, read(newest, Version::Tls13)?);
     if min > max {
-        return Err(format!("min version ({oldest}) is greater than max version ({newest})"));
+        return Err(TlsFlagError::NoVersion { oldest: oldest.clone(), newest: newest.clone() });
     }
     if min == Version::Tls13 && !suites.is_empty() {
-        return Err("cipher suites cannot be configured when only TLS1.3 is enabled".to_owned());
+        return Err(TlsFlagError::SuitesWithTls13);
     }
     Ok((min, max))
 }
@@ -233,7 +248,7 @@ pub(crate) fn check_cipher_suites(
     suites: Vec<String>,
     version_max: Version,
     warnings: &mut Vec<String>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, TlsFlagError> {
     check_suite_names(&suites)?;
     let is_supported =
         |suite: &&String| suite.starts_with("TLS_ECDHE_") && BUILT_IN.iter().any(|part| suite.contains(part));
@@ -245,7 +260,7 @@ pub(crate) fn check_cipher_suites(
         return Ok(suites);
     }
     if version_max == Version::Tls12 {
-        return Err(format!("--cipher-suites: none of {} is supported", suites.join(",")));
+        return Err(TlsFlagError::NoSupportedSuite(suites));
     }
     warnings.push(format!(
         "--cipher-suites: none of {} is supported for TLS1.2; only TLS1.3 is used",
@@ -255,10 +270,10 @@ pub(crate) fn check_cipher_suites(
 }
 
 /// Refuses names of suites that Go does not have either.
-fn check_suite_names(suites: &[String]) -> Result<(), String> {
+fn check_suite_names(suites: &[String]) -> Result<(), TlsFlagError> {
     let is_known = |suite: &str| CIPHER_SUITES.contains(&suite) || TLS13_SUITES.contains(&suite);
     match suites.iter().find(|suite| !is_known(suite)) {
-        Some(suite) => Err(format!("unexpected TLS cipher suite {suite:?}")),
+        Some(suite) => Err(TlsFlagError::UnknownSuite(suite.clone())),
         None => Ok(()),
     }
 }

@@ -140,6 +140,11 @@ pub fn find_any(name: &str) -> Option<&'static Flag> {
     find(name).or_else(|| FILE_ONLY.iter().find(|flag| flag.name == name))
 }
 
+/// The default of a flag, as it would be typed.
+pub fn default_text(name: &str) -> &'static str {
+    find(name).expect("the table has this flag").default
+}
+
 /// Flags of older releases. They are accepted, alone or with `=value`, and ignored.
 /// Source: etcd v3.7.4 server/etcdmain/config.go (`ignored`), without its two names for coverage runs.
 pub const IGNORED: [&str; 13] = [

@@ -1,5 +1,9 @@
 //! Tests of `parse`: notations, precedence, error texts and exit codes.
 
+mod bootstrap;
+mod mistakes;
+mod security;
+
 use holdfast_core::node::AutoCompaction;
 
 use super::flags::FLAGS;
@@ -20,7 +24,7 @@ pub(super) fn run_with(
         variables.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     let read_file = |path: &str| match file {
         Some(text) if path == "/etc/holdfast.yml" => Ok(text.to_owned()),
-        _ => Err(format!("open {path}: no such file")),
+        _ => Err(ReadError::Open { path: path.to_owned(), error: std::io::Error::other("no such file") }),
     };
     let default_host = || Some("10.0.0.7".to_owned());
     parse(
@@ -157,16 +161,19 @@ fn status_decides_what_another_value_does() {
                 let refused = result.expect_err("the value would be ignored");
                 let problems = vec![format!("--{} is not supported yet", flag.name)];
                 assert_eq!(refused, Exit { code: 1, problems });
-                let plain = config(&[]).warnings;
-                assert_eq!(config(&[&default]).warnings, plain, "{}", flag.name);
+                let plain = config(&[]).remarks.warnings;
+                assert_eq!(config(&[&default]).remarks.warnings, plain, "{}", flag.name);
             }
             Status::NoEffect(reason) => {
                 let warning = format!("--{} has no effect: {reason}", flag.name);
-                assert_eq!(config_of(result).warnings.iter().filter(|text| **text == warning).count(), 1);
-                assert!(!config(&[&default]).warnings.contains(&warning), "{}", flag.name);
+                assert_eq!(
+                    config_of(result).remarks.warnings.iter().filter(|text| **text == warning).count(),
+                    1
+                );
+                assert!(!config(&[&default]).remarks.warnings.contains(&warning), "{}", flag.name);
             }
             Status::Deprecated(warning) => {
-                assert!(config_of(result).warnings.iter().any(|text| text == warning))
+                assert!(config_of(result).remarks.warnings.iter().any(|text| text == warning))
             }
             Status::OnlyDefault => assert_eq!(result.expect_err("the value is invalid").code, 1),
             Status::Supported => {}
@@ -178,26 +185,32 @@ fn status_decides_what_another_value_does() {
 fn defaults_are_etcd_s() {
     let config = config(&[]);
     let second = Duration::from_secs(1);
-    assert_eq!((config.name.as_str(), config.data_dir.to_str()), ("default", Some("default.etcd")));
-    assert_eq!(config.initial_cluster, "default=http://localhost:2380");
-    assert_eq!(config.initial_cluster_token, "etcd-cluster");
-    assert_eq!((config.heartbeat_interval, config.election_timeout), (second / 10, second));
-    assert_eq!(config.election_ticks(), 10);
-    assert_eq!(url::join(&config.listen_client_urls), "http://localhost:2379");
-    assert_eq!(url::join(&config.listen_peer_urls), "http://localhost:2380");
-    assert_eq!(config.listen_metrics_urls, []);
-    assert_eq!(config.quota_backend_bytes, Some(2 << 30));
-    assert_eq!((config.max_txn_ops, config.max_request_bytes), (128, 1_572_864));
-    assert_eq!(config.max_concurrent_streams, u32::MAX);
-    assert_eq!(config.grpc_keepalive_min_time, 5 * second);
-    assert_eq!(config.grpc_keepalive_interval, 7200 * second);
-    assert_eq!(config.watch_progress_notify_interval, 600 * second);
-    assert_eq!(config.warning_unary_request_duration, second * 3 / 10);
-    assert!(config.pre_vote && config.strict_reconfig_check && config.initial_election_tick_advance);
-    assert!(!config.unsafe_no_fsync);
-    assert_eq!(config.logs, crate::logs::LogSettings::default());
-    assert_eq!(config.check_bootstrap().err(), None);
-    assert_eq!(config.warnings.len(), 2, "{:?}", config.warnings);
+    assert_eq!(
+        (config.cluster.name.as_str(), config.storage.data_dir.to_str()),
+        ("default", Some("default.etcd"))
+    );
+    assert_eq!(config.cluster.initial_cluster, "default=http://localhost:2380");
+    assert_eq!(config.cluster.initial_cluster_token, "etcd-cluster");
+    assert_eq!((config.raft.heartbeat_interval, config.raft.election_timeout), (second / 10, second));
+    assert_eq!(config.raft.election_ticks(), 10);
+    assert_eq!(url::join(&config.listen.client_urls), "http://localhost:2379");
+    assert_eq!(url::join(&config.listen.peer_urls), "http://localhost:2380");
+    assert_eq!(config.listen.metrics_urls, []);
+    assert_eq!(config.memory.quota_backend_bytes, Some(2 << 30));
+    assert_eq!((config.clients.max_txn_ops, config.clients.max_request_bytes), (128, 1_572_864));
+    assert_eq!(config.clients.max_concurrent_streams, u32::MAX);
+    assert_eq!(config.clients.grpc_keepalive_interval, 7200 * second);
+    assert_eq!(config.clients.watch_progress_notify_interval, 600 * second);
+    assert_eq!(config.monitoring.warning_unary_request_duration, second * 3 / 10);
+    assert!(
+        config.raft.pre_vote
+            && config.cluster.strict_reconfig_check
+            && config.unused.initial_election_tick_advance
+    );
+    assert!(!config.storage.unsafe_no_fsync);
+    assert_eq!(config.logs, LogSettings::default());
+    assert_eq!(config.cluster.check_bootstrap().err(), None);
+    assert_eq!(config.remarks.warnings.len(), 2, "{:?}", config.remarks.warnings);
 }
 
 #[test]
@@ -215,15 +228,15 @@ fn refusals_exit_with_1() {
 
 #[test]
 fn leases_are_checkpointed_if_the_flag_is_set() {
-    assert_eq!(config(&[]).lease_checkpoint_interval, None);
+    assert_eq!(config(&[]).store.lease_checkpoint_interval, None);
     let both = config(&["--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"]);
-    assert_eq!(both.lease_checkpoint_interval, Some(Duration::from_secs(300)));
+    assert_eq!(both.store.lease_checkpoint_interval, Some(Duration::from_secs(300)));
     let one = config(&["--feature-gates=LeaseCheckpoint=true"]);
-    assert_eq!(one.lease_checkpoint_interval, both.lease_checkpoint_interval);
-    assert_eq!(one.warnings.len(), both.warnings.len() + 1);
+    assert_eq!(one.store.lease_checkpoint_interval, both.store.lease_checkpoint_interval);
+    assert_eq!(one.remarks.warnings.len(), both.remarks.warnings.len() + 1);
     let warning = "Detected that checkpointing is enabled without persistence. Consider enabling feature gate \
                    LeaseCheckpointPersist";
-    assert!(one.warnings.iter().any(|text| text == warning), "{:?}", one.warnings);
+    assert!(one.remarks.warnings.iter().any(|text| text == warning), "{:?}", one.remarks.warnings);
 }
 
 #[test]
@@ -304,21 +317,25 @@ fn help_and_version_print() {
     };
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines, ["etcd Version: 3.7.4", concat!("Holdfast Version: ", env!("CARGO_PKG_VERSION"))]);
-    assert_eq!(config(&["--version=false"]).name, "default");
+    assert_eq!(config(&["--version=false"]).cluster.name, "default");
 }
 
 #[test]
 fn last_value_of_a_repeated_flag_applies() {
-    assert_eq!(config(&["--name=a", "-name", "b"]).name, "b");
-    assert_eq!(config(&["--cert-file=x", "--cert-file="]).name, "default");
+    assert_eq!(config(&["--name=a", "-name", "b"]).cluster.name, "b");
+    assert_eq!(config(&["--cert-file=x", "--cert-file="]).cluster.name, "default");
 }
 
 #[test]
 fn names_of_old_flags_are_ignored() {
     let config = config(&["--snapshot=5", "-vv", "--name=a"]);
-    assert_eq!(config.name, "a");
+    assert_eq!(config.cluster.name, "a");
     assert!(
-        config.warnings.iter().any(|text| text.ends_with("--snapshot is no longer supported and is ignored"))
+        config
+            .remarks
+            .warnings
+            .iter()
+            .any(|text| text.ends_with("--snapshot is no longer supported and is ignored"))
     );
 }
 
@@ -333,18 +350,30 @@ fn variables_set_flags_that_are_not_on_the_command_line() {
         ("ETCD_DISCOVERY_PASSWORD", "secret"),
     ];
     let config = config_of(run_with(&["--max-request-bytes=7"], &variables, None));
-    assert_eq!((config.name.as_str(), config.max_txn_ops, config.max_request_bytes), ("env", 5, 7));
-    assert_eq!(config.data_dir.to_str(), Some("env.etcd"));
-    assert!(config.notes.contains(&"recognized and used environment variable: ETCD_NAME=env".to_owned()));
-    assert!(config.warnings.contains(&"unrecognized environment variable: ETCD_ROOT_PASSWORD".to_owned()));
-    assert!(!config.notes.iter().chain(&config.warnings).any(|text| text.contains("secret")));
+    assert_eq!(
+        (config.cluster.name.as_str(), config.clients.max_txn_ops, config.clients.max_request_bytes),
+        ("env", 5, 7)
+    );
+    assert_eq!(config.storage.data_dir.to_str(), Some("env.etcd"));
+    assert!(
+        config.remarks.notes.contains(&"recognized and used environment variable: ETCD_NAME=env".to_owned())
+    );
+    assert!(
+        config.remarks.warnings.contains(&"unrecognized environment variable: ETCD_ROOT_PASSWORD".to_owned())
+    );
+    assert!(!config.remarks.notes.iter().chain(&config.remarks.warnings).any(|text| text.contains("secret")));
     let config = config_of(run_with(&[], &[("ETCD_VERSION", "3"), ("ETCD_SNAPSHOT", "x")], None));
-    assert!(config.warnings.contains(&"cannot set special environment variable: ETCD_VERSION=3".to_owned()));
-    assert!(!config.warnings.iter().any(|text| text.contains("SNAPSHOT")));
+    assert!(
+        config
+            .remarks
+            .warnings
+            .contains(&"cannot set special environment variable: ETCD_VERSION=3".to_owned())
+    );
+    assert!(!config.remarks.warnings.iter().any(|text| text.contains("SNAPSHOT")));
     let variables = [("ETCD_FOO", "x"), ("ETCD_QUOTA_BACKEND_BYTE", "5")];
     let all = "unrecognized environment variable: ETCD_FOO, ETCD_QUOTA_BACKEND_BYTE (did you mean \
                ETCD_QUOTA_BACKEND_BYTES?)";
-    assert!(config_of(run_with(&[], &variables, None)).warnings.contains(&all.to_owned()));
+    assert!(config_of(run_with(&[], &variables, None)).remarks.warnings.contains(&all.to_owned()));
 }
 
 #[test]
@@ -369,12 +398,15 @@ fn config_file_replaces_flags_and_variables() {
     let flags = ["--name=flag", "--config-file", "/etc/holdfast.yml", "--cert-file=x"];
     let variables = [("ETCD_NAME", "env"), ("ETCD_MAX_TXN_OPS", "5"), ("ETCD_FOO", "x")];
     let config = config_of(run_with(&flags, &variables, Some("max-request-bytes: 7\n")));
-    assert_eq!((config.name.as_str(), config.max_txn_ops, config.max_request_bytes), ("default", 128, 7));
-    assert!(config.notes[0].ends_with("will be ignored if provided: /etc/holdfast.yml"));
+    assert_eq!(
+        (config.cluster.name.as_str(), config.clients.max_txn_ops, config.clients.max_request_bytes),
+        ("default", 128, 7)
+    );
+    assert!(config.remarks.notes[0].ends_with("will be ignored if provided: /etc/holdfast.yml"));
     let ignored = "ignored, as all settings come from the config file: --cert-file, --name, ETCD_NAME, ETCD_MAX_TXN_OPS";
-    assert!(config.warnings.contains(&ignored.to_owned()), "{:?}", config.warnings);
+    assert!(config.remarks.warnings.contains(&ignored.to_owned()), "{:?}", config.remarks.warnings);
     let by_variable = [("ETCD_CONFIG_FILE", "/etc/holdfast.yml"), ("ETCD_NAME", "env")];
-    assert_eq!(config_of(run_with(&[], &by_variable, Some("name: 007\n"))).name, "007");
+    assert_eq!(config_of(run_with(&[], &by_variable, Some("name: 007\n"))).cluster.name, "007");
     // A flag that cannot be parsed ends the program before the file is read.
     let flags = ["--config-file=/etc/holdfast.yml", "--no-such"];
     assert_eq!(run_with(&flags, &[], Some("")).expect_err("the flag is unknown").code, 2);
@@ -408,18 +440,20 @@ proxy: 'off'
 unknown: {a: [b]}
 ",
     ));
-    assert_eq!((config.name.as_str(), config.data_dir.to_str()), ("infra0", Some("/var/lib/etcd")));
-    assert_eq!((config.heartbeat_interval.as_millis(), config.election_ticks()), (200, 10));
-    assert_eq!(url::join(&config.listen_client_urls), "http://10.0.0.1:2379,http://127.0.0.1:2379");
-    assert_eq!(url::join(&config.advertise_client_urls), "http://localhost:2379");
-    assert_eq!(config.initial_cluster, "infra0=http://10.0.0.1:2380");
-    assert_eq!(config.initial_cluster_state, ClusterState::New);
-    assert!(!config.strict_reconfig_check);
-    assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(5));
-    assert_eq!(config.grpc_keepalive_min_time, Duration::from_secs(10));
+    assert_eq!(
+        (config.cluster.name.as_str(), config.storage.data_dir.to_str()),
+        ("infra0", Some("/var/lib/etcd"))
+    );
+    assert_eq!((config.raft.heartbeat_interval.as_millis(), config.raft.election_ticks()), (200, 10));
+    assert_eq!(url::join(&config.listen.client_urls), "http://10.0.0.1:2379,http://127.0.0.1:2379");
+    assert_eq!(url::join(&config.cluster.advertise_client_urls), "http://localhost:2379");
+    assert_eq!(config.cluster.initial_cluster, "infra0=http://10.0.0.1:2380");
+    assert_eq!(config.cluster.initial_cluster_state, ClusterState::New);
+    assert!(!config.cluster.strict_reconfig_check);
+    assert_eq!(config.clients.watch_progress_notify_interval, Duration::from_secs(5));
     assert_eq!(config.logs.outputs.len(), 2);
     assert_eq!(
-        config.warnings,
+        config.remarks.warnings,
         [
             "/etc/holdfast.yml:22: proxy: unknown",
             "/etc/holdfast.yml:23: unknown: unknown",
@@ -427,15 +461,16 @@ unknown: {a: [b]}
             "--socket-reuse-address has no effect: listeners always set SO_REUSEADDR",
         ]
     );
-    assert_eq!(config.check_bootstrap().err(), None);
+    assert_eq!(config.cluster.check_bootstrap().err(), None);
     let json = "{\"name\": \"j\", \"pre-vote\": false, \"log-outputs\": [\"stdout\"]}";
     let config = config_of(from_file(json));
-    assert_eq!((config.name.as_str(), config.pre_vote), ("j", false));
+    assert_eq!((config.cluster.name.as_str(), config.raft.pre_vote), ("j", false));
 }
 
 #[test]
 fn whole_number_in_the_file_may_have_an_exponent() {
-    let quota = |text| config_of(from_file(&format!("quota-backend-bytes: {text}"))).quota_backend_bytes;
+    let quota =
+        |text| config_of(from_file(&format!("quota-backend-bytes: {text}"))).memory.quota_backend_bytes;
     assert_eq!(quota("8.589934592e+09"), Some(8 << 30));
     assert_eq!(quota("1000.0"), Some(1000));
     assert!(from_file("quota-backend-bytes: 1.5").is_err());
@@ -495,39 +530,44 @@ fn invalid_config_file_exits_with_1() {
 
 #[test]
 fn numbers_at_their_limits_are_accepted_or_refused() {
-    assert_eq!(config(&["--quota-backend-bytes=-1"]).quota_backend_bytes, None);
-    assert_eq!(config(&["--quota-backend-bytes=5"]).quota_backend_bytes, Some(5));
-    assert_eq!(config(&["--quota-backend-bytes=8GiB"]).quota_backend_bytes, Some(8 << 30));
-    assert_eq!(config(&["--max-request-bytes=2MB"]).max_request_bytes, 2_000_000);
+    assert_eq!(config(&["--quota-backend-bytes=-1"]).memory.quota_backend_bytes, None);
+    assert_eq!(config(&["--quota-backend-bytes=5"]).memory.quota_backend_bytes, Some(5));
+    assert_eq!(config(&["--quota-backend-bytes=8GiB"]).memory.quota_backend_bytes, Some(8 << 30));
+    assert_eq!(config(&["--max-request-bytes=2MB"]).clients.max_request_bytes, 2_000_000);
     assert_eq!(exit_line(&["--max-request-bytes=0"]).1, "--max-request-bytes must be >0 (set to 0)");
-    assert_eq!(config(&["--max-learners=9223372036854775807"]).max_learners, u32::MAX);
+    assert_eq!(config(&["--max-learners=9223372036854775807"]).cluster.max_learners, u32::MAX);
     assert_eq!(exit_line(&["--max-learners=-1"]).1, "--max-learners must not be negative (set to -1)");
-    let large = config(&["--quota-backend-bytes=8589934593", "--max-request-bytes=10485761"]).warnings;
+    let large =
+        config(&["--quota-backend-bytes=8589934593", "--max-request-bytes=10485761"]).remarks.warnings;
     assert!(large.iter().any(|text| text.starts_with("quota exceeds the maximum value")));
     assert!(large.iter().any(|text| text.starts_with("exceeded recommended request limit")));
     assert_eq!(
-        config(&["--warning-unary-request-duration=0"]).warning_unary_request_duration.as_millis(),
+        config(&["--warning-unary-request-duration=0"]).monitoring.warning_unary_request_duration.as_millis(),
         300
     );
-    assert_eq!(config(&["--election-timeout=50000", "--heartbeat-interval=10000"]).election_ticks(), 5);
-    assert_eq!(url::join(&config(&["--listen-peer-urls="]).listen_peer_urls), "http://localhost:2380");
+    assert_eq!(config(&["--election-timeout=50000", "--heartbeat-interval=10000"]).raft.election_ticks(), 5);
+    assert_eq!(url::join(&config(&["--listen-peer-urls="]).listen.peer_urls), "http://localhost:2380");
 }
 
 #[test]
 fn empty_value_means_the_default() {
     let empty = config(&["--log-outputs=", "--auth-token=", "--cipher-suites="]);
-    assert_eq!((empty.logs, empty.jwt), (config(&[]).logs, None));
+    assert_eq!((empty.logs, empty.auth.jwt), (config(&[]).logs, None));
 }
 
 #[test]
 fn retention_is_read_as_by_etcd() {
     for off in ["", "0", "0h", "0m0s"] {
-        assert_eq!(config(&[&format!("--auto-compaction-retention={off}")]).auto_compaction, None, "{off}");
+        assert_eq!(
+            config(&[&format!("--auto-compaction-retention={off}")]).store.auto_compaction,
+            None,
+            "{off}"
+        );
     }
     let compaction = |mode: &str, retention: &str| {
         let flags =
             [format!("--auto-compaction-mode={mode}"), format!("--auto-compaction-retention={retention}")];
-        config(&flags.each_ref().map(String::as_str)).auto_compaction
+        config(&flags.each_ref().map(String::as_str)).store.auto_compaction
     };
     let periodic = |seconds: u64| Some(AutoCompaction::Periodic { retention_ns: seconds * 1_000_000_000 });
     assert_eq!(compaction("periodic", "2"), periodic(7_200), "hours");

@@ -1,11 +1,17 @@
 //! Values of flags, and their parsers.
 
-use super::number::{NumberError, parse_bool, parse_int, parse_uint};
-use super::table::{Flag, Kind};
-use super::url::Url;
-use super::{duration, gates, size};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
+
+use holdfast_net::go::duration::{self, GoDuration};
+use holdfast_net::go::number::{NumberError, NumberFault, parse_bool, parse_int, parse_uint};
+use thiserror::Error;
+
+use super::gates::{self, GateError};
+use super::size;
+use super::table::{Flag, Kind};
+use super::url::Url;
 
 /// A parsed value of a flag, checked against the syntax of its kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,39 +28,63 @@ pub enum Value {
     Gates(Vec<(&'static str, bool)>),
 }
 
+/// Why a text is no value of its kind, in the words of Go's flag package or of etcd's flag types.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum ValueError {
+    #[error("parse error")]
+    Syntax,
+    #[error("value out of range")]
+    Range,
+    #[error(transparent)]
+    Uint32(NumberError),
+    #[error("{0}")]
+    Url(String),
+    #[error("invalid value")]
+    UnknownWord,
+    #[error("invalid value {0:?}")]
+    UnknownItem(String),
+    #[error(transparent)]
+    Gate(#[from] GateError),
+    #[error("expected true or false")]
+    NotYamlBool,
+}
+
+impl From<NumberFault> for ValueError {
+    fn from(fault: NumberFault) -> ValueError {
+        if fault == NumberFault::Range { ValueError::Range } else { ValueError::Syntax }
+    }
+}
+
+#[derive(Debug, Error)]
+#[error("--{flag} must not be negative (set to {value})")]
+pub struct NegativeDuration {
+    flag: String,
+    value: GoDuration,
+}
+
 impl Value {
-    /// Parses a value.
-    /// Errors: the reason, with the text of Go's flag package or of etcd's flag types.
-    pub fn parse(kind: Kind, text: &str) -> Result<Value, String> {
-        let number = |error: NumberError| error.flag_text().to_owned();
+    pub fn parse(kind: Kind, text: &str) -> Result<Value, ValueError> {
+        let fault = |error: NumberError| error.fault;
+        let urls = || Url::parse_list(text).map_err(ValueError::Url);
         match kind {
-            Kind::Bool => parse_bool(text).map(Value::Bool).ok_or_else(|| number(NumberError::Syntax)),
-            Kind::Int => parse_int(text).map(Value::Int).map_err(number),
-            Kind::Uint => parse_uint(text, u64::MAX).map(Value::Uint).map_err(number),
-            Kind::Bytes => {
-                let bytes = match size::with_unit(text) {
-                    Some(bytes) => {
-                        bytes.and_then(|bytes| i64::try_from(bytes).map_err(|_| NumberError::Range))
-                    }
-                    None => parse_int(text),
-                };
-                bytes.map(Value::Int).map_err(number)
-            }
-            Kind::UnsignedBytes => {
-                let bytes = size::with_unit(text).unwrap_or_else(|| parse_uint(text, u64::MAX));
-                bytes.map(Value::Uint).map_err(number)
-            }
-            Kind::Uint32 => parse_uint(text, u64::from(u32::MAX))
-                .map(Value::Uint)
-                .map_err(|error| format!("strconv.ParseUint: parsing {text:?}: {}", error.strconv_text())),
-            Kind::Duration => {
-                duration::parse(text).map(Value::Duration).ok_or_else(|| number(NumberError::Syntax))
-            }
+            Kind::Bool => Ok(Value::Bool(parse_bool(text).map_err(fault)?)),
+            Kind::Int => Ok(Value::Int(parse_int(text, 0).map_err(fault)?)),
+            Kind::Uint => Ok(Value::Uint(parse_uint(text, 0).map_err(fault)?)),
+            Kind::Bytes => match size::with_unit(text) {
+                Some(bytes) => i64::try_from(bytes?).map(Value::Int).map_err(|_| ValueError::Range),
+                None => Value::parse(Kind::Int, text),
+            },
+            Kind::UnsignedBytes => match size::with_unit(text) {
+                Some(bytes) => Ok(Value::Uint(bytes?)),
+                None => Value::parse(Kind::Uint, text),
+            },
+            Kind::Uint32 => Ok(Value::Uint(parse_uint::<u32>(text, 0).map_err(ValueError::Uint32)?.into())),
+            Kind::Duration => duration::parse_ns(text).map(Value::Duration).map_err(|_| ValueError::Syntax),
             Kind::Text => Ok(Value::Text(text.to_owned())),
             Kind::Urls if text.is_empty() => Ok(Value::Urls(Vec::new())),
-            Kind::Urls => Url::parse_list(text).map(Value::Urls),
+            Kind::Urls => urls().map(Value::Urls),
             Kind::Origins if text == "*" => Ok(Value::List(vec![text.to_owned()])),
-            Kind::Origins => Ok(Value::List(Url::parse_list(text)?.iter().map(Url::to_string).collect())),
+            Kind::Origins => Ok(Value::List(urls()?.iter().map(Url::to_string).collect())),
             Kind::Set => {
                 let mut list = split(text);
                 list.sort();
@@ -63,12 +93,12 @@ impl Value {
             }
             Kind::List => Ok(Value::List(split(text))),
             Kind::OneOf(words) if words.contains(&text) => Ok(Value::Text(text.to_owned())),
-            Kind::OneOf(_) => Err("invalid value".to_owned()),
+            Kind::OneOf(_) => Err(ValueError::UnknownWord),
             Kind::SomeOf(words) => match text.split(',').find(|word| !words.contains(word)) {
-                Some(word) => Err(format!("invalid value {word:?}")),
+                Some(word) => Err(ValueError::UnknownItem(word.to_owned())),
                 None => Ok(Value::Text(text.to_owned())),
             },
-            Kind::Gates => gates::parse(text).map(Value::Gates),
+            Kind::Gates => Ok(Value::Gates(gates::parse(text)?)),
         }
     }
 }
@@ -149,6 +179,12 @@ impl Settings {
             _ => false,
         };
         gates::GATES.iter().any(|gate| gate.name == name && gate.default != is_changed)
+    }
+
+    pub fn duration(&self, name: &str) -> Result<Duration, NegativeDuration> {
+        let ns = self.duration_ns(name);
+        let negative = |_| NegativeDuration { flag: name.to_owned(), value: GoDuration(ns) };
+        u64::try_from(ns).map(Duration::from_nanos).map_err(negative)
     }
 
     fn value(&self, name: &str) -> Value {

@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use thiserror::Error;
 
 /// Files with deeper nesting are refused. The deepest key of etcd has depth 4.
 const DEPTH_MAX: usize = 16;
@@ -97,6 +98,32 @@ impl Node {
     }
 }
 
+/// Why a text is not a document that can be used.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum YamlError {
+    #[error("yaml: {0}")]
+    Syntax(#[from] ScanError),
+    #[error("yaml: line {line}: {error}")]
+    Tree { line: usize, error: TreeError },
+}
+
+/// Why valid YAML is refused.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum TreeError {
+    #[error("a key must be a string")]
+    Key,
+    #[error("map merge requires map or sequence of maps as the value")]
+    Merge,
+    #[error("unexpected end of a list or map")]
+    End,
+    #[error("nested deeper than {DEPTH_MAX}")]
+    Depth,
+    #[error("the value of an anchor contains an alias of that anchor")]
+    Cycle,
+    #[error("document contains excessive aliasing")]
+    Aliases,
+}
+
 /// A list or map that is not complete. A map also contains the key of the next value.
 enum Incomplete {
     List(Vec<Node>),
@@ -112,7 +139,7 @@ enum Key {
 
 impl Incomplete {
     /// Adds a node, which begins at `line`.
-    fn take(&mut self, node: Node, line: usize) -> Result<(), String> {
+    fn take(&mut self, node: Node, line: usize) -> Result<(), TreeError> {
         let (entries, key) = match self {
             Incomplete::List(items) => {
                 items.push(node);
@@ -127,7 +154,7 @@ impl Incomplete {
             (Some(Key::Merge), value) => merge(entries, value)?,
             (None, Node::Scalar { text, plain: true }) if text == "<<" => *key = Some(Key::Merge),
             (None, Node::Scalar { text, .. }) => *key = Some(Key::Text(text, line)),
-            (None, _) => return Err("a key must be a string".to_owned()),
+            (None, _) => return Err(TreeError::Key),
         }
         Ok(())
     }
@@ -142,14 +169,14 @@ impl Incomplete {
 
 /// Adds the entries of a map, or of a list of maps, in which the first map has precedence. The new entries replace
 /// those before `<<`, and are replaced by those after it, as in etcd.
-fn merge(entries: &mut Vec<Entry>, value: Node) -> Result<(), String> {
+fn merge(entries: &mut Vec<Entry>, value: Node) -> Result<(), TreeError> {
     let maps = match value {
         Node::List(maps) => maps,
         map => vec![map],
     };
     for map in maps.into_iter().rev() {
         let Node::Map(merged) = map else {
-            return Err("map merge requires map or sequence of maps as the value".to_owned());
+            return Err(TreeError::Merge);
         };
         entries.extend(merged.into_iter().map(|entry| Entry { is_merged: true, ..entry }));
     }
@@ -169,7 +196,7 @@ struct TreeBuilder {
 
 impl TreeBuilder {
     /// Handles an event. Returns the document at its end.
-    fn read(&mut self, event: Event<'_>, line: usize) -> Result<Option<Node>, String> {
+    fn read(&mut self, event: Event<'_>, line: usize) -> Result<Option<Node>, TreeError> {
         let (anchor, node) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 (anchor, Node::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain })
@@ -177,7 +204,7 @@ impl TreeBuilder {
             Event::SequenceStart(anchor, _) => return self.begin(anchor, Incomplete::List(Vec::new())),
             Event::MappingStart(anchor, _) => return self.begin(anchor, Incomplete::Map(Vec::new(), None)),
             Event::SequenceEnd | Event::MappingEnd => {
-                let (anchor, open) = self.open.pop().ok_or("unexpected end of a list or map")?;
+                let (anchor, open) = self.open.pop().ok_or(TreeError::End)?;
                 (anchor, open.end())
             }
             Event::Alias(anchor) => (0, self.copy_alias(anchor)?),
@@ -193,34 +220,32 @@ impl TreeBuilder {
         }
     }
 
-    fn begin(&mut self, anchor: usize, open: Incomplete) -> Result<Option<Node>, String> {
+    fn begin(&mut self, anchor: usize, open: Incomplete) -> Result<Option<Node>, TreeError> {
         if self.open.len() == DEPTH_MAX {
-            return Err(format!("nested deeper than {DEPTH_MAX}"));
+            return Err(TreeError::Depth);
         }
         self.open.push((anchor, open));
         Ok(None)
     }
 
     /// Copies the node to which an alias refers. The parser has already refused aliases without an anchor.
-    fn copy_alias(&mut self, anchor: usize) -> Result<Node, String> {
-        let node =
-            self.anchors.get(&anchor).ok_or("the value of an anchor contains an alias of that anchor")?;
+    fn copy_alias(&mut self, anchor: usize) -> Result<Node, TreeError> {
+        let node = self.anchors.get(&anchor).ok_or(TreeError::Cycle)?;
         self.copied_nodes += node.count();
         self.copied_bytes += node.text_bytes();
         if self.copied_nodes > COPIED_NODES_MAX || self.copied_bytes > COPIED_BYTES_MAX {
-            return Err("document contains excessive aliasing".to_owned());
+            return Err(TreeError::Aliases);
         }
         Ok(node.clone())
     }
 }
 
 /// Parses the first document; `None` if the file has none.
-/// Errors: the error of the parser with line and column, or why the document is refused.
-pub fn parse(text: &str) -> Result<Option<Node>, String> {
+pub fn parse(text: &str) -> Result<Option<Node>, YamlError> {
     read(text).or_else(|why| {
         // YAML allows tabs between a key and its value, but the parser library does not.
         let spaced: String = text.split_inclusive('\n').map(without_inner_tabs).collect();
-        read(&spaced).map_err(|_| why + &invisible_cause(text))
+        read(&spaced).map_err(|_| why)
     })
 }
 
@@ -239,12 +264,12 @@ fn without_inner_tabs(line: &str) -> String {
     format!("{indentation}{}", rest.replace('\t', " "))
 }
 
-fn read(text: &str) -> Result<Option<Node>, String> {
+fn read(text: &str) -> Result<Option<Node>, YamlError> {
     let mut reader = TreeBuilder::default();
     for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| format!("yaml: {error}"))?;
+        let (event, span) = event?;
         let line = span.start.line();
-        let read = reader.read(event, line).map_err(|why| format!("yaml: line {line}: {why}"))?;
+        let read = reader.read(event, line).map_err(|error| YamlError::Tree { line, error })?;
         if read.is_some() {
             return Ok(read);
         }
@@ -284,12 +309,11 @@ mod tests {
         assert_eq!((at(&root, "a"), at(&root, "c")), (scalar("b", true), scalar("1", true)));
         assert!(parse("a: 1\n\tb: 2\n").is_err());
         let text = "a: [1\nb:\u{a0}2\n";
-        let refused = parse(text).expect_err("a bracket is not closed");
-        assert!(
-            refused.ends_with("line 2 has a non-breaking space, which YAML does not treat as a space"),
-            "{refused}"
+        assert!(parse(text).is_err(), "a bracket is not closed");
+        assert_eq!(
+            invisible_cause(text),
+            "; line 2 has a non-breaking space, which YAML does not treat as a space"
         );
-        assert!(refused.ends_with(&invisible_cause(text)));
     }
 
     #[test]
@@ -336,7 +360,7 @@ mod tests {
     fn aliases_of_a_long_text_are_limited() {
         let text = |aliases| format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a,".repeat(aliases));
         assert!(parse(&text(40)).is_ok());
-        assert_eq!(parse(&text(50)), Err("yaml: line 2: document contains excessive aliasing".to_owned()));
+        assert_eq!(parse(&text(50)), Err(YamlError::Tree { line: 2, error: TreeError::Aliases }));
     }
 
     #[test]
@@ -347,7 +371,7 @@ mod tests {
         for text in
             ["a: [b", "a: *x\n", "a: &x [*x]\n", "<<: 1\n", &nested_aliases, "? [a]\n: b\n", &"[".repeat(20)]
         {
-            assert!(parse(text).is_err_and(|error| error.starts_with("yaml: ")), "{text}");
+            assert!(parse(text).is_err_and(|error| error.to_string().starts_with("yaml: ")), "{text}");
         }
     }
 }

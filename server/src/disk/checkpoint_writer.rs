@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Disk;
 use super::log_writer::describe;
 use super::scrubber::Scrubber;
-use crate::member::core_loop::Event;
+use crate::event::Event;
 use crate::metrics::DiskMetrics;
 
 /// The checkpoint writer's disk, queues and metrics.

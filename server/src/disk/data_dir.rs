@@ -27,7 +27,7 @@ pub use refusal::Refusal;
 pub use survey::Survey;
 
 use crate::disk::durable::PROBE_FILE;
-use crate::disk::log_writer::is_disk_full;
+use crate::host::system::is_disk_full;
 use crate::journal::{self, SIZE_FILE};
 use crate::logs::List;
 use survey::ETCD_SNAPSHOTS;

@@ -10,8 +10,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::log_writer::is_disk_full;
 use super::syscall_log::{LoggedFile, SyscallLog};
+use crate::host::system::is_disk_full;
 use crate::host::system::{self, DIRECT_WRITES};
 
 /// Offsets, lengths and addresses of direct writes are multiples of this.

@@ -14,8 +14,9 @@ use tokio::time::Instant;
 
 use super::Disk;
 use super::watermark_writer::Watermarks;
+use crate::event::{DiskFailure, Event};
+use crate::host::system::is_disk_full;
 use crate::logs::event_log;
-use crate::member::core_loop::Event;
 use crate::metrics::DiskMetrics;
 
 /// A flush that takes longer causes a warning. Source: etcd server/storage/wal/wal.go.
@@ -74,7 +75,7 @@ impl<D: Disk> LogWriter<D> {
         self.watermarks.finish();
     }
 
-    async fn write_all(&mut self) -> Result<(), String> {
+    async fn write_all(&mut self) -> Result<(), DiskFailure> {
         let ops = self.layout.clean_up();
         self.perform(ops, FullDiskAction::Fail).await?;
         // If there is no space for the boot record, the member stops. Later appends wait for space.
@@ -84,11 +85,13 @@ impl<D: Disk> LogWriter<D> {
                 LogWork::Append { frames, through } => {
                     self.append(&frames, through, on_full_disk).await?;
                     on_full_disk = FullDiskAction::Wait;
-                    self.events.send(Event::Persisted(through)).map_err(|_| "the core loop has ended")?;
+                    let sent = self.events.send(Event::Persisted(through));
+                    sent.map_err(|_| DiskFailure::WorkerEnded("the core loop"))?;
                     if Instant::now() >= self.spare_at
                         && let Some(ops) = self.layout.prepare()
                     {
-                        self.spares.send(ops).map_err(|_| "the worker for spare segments has ended")?;
+                        let sent = self.spares.send(ops);
+                        sent.map_err(|_| DiskFailure::WorkerEnded("the worker for spare segments"))?;
                     }
                 }
                 LogWork::Reclaim { through } => {
@@ -111,7 +114,7 @@ impl<D: Disk> LogWriter<D> {
         frames: &Bytes,
         through: Lsn,
         on_full_disk: FullDiskAction,
-    ) -> Result<(), String> {
+    ) -> Result<(), DiskFailure> {
         let mut began = Instant::now();
         for op in self.layout.append(frames, through) {
             match &op {
@@ -137,7 +140,7 @@ impl<D: Disk> LogWriter<D> {
         Ok(())
     }
 
-    async fn perform(&mut self, ops: Vec<DiskOp>, on_full_disk: FullDiskAction) -> Result<(), String> {
+    async fn perform(&mut self, ops: Vec<DiskOp>, on_full_disk: FullDiskAction) -> Result<(), DiskFailure> {
         for op in ops {
             self.perform_one(&op, on_full_disk).await?;
         }
@@ -150,7 +153,7 @@ impl<D: Disk> LogWriter<D> {
     ///
     /// A flush is never repeated: after a failure its pages count as clean. A `Write` is repeated with its own flush,
     /// and makes them dirty again.
-    async fn perform_one(&mut self, op: &DiskOp, on_full_disk: FullDiskAction) -> Result<(), String> {
+    async fn perform_one(&mut self, op: &DiskOp, on_full_disk: FullDiskAction) -> Result<(), DiskFailure> {
         let may_wait = on_full_disk == FullDiskAction::Wait && !matches!(op, DiskOp::Sync { .. });
         loop {
             match self.disk.perform(op).await {
@@ -159,18 +162,12 @@ impl<D: Disk> LogWriter<D> {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 Err(error) if is_out_of_files(&error) => wait_for_files(op, &error).await,
-                result => return result.map_err(|error| cannot_write(op, &error)),
+                result => {
+                    return result.map_err(|error| DiskFailure::Write { operation: describe(op), error });
+                }
             }
         }
     }
-}
-
-fn cannot_write(op: &DiskOp, error: &io::Error) -> String {
-    format!("cannot write the log: {}: {error}", describe(op))
-}
-
-pub(crate) fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Whether the process or the system has reached its limit of open files. Operations open their files first, so that a

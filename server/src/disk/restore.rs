@@ -19,12 +19,12 @@ use holdfast_core::state::State;
 use holdfast_core::wal::{Identity, Layout, LayoutConfig, Resume};
 use holdfast_net::backup::{Checksum, ContentError, Snapshot};
 use holdfast_net::bolt::Source;
+use holdfast_net::go::system::error_text;
 use thiserror::Error;
 
 use crate::disk::data_dir::{DataDir, Refusal};
 use crate::disk::durable::FlushMethod;
 use crate::disk::{Disk, RealDisk};
-use crate::logs::io_text;
 
 /// Limit for the bytes that one step of a checkpoint writes.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
@@ -49,7 +49,7 @@ pub struct RestoreOptions {
 pub enum Failure {
     #[error("data-dir {0:?} not empty or could not be read")]
     NotEmpty(PathBuf),
-    #[error("{what} {}: {}", path.display(), io_text(error))]
+    #[error("{what} {}: {}", path.display(), error_text(error))]
     File { what: &'static str, path: PathBuf, error: io::Error },
     #[error("snapshot missing hash but --skip-hash-check=false")]
     NoHash,

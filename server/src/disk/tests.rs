@@ -24,7 +24,7 @@ use super::log_writer::{LogWork, LogWriter, create_spares};
 use super::scrubber::{FIRST_PAUSE, PASS_PAUSE};
 use super::test_disk::TestDisk;
 use super::watermark_writer::{DELAY, Watermarks};
-use crate::member::core_loop::Event;
+use crate::event::Event;
 use crate::metrics::{self, Metrics};
 
 const LAYOUT: LayoutConfig =
@@ -152,7 +152,7 @@ async fn writer_stops_after_a_failed_write() {
         let Some(Event::DiskFailed(why)) = log.event().await else {
             panic!("expected an error after {failing}")
         };
-        assert!(why.starts_with("cannot write the log: "), "{why}");
+        assert!(why.to_string().starts_with("cannot write the log: "), "{why}");
         assert!(log.event().await.is_none(), "the writer has stopped");
     }
 }
@@ -216,7 +216,10 @@ async fn writer_stops_if_the_disk_is_full_at_the_start() {
     log.disk.fail(Some(("Create", Errno::NOSPC)));
     log.append();
     let Some(Event::DiskFailed(why)) = log.event().await else { panic!("expected an error") };
-    assert!(why.starts_with("cannot write the log: create wal/0000000000000001.tmp of "), "{why}");
+    assert!(
+        why.to_string().starts_with("cannot write the log: create wal/0000000000000001.tmp of "),
+        "{why}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

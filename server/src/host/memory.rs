@@ -13,7 +13,7 @@ use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
 use rustix::io::Errno;
 use tokio::runtime::Runtime;
 
-use crate::config::ServerConfig;
+use crate::config::MemorySettings;
 
 /// Interval at which freed memory is returned.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -25,27 +25,34 @@ const PURGE_DELAY_MS: c_long = 24 * 3600 * 1000;
 /// Whether `start_releasing` has started its thread.
 static IS_RELEASING: AtomicBool = AtomicBool::new(false);
 
-/// Locks the memory of this process, each page from its first use on, so that it is not swapped out (`--memory-mlock`).
-/// Errors: the system does not allow it.
-pub fn lock() -> Result<(), String> {
-    super::system::lock_memory().map_err(|error| {
-        let hint = match Errno::from_io_error(&error) {
+/// The system does not allow the process to lock its memory.
+#[derive(Debug, thiserror::Error)]
+#[error("--memory-mlock: cannot lock memory: {0}{hint}", hint = self.hint())]
+pub struct LockError(std::io::Error);
+
+impl LockError {
+    fn hint(&self) -> &'static str {
+        match Errno::from_io_error(&self.0) {
             Some(Errno::NOMEM | Errno::PERM | Errno::AGAIN) => "; `ulimit -l` prints the limit",
             _ => "",
-        };
-        format!("--memory-mlock: cannot lock memory: {error}{hint}")
-    })
+        }
+    }
+}
+
+/// Locks the memory of this process, each page from its first use on, so that it is not swapped out (`--memory-mlock`).
+pub fn lock() -> Result<(), LockError> {
+    super::system::lock_memory().map_err(LockError)
 }
 
 /// Applies the memory limit of this process, which only Linux has, and warns if it lowers the quota.
-pub fn apply_limit(config: &mut ServerConfig) {
+pub fn apply_limit(memory: &mut MemorySettings) {
     let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    config.memory.set_system_limit(limit_bytes(&group, Path::new("/sys/fs/cgroup")));
-    let quota_bytes = config.memory.fit_quota(config.quota_backend_bytes);
-    if quota_bytes != config.quota_backend_bytes {
+    memory.set_system_limit(limit_bytes(&group, Path::new("/sys/fs/cgroup")));
+    let quota_bytes = memory.quota_bytes();
+    if quota_bytes != memory.quota_backend_bytes {
         tracing::warn!(
-            "memory-limit-bytes" = config.memory.limit_bytes(),
-            "quota-backend-bytes" = config.quota_backend_bytes.unwrap_or(0),
+            "memory-limit-bytes" = memory.limit_bytes(),
+            "quota-backend-bytes" = memory.quota_backend_bytes.unwrap_or(0),
             "quota-size-bytes" = quota_bytes,
             "lowered the quota to two thirds of the memory limit, because all data is kept in memory"
         );

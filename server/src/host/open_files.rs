@@ -21,6 +21,14 @@ pub struct ConnectionLimits {
     pub metrics: ConnectionLimit,
 }
 
+/// The limit of open files is too low to serve clients.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "file descriptor limit of etcd process is too low; please set higher: it is {0}, and {RESERVED} are reserved for \
+     files of the server"
+)]
+pub struct TooFewFiles(u64);
+
 /// Raises the soft limit of open files to the hard limit, as Go programs do. The default, often 1024, exists for
 /// programs that use `select`.
 pub fn raise_limit() {
@@ -33,16 +41,12 @@ pub fn raise_limit() {
 }
 
 /// Divides the limit of open files among the ports.
-/// Errors: the limit is too low to serve clients.
 /// Source: etcd 3.7.4 server/embed/etcd.go (configureClientListeners).
-pub fn connection_limits() -> Result<ConnectionLimits, String> {
+pub fn connection_limits() -> Result<ConnectionLimits, TooFewFiles> {
     // The system returns `None` if there is no limit.
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     match limit.checked_sub(RESERVED) {
-        None | Some(0) => Err(format!(
-            "file descriptor limit of etcd process is too low; please set higher: it is {limit}, and {RESERVED} \
-             are reserved for files of the server"
-        )),
+        None | Some(0) => Err(TooFewFiles(limit)),
         Some(available) => Ok(ConnectionLimits {
             clients: ConnectionLimit::new(usize::try_from(available).unwrap_or(usize::MAX)),
             metrics: ConnectionLimit::new(METRICS_CONNECTIONS_MAX),

@@ -12,3 +12,7 @@ mod portable;
 pub use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub use portable::*;
+
+pub fn is_disk_full(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
+}

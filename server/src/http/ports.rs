@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_net::go::system::error_text;
 use holdfast_net::listen::{Bound, Incoming, Options, PlainHttp, Response, Security, serve, whole_body};
 use holdfast_net::tls::Acceptor;
 use http::{HeaderName, HeaderValue, header};
@@ -29,9 +30,9 @@ use tower_service::Service;
 use crate::config::Url;
 use crate::config::url::Scheme;
 use crate::host::system;
+use crate::host::worker;
 use crate::http::peer_port::{PeerEndpoints, RequestSender};
 use crate::http::{Endpoints, HttpResponse, Surface};
-use crate::member::worker;
 
 /// Limit for connections that wait to be accepted. The system may enforce a lower one.
 const BACKLOG: i32 = 4096;
@@ -121,7 +122,7 @@ impl Port {
             Ok(Bound::Unix(listener))
         });
         let bound = bound.map_err(|error| {
-            let why = crate::logs::io_text(&error);
+            let why = error_text(&error);
             PortRefusal { network: "unix", address: url.host.clone(), operation: "bind", why }
         })?;
         let is_secure = url.scheme == Scheme::Unixs;

@@ -7,10 +7,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::go::duration::GoDuration;
 use holdfast_net::tls::Remote;
 use tracing::warn;
-
-use crate::config::duration::GoDuration;
 
 /// Limit for the bytes of a length in protobuf, which have seven bits each. It is sufficient for any message that a
 /// server accepts.

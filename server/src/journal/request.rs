@@ -9,7 +9,7 @@ use holdfast_core::status::{Code, Status};
 use holdfast_net::core_handle::Origin;
 use holdfast_net::proto::holdfast::v1::{Event, EventKind};
 
-use crate::member::users;
+use crate::users;
 
 /// Longer names of users and certificates are shortened, so that the size of an event is limited.
 const NAME_BYTES_MAX: usize = 256;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::SIZE_FILE as FILE;
-use crate::member::worker::{self, Worker};
+use crate::host::worker::{self, Worker};
 
 /// Minimum time between two writes while the size grows. After a defragmentation the size is written at once, because
 /// the previous one would be far too large.

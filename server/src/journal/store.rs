@@ -106,17 +106,14 @@ impl Store {
         unix_ms: i64,
         asked_ms: i64,
         now: Clocks,
-    ) -> sled::Result<Result<Moment, String>> {
+    ) -> sled::Result<Result<Moment, UnknownMoment>> {
         if asked_ms > 0 && asked_ms.abs_diff(now.unix_ms) > CLOCK_DIFFERENCE_MS_MAX {
-            let (own_time, client_time) = (text_of(now.unix_ms), text_of(asked_ms));
-            return Ok(Err(format!(
-                "the clock of this member shows {own_time}, that of the client {client_time}"
-            )));
+            return Ok(Err(UnknownMoment::ClocksDiffer { own_ms: now.unix_ms, client_ms: asked_ms }));
         }
         let found = self.past.at(unix_ms, now)?;
         Ok(match found {
             Ok(Noted { unix_ms, revision, .. }) => Ok(Moment { unix_ms, revision }),
-            Err(why) => Err(text_of_unknown(unix_ms, why)),
+            Err(why) => Err(UnknownMoment::NotRecorded { unix_ms, why }),
         })
     }
 
@@ -183,6 +180,15 @@ fn decode(key: &IVec, value: &IVec) -> Noted {
 }
 
 /// Why the revision at `unix_ms` is unknown, as a text for the client.
+/// Why the revision at a time is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum UnknownMoment {
+    #[error("the clock of this member shows {}, that of the client {}", text_of(*own_ms), text_of(*client_ms))]
+    ClocksDiffer { own_ms: i64, client_ms: i64 },
+    #[error("{}", text_of_unknown(*unix_ms, *why))]
+    NotRecorded { unix_ms: i64, why: Unknown },
+}
+
 fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
     let time = text_of(unix_ms);
     match why {
@@ -245,6 +251,7 @@ mod tests {
             .moment_at(unix_ms, 0, clocks(START + 365 * DAY_MS))
             .expect("the database is not damaged")
             .map(|moment| moment.revision)
+            .map_err(|why| why.to_string())
     }
 
     #[test]
@@ -263,11 +270,14 @@ mod tests {
             .moment_at(START + 1, START, clocks(START))
             .expect("the database is not damaged")
             .expect_err("the time is in the future");
-        assert!(future.contains("future"), "{future}");
+        assert!(future.to_string().contains("future"), "{future}");
         let error =
             store.moment_at(START, START - HOUR_MS, clocks(START)).expect("the database is not damaged");
         assert!(
-            error.expect_err("the clocks are different").contains("that of the client 2027-01-15T07:00:00")
+            error
+                .expect_err("the clocks are different")
+                .to_string()
+                .contains("that of the client 2027-01-15T07:00:00")
         );
     }
 

@@ -13,8 +13,9 @@ use tracing::warn;
 use super::clocks::MachineClocks;
 use super::store::Store;
 use super::{DIR, JournalEntry, JournalWriter};
-use crate::disk::log_writer::is_disk_full;
-use crate::member::{core_loop, worker};
+use crate::event;
+use crate::host::system::is_disk_full;
+use crate::host::worker;
 
 /// The capacity of each queue. If it is full, entries are lost and queries wait.
 const QUEUE_MAX: usize = 1024;
@@ -113,11 +114,11 @@ fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
         Work::Entry(JournalEntry::Recall { ages_ns, events }) => {
             let moments = store.recall(&ages_ns, now)?;
             // If the core loop has ended, the result is not needed.
-            events.send(core_loop::Event::Recalled(moments)).ok();
+            events.send(event::Event::Recalled(moments)).ok();
         }
         Work::Request(JournalRequest::MomentAt { unix_ms, asked_ms, reply }) => {
             // The caller may have cancelled the request. The same applies to `Events`.
-            reply.send(store.moment_at(unix_ms, asked_ms, now)?).ok();
+            reply.send(store.moment_at(unix_ms, asked_ms, now)?.map_err(|why| why.to_string())).ok();
         }
         Work::Request(JournalRequest::Events { since_unix_ms, reply }) => {
             reply.send(store.events.since(since_unix_ms)?).ok();
@@ -171,7 +172,7 @@ mod tests {
         let (event_sender, mut events) = mpsc::unbounded_channel();
         writer.recall(vec![0], event_sender);
         let event = events.recv().await.expect("the journal responds");
-        assert!(matches!(event, core_loop::Event::Recalled(past) if past[0].revision == revision));
+        assert!(matches!(event, event::Event::Recalled(past) if past[0].revision == revision));
         drop(writer);
         // The database is closed when queries have no response any more.
         while revision_now(&journal).await.is_some() {}

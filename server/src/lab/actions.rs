@@ -11,10 +11,10 @@ use holdfast_net::core_handle::CoreHandle;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT};
+use super::error::{ActionError, OpenError};
 use super::member::{LabMember, Surroundings};
 use super::saved::Saved;
 use super::words::{self, Action};
-use crate::config::suggest::{did_you_mean, nearest};
 
 /// How long a change of time waits for a response that may never come, because the member has no quorum.
 const TURN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -26,13 +26,11 @@ impl Lab {
     /// Does what `holdfast lab do` does, for instance `run("advance 1h")`. Returns what has happened.
     /// Errors: why it is impossible, or what was probably meant.
     pub async fn run(&self, text: &str) -> Result<String, String> {
-        self.act(words::parse(text)?).await
+        self.act(text).await.map_err(|error| error.to_string())
     }
 
-    /// Does what was requested. Returns what has happened.
-    /// Errors: why it is impossible.
-    pub async fn act(&self, action: Action) -> Result<String, String> {
-        let done = match action {
+    pub(super) async fn act(&self, text: &str) -> Result<String, ActionError> {
+        let done = match words::parse(text)? {
             Action::Step(step) => {
                 let (mut members, action) = self.wait_until_due(&step).await?;
                 self.perform(&mut members, step.name.as_deref(), action).await?
@@ -56,12 +54,13 @@ impl Lab {
     }
 
     /// Stops the scenario and all members. Errors: the scenario has not passed.
-    async fn end(&self) -> Result<String, String> {
-        let passed = self.stop_scenario().await;
+    async fn end(&self) -> Result<String, ActionError> {
+        let passed = self.scenario.stop().await;
         let mut members = self.members.lock().await;
         join_all(members.iter_mut().map(|member| member.kill(&self.surroundings))).await;
         self.has_ended.send_replace(true);
-        passed.map(|()| "the cluster has ended".to_owned())
+        passed?;
+        Ok("the cluster has ended".to_owned())
     }
 
     /// Ends all faults, except that killed members stay down.
@@ -82,7 +81,11 @@ impl Lab {
     }
 
     /// Starts a member that is not running.
-    pub(super) async fn restart(&self, members: &mut [LabMember], index: usize) -> Result<String, String> {
+    pub(super) async fn restart(
+        &self,
+        members: &mut [LabMember],
+        index: usize,
+    ) -> Result<String, ActionError> {
         // If the member has ended by itself, this closes its port.
         members[index].kill(&self.surroundings).await;
         members[index].start(&self.surroundings).await?;
@@ -92,7 +95,7 @@ impl Lab {
         let is_ready = timeout(limit, member.wait_ready()).await;
         let serves = match is_ready {
             Ok(true) => "",
-            Ok(false) => return Err(format!("{} has ended; the log has the reason", member.name())),
+            Ok(false) => return Err(OpenError::Ended(member.name().to_owned()).into()),
             Err(_) => ", and will serve clients when there is a leader",
         };
         Ok(format!("{} was restarted{serves}", member.name()))
@@ -114,7 +117,7 @@ impl Lab {
     }
 
     /// Transfers leadership to the member `word`, or else to any other one.
-    async fn move_leader(&self, members: &[LabMember], word: Option<String>) -> Result<String, String> {
+    async fn move_leader(&self, members: &[LabMember], word: Option<String>) -> Result<String, ActionError> {
         let leader = self.leader(members).await?;
         let target = match word {
             Some(word) => self.find(members, &word).await?,
@@ -125,7 +128,7 @@ impl Lab {
     }
 
     /// Removes all old revisions.
-    pub(super) async fn compact(&self, member: &LabMember) -> Result<String, String> {
+    pub(super) async fn compact(&self, member: &LabMember) -> Result<String, ActionError> {
         let Response::Status(status) = call(member, Request::Status).await? else {
             unreachable!("of a status")
         };
@@ -134,31 +137,26 @@ impl Lab {
         Ok(format!("the revisions before {revision} were removed"))
     }
 
-    async fn revoke(&self, members: &[LabMember], id: LeaseId) -> Result<String, String> {
+    async fn revoke(&self, members: &[LabMember], id: LeaseId) -> Result<String, ActionError> {
         let leader = &members[self.leader(members).await?];
         call(leader, Request::LeaseRevoke { id }).await?;
         Ok(format!("lease {:x} was revoked", id.0))
     }
 
-    async fn save(&self, members: &[LabMember], name: String) -> Result<String, String> {
-        let leader = members[self.leader(members).await?].core_handle().ok_or("the leader has ended")?;
+    async fn save(&self, members: &[LabMember], name: String) -> Result<String, ActionError> {
+        let leader = members[self.leader(members).await?].core_handle().ok_or(ActionError::LeaderEnded)?;
         let saved = Saved::read(leader).await?;
         let done = format!("saved as {name}: {}", saved.describe());
         self.saved.lock().await.insert(name, saved);
         Ok(done)
     }
 
-    async fn load(&self, members: &[LabMember], name: &str) -> Result<String, String> {
+    async fn load(&self, members: &[LabMember], name: &str) -> Result<String, ActionError> {
         let all = self.saved.lock().await;
-        let saved = all.get(name).ok_or_else(|| {
-            let names = || all.keys().map(String::as_str);
-            let meant = did_you_mean(nearest(name, names()));
-            format!(
-                "nothing was saved as {name:?}{meant}; there are {}",
-                names().collect::<Vec<_>>().join(", ")
-            )
-        })?;
-        let leader = members[self.leader(members).await?].core_handle().ok_or("the leader has ended")?;
+        let not_saved =
+            || ActionError::NotSaved { name: name.to_owned(), names: all.keys().cloned().collect() };
+        let saved = all.get(name).ok_or_else(not_saved)?;
+        let leader = members[self.leader(members).await?].core_handle().ok_or(ActionError::LeaderEnded)?;
         self.surroundings.requests.hold().await;
         let loaded = saved.load(leader, self.txn_ops_max).await;
         self.surroundings.requests.release();
@@ -246,8 +244,8 @@ impl Lab {
     }
 }
 
-/// Sends a request to a member as root. Errors: the text that clients receive.
-async fn call(member: &LabMember, request: Request) -> Result<Response, String> {
-    let core_handle: &CoreHandle = member.core_handle().ok_or("the member is not running")?;
-    core_handle.call_as_root(request).await.map_err(|status| status.to_string())
+/// Sends a request to a member as root.
+async fn call(member: &LabMember, request: Request) -> Result<Response, ActionError> {
+    let core_handle: &CoreHandle = member.core_handle().ok_or(ActionError::TargetNotRunning)?;
+    Ok(core_handle.call_as_root(request).await?)
 }

@@ -19,7 +19,6 @@ use crate::config::ServerConfig;
 use crate::http::grpc_count::CountCalls;
 use crate::http::ports::{Port, plain_http};
 use crate::http::{Endpoints, Surface, Versions};
-use crate::member::run::request_timeout;
 use crate::metrics::Metrics;
 
 /// What a port does besides serving.
@@ -87,9 +86,13 @@ fn run(
     ready: oneshot::Sender<()>,
 ) -> io::Result<()> {
     let plain = plain(&served);
-    let counts = CountCalls::new(&served.metrics.grpc, served.config.warning_unary_request_duration);
-    let access = Access { origins: served.config.cors.clone(), hosts: served.config.host_whitelist.clone() };
-    let gateway = Gateway::new((), access, served.config.enable_grpc_gateway, &served.core_handle);
+    let counts =
+        CountCalls::new(&served.metrics.grpc, served.config.monitoring.warning_unary_request_duration);
+    let access = Access {
+        origins: served.config.clients.cors.clone(),
+        hosts: served.config.clients.host_whitelist.clone(),
+    };
+    let gateway = Gateway::new((), access, served.config.clients.enable_grpc_gateway, &served.core_handle);
     // Snapshots are written to files without a name, which disappear with the process.
     let (snapshots, journal) = (Snapshots::new(std::env::temp_dir()), Journal::default());
     let mut ready = Some(ready);
@@ -114,7 +117,7 @@ fn run(
                 requests: Arc::clone(&served.requests),
                 port: own_commands.clone(),
             };
-            let options = Options { streams_max: served.config.max_concurrent_streams, ..Options::default() };
+            let options = Options { streams_max: served.config.clients.max_concurrent_streams, ..Options::default() };
             let listener = bound.try_clone()?.open()?;
             if let Some(ready) = ready.take() {
                 // The receiver is gone if no caller waits.
@@ -148,8 +151,12 @@ async fn next(commands: &mut mpsc::UnboundedReceiver<PortCommand>) -> PortComman
 /// The HTTP endpoints of a server, of which `/version` also says that this is a lab.
 fn plain(served: &Served) -> PlainHttp {
     let Served { config, core_handle, metrics, .. } = served;
-    let endpoints =
-        Endpoints::new(core_handle.clone(), metrics.clone(), Versions::of_cluster(), request_timeout(config));
+    let endpoints = Endpoints::new(
+        core_handle.clone(),
+        metrics.clone(),
+        Versions::of_cluster(),
+        config.raft.request_timeout(),
+    );
     let versions = endpoints.clone();
     let others = plain_http(endpoints, Surface::Client);
     Arc::new(move |request| {

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::LabTime;
+use super::error::{ActionError, OpenError};
 use super::history::History;
 use super::links::Links;
 use super::member::{LabMember, Surroundings};
@@ -59,7 +60,11 @@ impl Lab {
     /// `data_dir`: the directory of all members; `None`: their data is in memory.
     /// Errors: one line.
     pub async fn start(configs: Vec<ServerConfig>, data_dir: Option<&Path>) -> Result<Lab, String> {
-        let links = Links::open(configs.len()).map_err(|error| format!("cannot open a port: {error}"))?;
+        Lab::open(configs, data_dir).await.map_err(|error| error.to_string())
+    }
+
+    pub(super) async fn open(configs: Vec<ServerConfig>, data_dir: Option<&Path>) -> Result<Lab, OpenError> {
+        let links = Links::open(configs.len()).map_err(OpenError::Listen)?;
         let requests = Arc::new(Requests::default());
         let peer_urls = (0..configs.len()).map(peer_url).collect();
         let surroundings =
@@ -67,16 +72,17 @@ impl Lab {
         if let Some(directory) = data_dir {
             check_directory(directory, configs.len())?;
         }
-        let (auto_compaction, tick) = (configs[0].auto_compaction, configs[0].heartbeat_interval);
-        let election_timeout = configs[0].election_timeout;
-        let txn_ops_max = usize::try_from(configs[0].max_txn_ops).unwrap_or(usize::MAX);
+        let auto_compaction = configs[0].store.auto_compaction;
+        let tick = configs[0].raft.heartbeat_interval;
+        let election_timeout = configs[0].raft.election_timeout;
+        let txn_ops_max = usize::try_from(configs[0].clients.max_txn_ops).unwrap_or(usize::MAX);
         let mut members = Vec::new();
         for (index, config) in configs.into_iter().enumerate() {
-            let directory = data_dir.map(|directory| directory.join(&config.name));
+            let directory = data_dir.map(|directory| directory.join(&config.cluster.name));
             members.push(LabMember::new(index, config, directory.as_deref())?);
         }
         let started = join_all(members.iter_mut().map(|member| member.start(&surroundings))).await;
-        started.into_iter().collect::<Result<(), String>>()?;
+        started.into_iter().collect::<Result<(), OpenError>>()?;
         let metrics: Vec<Metrics> = members.iter().filter_map(LabMember::metrics).cloned().collect();
         let ready = async {
             let ready = pin!(join_all(members.iter_mut().map(LabMember::wait_ready)));
@@ -92,8 +98,8 @@ impl Lab {
         };
         match timeout(PROGRESS_TIMEOUT, ready).await {
             Ok(ready) if ready.iter().all(|is_ready| *is_ready) => {}
-            Ok(_) => return Err("a member has ended; the log has the reason".to_owned()),
-            Err(_) => return Err(format!("the cluster has no leader after {PROGRESS_TIMEOUT:?}")),
+            Ok(_) => return Err(OpenError::Ended("a member".to_owned())),
+            Err(_) => return Err(OpenError::NoLeader),
         }
         let endpoints = members.iter().map(LabMember::endpoint).collect();
         let (surroundings, members) = (Arc::new(surroundings), Mutex::new(members));
@@ -145,43 +151,38 @@ impl Lab {
     }
 
     /// The index of the leader. An election may be in progress, so this waits for a while.
-    pub(super) async fn leader(&self, members: &[LabMember]) -> Result<usize, String> {
+    pub(super) async fn leader(&self, members: &[LabMember]) -> Result<usize, ActionError> {
         let deadline = Instant::now() + self.leader_timeout(members);
         loop {
             if let Some(leader) = self.current_leader(members) {
                 return Ok(leader);
             }
             if Instant::now() >= deadline {
-                return Err("there is no leader; `heal` and `restart` bring back the quorum".to_owned());
+                return Err(ActionError::NoLeader);
             }
             sleep(Duration::from_millis(5)).await;
         }
     }
 
     /// The index of a running member.
-    pub(super) async fn find(&self, members: &[LabMember], word: &str) -> Result<usize, String> {
+    pub(super) async fn find(&self, members: &[LabMember], word: &str) -> Result<usize, ActionError> {
         let member = self.find_any(members, word).await?;
-        match members[member].is_running() {
-            true => Ok(member),
-            false => Err(format!("{word} is not running; `restart {word}` starts it")),
-        }
+        if members[member].is_running() { Ok(member) } else { Err(ActionError::NotRunning(word.to_owned())) }
     }
 
     /// The index of the member with the name `word`, the leader, or the first running follower.
-    pub(super) async fn find_any(&self, members: &[LabMember], word: &str) -> Result<usize, String> {
+    pub(super) async fn find_any(&self, members: &[LabMember], word: &str) -> Result<usize, ActionError> {
         match word {
             "leader" => self.leader(members).await,
             "follower" => {
                 let leader = self.leader(members).await?;
                 let is_follower = |member: &&LabMember| member.index != leader && member.is_running();
                 let follower = members.iter().find(is_follower).map(|member| member.index);
-                follower.ok_or_else(|| "there is no follower".to_owned())
+                follower.ok_or(ActionError::NoFollower)
             }
             name => members.iter().position(|member| member.name() == name).ok_or_else(|| {
-                let names = || members.iter().map(LabMember::name).chain(["leader", "follower"]);
                 let meant = did_you_mean(nearest(name, ["leader", "follower"].into_iter()));
-                let known = names().collect::<Vec<_>>().join(", ");
-                format!("there is no member {name:?}{meant}; there are {known}")
+                unknown_member(format!("there is no member {name:?}{meant}"), members)
             }),
         }
     }
@@ -255,6 +256,11 @@ impl Lab {
     }
 }
 
+/// The error for a word that names no member.
+pub(super) fn unknown_member(why: String, members: &[LabMember]) -> ActionError {
+    ActionError::UnknownMember { why, names: members.iter().map(|member| member.name().to_owned()).collect() }
+}
+
 /// Lets ticks run at their usual rate once there is a leader. With faster ticks, a busy machine would soon lose it again.
 async fn end_first_election(members: &[Metrics], time: &LabTime, election_timeout: Duration) {
     let elected = async {
@@ -268,13 +274,11 @@ async fn end_first_election(members: &[Metrics], time: &LabTime, election_timeou
 }
 
 /// Refuses a directory with another number of members, which would wait for the others for ever.
-fn check_directory(directory: &Path, member_count: usize) -> Result<(), String> {
+fn check_directory(directory: &Path, member_count: usize) -> Result<(), OpenError> {
     let is_member = |number: &usize| fs::exists(directory.join(format!("n{number}"))).unwrap_or(false);
     match (1..=MEMBERS_MAX).filter(is_member).count() {
         0 => Ok(()),
         found if found == member_count => Ok(()),
-        found => {
-            Err(format!("{} has the data of {found} members; use --members {found}", directory.display()))
-        }
+        found => Err(OpenError::OtherCluster { directory: directory.to_owned(), found }),
     }
 }

@@ -11,7 +11,7 @@ use holdfast_scenarios::{READY_SCENARIOS, ReadyScenario};
 
 use super::cluster::Lab;
 use super::settings::LabSettings;
-use super::{NOTICE, control, test_run, words};
+use super::{NOTICE, control, control_client, test_run, words};
 use crate::host::huge_pages;
 use crate::logs;
 
@@ -28,13 +28,13 @@ static LAB: Spec = Spec::holder(
     &[&START, &NEW, &DO, &SAVE, &LOAD, &RUN, &SCENARIOS],
 );
 
-const MEMBERS: Flag = Flag::uint("members", "3", "number of members: 1, 3 or 5");
+pub const MEMBERS: Flag<u64> = Flag::uint("members", "3", "number of members: 1, 3 or 5");
 
-const DATA_DIR: Flag =
+const DATA_DIR: Flag<String> =
     Flag::text("data-dir", "", "directory for the data, which is otherwise kept in memory");
-const CLIENT_PORT: Flag =
+const CLIENT_PORT: Flag<u64> =
     Flag::uint("client-port", "0", "first of the members' consecutive client ports; 0 selects free ports");
-const REPEAT: Flag =
+pub const REPEAT: Flag<bool> =
     Flag::bool("repeat", "run the command again until the scenario ends or the command fails");
 
 static START: Spec = Spec::leaf(
@@ -42,14 +42,14 @@ static START: Spec = Spec::leaf(
     "Starts a cluster, prints its environment variables, and runs until Ctrl-C",
     |parsed| Box::pin(start(parsed)),
 )
-.flags(&[MEMBERS, DATA_DIR, CLIENT_PORT]);
+.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec]);
 
 static NEW: Spec = Spec::leaf(
     "new [flags]",
     "Starts another cluster in the process of a running lab; `lab do end` stops it",
     |parsed| Box::pin(start_another(parsed)),
 )
-.flags(&[MEMBERS]);
+.flags(&[MEMBERS.spec]);
 
 static DO: Spec = Spec::leaf(
     "do [ACTION]",
@@ -85,7 +85,7 @@ SCENARIO is a file that ends in .toml, or a name from `holdfast lab scenarios`. 
 The exit code is that of the command. If the command succeeds, but a step of the scenario has failed or was not
 reached, the exit code is 125.",
 )
-.flags(&[MEMBERS, DATA_DIR, CLIENT_PORT, REPEAT]);
+.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, REPEAT.spec]);
 
 /// Starts a lab with the flags of a command, and its control port. `flags`: those of the members.
 pub async fn open(
@@ -93,9 +93,9 @@ pub async fn open(
     member_count: usize,
     flags: Vec<String>,
 ) -> Result<(Arc<Lab>, String), Exit> {
-    let client_port = u16::try_from(parsed.uint("client-port"));
+    let client_port = u16::try_from(parsed.get(CLIENT_PORT));
     let client_port = client_port.map_err(|_| Exit::error("--client-port: the highest port is 65535"))?;
-    let data_dir = parsed.os_text("data-dir");
+    let data_dir = parsed.os_text(DATA_DIR);
     let data_dir = (!data_dir.is_empty()).then(|| data_dir.into());
     let settings = LabSettings { member_count, data_dir, client_port, flags };
     logs::init(&settings.configs().map_err(Exit::error)?.0[0].logs).map_err(Exit::error)?;
@@ -104,7 +104,7 @@ pub async fn open(
 }
 
 pub fn member_count(parsed: &ParsedArgs) -> usize {
-    usize::try_from(parsed.uint("members")).unwrap_or(usize::MAX)
+    usize::try_from(parsed.get(MEMBERS)).unwrap_or(usize::MAX)
 }
 
 /// Prints the variables of a cluster for the shell.
@@ -134,7 +134,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
 }
 
 async fn start_another(parsed: &ParsedArgs) -> CommandResult {
-    let another = control::request_new(&control_url()?, member_count(parsed));
+    let another = control_client::request_new(&control_url()?, member_count(parsed)).await;
     let (endpoints, control_url) = another.map_err(Exit::error)?;
     print_variables(&endpoints, &control_url)
 }
@@ -151,7 +151,7 @@ async fn act(parsed: &ParsedArgs) -> CommandResult {
 async fn request(action: String) -> CommandResult {
     // The lab parses the action too. This reports a mistake even if no lab is running.
     words::parse(&action).map_err(Exit::error)?;
-    print_line(&control::act(&control_url()?, &action).map_err(Exit::error)?)
+    print_line(&control_client::act(&control_url()?, &action).await.map_err(Exit::error)?)
 }
 
 fn control_url() -> Result<String, Exit> {

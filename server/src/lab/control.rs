@@ -4,8 +4,8 @@
 //! `{"done": "..."}`, or status 400 with `{"error": "..."}`. `POST /new` starts another cluster, with its own control port.
 
 use std::convert::Infallible;
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io;
+use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -18,22 +18,21 @@ use serde_json::{Value, json};
 use tower_service::Service;
 
 use super::cluster::Lab;
+use super::error::{ActionError, OpenError};
 use super::settings::LabSettings;
-use crate::config::Url;
 
 /// Limit of the length of a request's body.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// Starts a cluster with a control port on the loopback interface. Returns the URL of the port.
-/// Errors: one line.
-pub async fn start(settings: LabSettings) -> Result<(Arc<Lab>, String), String> {
+pub async fn start(settings: LabSettings) -> Result<(Arc<Lab>, String), OpenError> {
     let (configs, reservations) = settings.configs()?;
-    let mut lab = Lab::start(configs, settings.data_dir.as_deref()).await?;
+    let mut lab = Lab::open(configs, settings.data_dir.as_deref()).await?;
     lab.reservations = reservations;
     let lab = Arc::new(lab);
     let watching = Arc::clone(&lab);
     tokio::spawn(async move { watching.watch_leader().await });
-    let url = open(Arc::clone(&lab), settings).map_err(|error| format!("cannot open a port: {error}"))?;
+    let url = open(Arc::clone(&lab), settings).map_err(OpenError::Listen)?;
     Ok((lab, url))
 }
 
@@ -47,50 +46,6 @@ fn open(lab: Arc<Lab>, settings: LabSettings) -> io::Result<String> {
     let (listener, control) = (Bound::Tcp(listener).open()?, Control { lab, settings });
     tokio::spawn(serve(listener, Security::Plain, control, Options::default(), ended));
     Ok(url)
-}
-
-/// Sends the words of an action to a control port. Returns what has happened.
-/// Errors: the response of the lab, or why there is none.
-pub fn act(url: &str, words: &str) -> Result<String, String> {
-    let fields = post(url, "/do", &json!({ "do": words }))?;
-    fields["done"].as_str().map(str::to_owned).ok_or_else(|| not_a_lab(url))
-}
-
-/// Requests another cluster from the process with this control port. Returns its client URLs, separated by commas, and
-/// the URL of its own control port.
-pub fn request_new(url: &str, member_count: usize) -> Result<(String, String), String> {
-    let fields = post(url, "/new", &json!({ "members": member_count }))?;
-    let text = |name: &str| fields[name].as_str().map(str::to_owned).ok_or_else(|| not_a_lab(url));
-    Ok((text("endpoints")?, text("lab")?))
-}
-
-fn not_a_lab(url: &str) -> String {
-    format!("the program at {url} is not a lab of holdfast")
-}
-
-fn post(url: &str, path: &str, body: &Value) -> Result<Value, String> {
-    let unreachable = |error: io::Error| {
-        let error = crate::logs::io_text(&error);
-        format!(
-            "no lab responds at {url}: {error}; `holdfast lab start` prints the current value of HOLDFAST_LAB"
-        )
-    };
-    let parsed = Url::parse(url).map_err(|error| format!("{url:?} is not the URL of a lab: {error}"))?;
-    let mut stream = TcpStream::connect((parsed.host.as_str(), parsed.port)).map_err(unreachable)?;
-    let (host, body) = (format!("{}:{}", parsed.host, parsed.port), body.to_string());
-    let length = body.len();
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
-    );
-    let mut response = String::new();
-    stream.write_all(request.as_bytes()).map_err(unreachable)?;
-    stream.read_to_string(&mut response).map_err(unreachable)?;
-    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-    let fields: Value = serde_json::from_str(body).map_err(|_| not_a_lab(url))?;
-    match &fields["error"] {
-        Value::String(error) => Err(error.clone()),
-        _ => Ok(fields),
-    }
 }
 
 #[derive(Clone)]
@@ -117,13 +72,14 @@ impl Control {
                     Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
                 };
                 // If a client closes its connection, the action is completed all the same.
-                let acting = match is_new {
-                    true => tokio::spawn(self.start_another(body)),
-                    false => tokio::spawn(self.act(body)),
+                let acting = if is_new {
+                    tokio::spawn(self.start_another(body))
+                } else {
+                    tokio::spawn(self.act(body))
                 };
                 match acting.await {
                     Ok(Ok(done)) => (StatusCode::OK, done),
-                    Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, error),
+                    Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, error.to_string()),
                     Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
                 }
             }
@@ -134,18 +90,18 @@ impl Control {
         }
     }
 
-    async fn act(self, body: Bytes) -> Result<Value, String> {
-        let done = self.lab.run(&words_in(&body)).await?;
+    async fn act(self, body: Bytes) -> Result<Value, ActionError> {
+        let done = self.lab.act(&words_in(&body)).await?;
         Ok(json!({ "done": done }))
     }
 
     /// Starts a cluster in memory, with the flags of this one. The field `members` can change the number of members.
-    async fn start_another(self, body: Bytes) -> Result<Value, String> {
+    async fn start_another(self, body: Bytes) -> Result<Value, ActionError> {
         let fields: Value = serde_json::from_slice(&body).unwrap_or_default();
         let member_count = match &fields["members"] {
             Value::Null => self.settings.member_count,
             members => (members.as_u64().and_then(|count| usize::try_from(count).ok()))
-                .ok_or_else(|| format!("`members` must be a number, not {members}"))?,
+                .ok_or_else(|| OpenError::MembersField(members.clone()))?,
         };
         let settings = LabSettings { member_count, data_dir: None, client_port: 0, ..self.settings };
         let (lab, url) = start(settings).await?;

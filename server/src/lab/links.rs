@@ -7,19 +7,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::member::worker;
-
-/// Limit for the bytes that are read from a connection at once.
-const CHUNK_BYTES: usize = 64 << 10;
+use crate::host::worker;
+use crate::relay::{Flow, relay};
 
 /// How long a connection waits for the member that opens it to have started. Before that, a new member only asks the
 /// others whether it was started earlier, and in a new cluster none of them can respond.
@@ -38,10 +33,8 @@ type Target = watch::Receiver<Option<SocketAddr>>;
 pub struct Links {
     /// By the index of the member that connects, then that of its target.
     proxies: Vec<Vec<SocketAddr>>,
-    /// By the index of the member that sends, then that of the one that receives.
-    are_open: Vec<Vec<watch::Sender<bool>>>,
     targets: Vec<watch::Sender<Option<SocketAddr>>>,
-    faults: Mutex<LinkFaults>,
+    faults: watch::Sender<LinkFaults>,
     /// The proxies end when this is dropped.
     _running: oneshot::Sender<()>,
 }
@@ -53,13 +46,21 @@ struct LinkFaults {
     is_paused: Vec<bool>,
 }
 
+impl LinkFaults {
+    fn flow(&self, from: usize, to: usize) -> Flow {
+        let is_held = self.cut.contains(&(from, to)) || self.is_paused[from] || self.is_paused[to];
+        if is_held { Flow::Held } else { Flow::Open }
+    }
+}
+
 impl Links {
     /// Opens the proxies.
     pub fn open(member_count: usize) -> io::Result<Links> {
         let targets: Vec<_> = (0..member_count).map(|_| watch::Sender::new(None)).collect();
-        let states = || (0..member_count).map(|_| watch::Sender::new(true)).collect();
-        let are_open: Vec<Vec<watch::Sender<bool>>> = (0..member_count).map(|_| states()).collect();
-        let (mut proxies, mut served) = (Vec::new(), Vec::new());
+        let faults =
+            watch::Sender::new(LinkFaults { cut: BTreeSet::new(), is_paused: vec![false; member_count] });
+        let mut proxies = Vec::new();
+        let mut served = Vec::new();
         for (from, source) in targets.iter().enumerate() {
             let mut addresses = Vec::new();
             for (to, target) in targets.iter().enumerate() {
@@ -69,8 +70,9 @@ impl Links {
                 let proxy = Proxy {
                     source: source.subscribe(),
                     target: target.subscribe(),
-                    is_open: are_open[from][to].subscribe(),
-                    is_open_back: are_open[to][from].subscribe(),
+                    from,
+                    to,
+                    faults: faults.subscribe(),
                 };
                 served.push((listener, proxy));
             }
@@ -84,8 +86,7 @@ impl Links {
             // Nothing is sent: the sender is dropped.
             ended.await.ok();
         })?;
-        let faults = LinkFaults { cut: BTreeSet::new(), is_paused: vec![false; member_count] };
-        Ok(Links { proxies, are_open, targets, faults: Mutex::new(faults), _running: running })
+        Ok(Links { proxies, targets, faults, _running: running })
     }
 
     /// The proxies through which a member reaches all others, by the index of the target.
@@ -100,56 +101,46 @@ impl Links {
 
     /// Cuts the links from one member to another.
     pub fn cut(&self, links: impl IntoIterator<Item = (usize, usize)>) {
-        self.change(|faults| faults.cut.extend(links));
+        self.faults.send_modify(|faults| faults.cut.extend(links));
     }
 
     /// Repairs these links.
     pub fn repair(&self, links: &[(usize, usize)]) {
-        self.change(|faults| faults.cut.retain(|link| !links.contains(link)));
+        self.faults.send_modify(|faults| faults.cut.retain(|link| !links.contains(link)));
     }
 
     pub fn heal(&self) {
-        self.change(|faults| faults.cut.clear());
+        self.faults.send_modify(|faults| faults.cut.clear());
     }
 
     /// Whether the links between a member and all others are cut.
     pub fn is_isolated(&self, member: usize) -> bool {
-        let faults = self.faults.lock().expect("no thread panics while it holds the lock");
+        let faults = self.faults.borrow();
         let mut others = (0..self.targets.len()).filter(|other| *other != member).peekable();
         others.peek().is_some() && others.all(|other| faults.cut.contains(&(member, other)))
     }
 
     /// Whether the links between two members are whole in both directions.
     pub fn connects(&self, one: usize, other: usize) -> bool {
-        *self.are_open[one][other].borrow() && *self.are_open[other][one].borrow()
+        let faults = self.faults.borrow();
+        faults.flow(one, other) == Flow::Open && faults.flow(other, one) == Flow::Open
     }
 
     /// Holds back everything that a paused member would send or receive.
     pub fn set_paused(&self, member: usize, is_paused: bool) {
-        self.change(|faults| faults.is_paused[member] = is_paused);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut LinkFaults)) {
-        let mut faults = self.faults.lock().expect("no thread panics while it holds the lock");
-        change(&mut faults);
-        for (from, links) in self.are_open.iter().enumerate() {
-            for (to, is_open) in links.iter().enumerate() {
-                is_open.send_replace(
-                    !faults.cut.contains(&(from, to)) && !faults.is_paused[from] && !faults.is_paused[to],
-                );
-            }
-        }
+        self.faults.send_modify(|faults| faults.is_paused[member] = is_paused);
     }
 }
 
 /// The proxy of one member for its connections to another.
 #[derive(Clone)]
 struct Proxy {
+    /// The indexes of the two members.
+    from: usize,
+    to: usize,
     source: Target,
     target: Target,
-    /// Whether data reaches the target, and whether data comes back.
-    is_open: watch::Receiver<bool>,
-    is_open_back: watch::Receiver<bool>,
+    faults: watch::Receiver<LinkFaults>,
 }
 
 async fn serve(listener: std::net::TcpListener, proxy: Proxy) {
@@ -168,21 +159,24 @@ async fn serve(listener: std::net::TcpListener, proxy: Proxy) {
 
 impl Proxy {
     /// Forwards a connection until one side closes it or the target ends.
-    async fn forward(mut self, from: TcpStream) -> io::Result<()> {
+    async fn forward(mut self, dialed: TcpStream) -> io::Result<()> {
         if address_within(SOURCE_TIMEOUT, self.source).await.is_none() {
             return Ok(());
         }
         let Some(address) = address_within(TARGET_TIMEOUT, self.target.clone()).await else { return Ok(()) };
-        let to = TcpStream::connect(address).await?;
-        from.set_nodelay(true)?;
-        to.set_nodelay(true)?;
-        let ((from_reads, from_writes), (to_reads, to_writes)) = (from.into_split(), to.into_split());
-        let requests = pass(from_reads, to_writes, self.is_open);
-        let responses = pass(to_reads, from_writes, self.is_open_back);
+        let reached = TcpStream::connect(address).await?;
+        let Proxy { from, to, .. } = self;
+        let relayed = relay(
+            dialed,
+            reached,
+            self.faults,
+            |faults| faults.flow(from, to),
+            |faults| faults.flow(to, from),
+        );
         tokio::select! {
             biased;
             _ = self.target.wait_for(|current| *current != Some(address)) => Ok(()),
-            ended = async { tokio::try_join!(requests, responses) } => ended.map(|_| ()),
+            ended = relayed => ended,
         }
     }
 }
@@ -191,20 +185,4 @@ impl Proxy {
 async fn address_within(time_limit: Duration, mut member: Target) -> Option<SocketAddr> {
     let started = timeout(time_limit, member.wait_for(Option::is_some)).await;
     *started.ok()?.ok()?
-}
-
-async fn pass(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    mut is_open: watch::Receiver<bool>,
-) -> io::Result<()> {
-    let mut chunk = vec![0; CHUNK_BYTES];
-    loop {
-        let length = from.read(&mut chunk).await?;
-        is_open.wait_for(|is_open| *is_open).await.map_err(io::Error::other)?;
-        if length == 0 {
-            return to.shutdown().await;
-        }
-        to.write_all(&chunk[..length]).await?;
-    }
 }

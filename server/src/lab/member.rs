@@ -14,16 +14,17 @@ use holdfast_net::peer::PeerTransport;
 use super::client_port::{ClientPort, PortCommand, Served};
 use super::clock::{LabClock, LabTime, Pause};
 use super::disk::{DiskFaults, LabDisk, MemoryFiles, Storage};
+use super::error::OpenError;
 use super::links::Links;
 use super::requests::Requests;
 use crate::config::{ServerConfig, Url};
 use crate::disk::RealDisk;
 use crate::disk::data_dir::DataDir;
 use crate::disk::durable::FlushMethod;
+use crate::event::Event;
+use crate::host::Progress;
 use crate::http::ports::Port;
 use crate::journal::JournalWriter;
-use crate::member::boot::Progress;
-use crate::member::core_loop::Event;
 use crate::member::run::{Host, Member, start};
 use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
@@ -70,11 +71,11 @@ struct Run {
 
 impl LabMember {
     /// `directory`: where the data is; `None`: in memory.
-    pub fn new(index: usize, config: ServerConfig, directory: Option<&Path>) -> Result<LabMember, String> {
+    pub fn new(index: usize, config: ServerConfig, directory: Option<&Path>) -> Result<LabMember, OpenError> {
         let (storage, directory) = match directory {
             None => (Storage::Memory(MemoryFiles::default()), None),
             Some(path) => {
-                let directory = DataDir::open(path, None).map_err(|refusal| refusal.to_string())?;
+                let directory = DataDir::open(path, None)?;
                 (Storage::Directory(RealDisk::new(&directory.member, FlushMethod::Never)), Some(directory))
             }
         };
@@ -93,21 +94,19 @@ impl LabMember {
     }
 
     pub fn name(&self) -> &str {
-        &self.config.name
+        &self.config.cluster.name
     }
 
     /// The URL for clients.
     pub fn endpoint(&self) -> String {
-        self.config.advertise_client_urls[0].to_string()
+        self.config.cluster.advertise_client_urls[0].to_string()
     }
 
     /// Starts the member. It serves clients when it has found a leader: see `wait_ready`.
-    /// Errors: one line.
-    pub async fn start(&mut self, surroundings: &Surroundings) -> Result<(), String> {
-        let client_port =
-            Port::bind(&self.config.listen_client_urls[0], false).map_err(|refusal| refusal.to_string())?;
+    pub async fn start(&mut self, surroundings: &Surroundings) -> Result<(), OpenError> {
+        let client_port = Port::bind(&self.config.listen.client_urls[0], false)?;
         let any = Url::parse("http://127.0.0.1:0").expect("the URL is valid");
-        let peer_port = Port::bind(&any, false).map_err(|refusal| refusal.to_string())?;
+        let peer_port = Port::bind(&any, false)?;
         let peer_address: SocketAddr = peer_port.address.parse().expect("the address of a bound port");
         assert_eq!(peer_address.ip(), Ipv4Addr::LOCALHOST);
         let proxies = surroundings.links.proxies(self.index).iter().copied();
@@ -132,7 +131,7 @@ impl LabMember {
             progress: Progress::default(),
         };
         let limits = Limits { checkpoint_log_bytes_min: CHECKPOINT_LOG_BYTES_MIN, ..Limits::default() };
-        let mut member = start(&self.config, limits, host).await.map_err(|error| error.to_string())?;
+        let mut member = start(&self.config, limits, host).await.map_err(Box::new)?;
         self.id = member.identity.member_id;
         surroundings.links.set_target(self.index, Some(peer_address));
         let served = Served {
@@ -142,8 +141,7 @@ impl LabMember {
             requests: Arc::clone(&surroundings.requests),
             published: std::mem::replace(&mut member.published, tokio::sync::oneshot::channel().1),
         };
-        let client_port = ClientPort::open(client_port, served)
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
+        let client_port = ClientPort::open(client_port, served).map_err(OpenError::Thread)?;
         self.run = Some(Run { member, client_port, is_killed });
         Ok(())
     }

@@ -13,8 +13,9 @@ use holdfast_core::request::{
     AuthRequest, AuthResponse, DeleteRangeRequest, LeaseGrantRequest, Permission, PutRequest, RangeRequest,
     Request, RequestOp, Response, TxnRequest,
 };
-use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
+
+use super::error::ActionError;
 
 /// Bytes of keys and values after which a transaction is sent. It is below the smallest usual `--max-request-bytes`.
 const TXN_BYTES: usize = 256 << 10;
@@ -33,13 +34,13 @@ pub struct Saved {
 
 impl Saved {
     /// Reads the current state from a member.
-    pub async fn read(member: &CoreHandle) -> Result<Saved, String> {
+    pub async fn read(member: &CoreHandle) -> Result<Saved, ActionError> {
         let everything = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
         let Response::Range(range) = call(member, Request::Range(everything)).await? else {
-            return unexpected();
+            return Err(ActionError::OtherResponse);
         };
         let Response::LeaseLeases { ids, .. } = call(member, Request::LeaseLeases).await? else {
-            return unexpected();
+            return Err(ActionError::OtherResponse);
         };
         let leases = ids.into_iter().map(|id| call(member, Request::LeaseTimeToLive { id, keys: false }));
         let leases = try_join_all(leases).await?.into_iter().filter_map(|response| match response {
@@ -81,12 +82,10 @@ impl Saved {
 
     /// Changes the state of the cluster to this one. `ops_max`: limit of the operations in a transaction.
     /// Errors: a user was deleted since, or a request was refused.
-    pub async fn load(&self, member: &CoreHandle, ops_max: usize) -> Result<(), String> {
+    pub async fn load(&self, member: &CoreHandle, ops_max: usize) -> Result<(), ActionError> {
         let current = Saved::read(member).await?;
         if let Some(user) = self.users.keys().find(|user| !current.users.contains_key(*user)) {
-            return Err(format!(
-                "user {user:?} was deleted after the state was saved, and its password is unknown; add it again first"
-            ));
+            return Err(ActionError::UserDeleted(user.clone()));
         }
         self.load_leases(&current, member).await?;
         self.load_keys(&current, member, ops_max).await?;
@@ -97,7 +96,7 @@ impl Saved {
     }
 
     /// Ends other leases, and gives those of this state their full TTL.
-    async fn load_leases(&self, current: &Saved, member: &CoreHandle) -> Result<(), String> {
+    async fn load_leases(&self, current: &Saved, member: &CoreHandle) -> Result<(), ActionError> {
         let others = current.leases.keys().filter(|id| !self.has_lease_of(current, **id));
         // A lease that has just expired need not be revoked.
         join_all(others.map(|id| member.call_as_root(Request::LeaseRevoke { id: *id }))).await;
@@ -113,7 +112,12 @@ impl Saved {
         self.leases.get(&id).is_some_and(|ttl| current.leases.get(&id) == Some(ttl))
     }
 
-    async fn load_keys(&self, current: &Saved, member: &CoreHandle, ops_max: usize) -> Result<(), String> {
+    async fn load_keys(
+        &self,
+        current: &Saved,
+        member: &CoreHandle,
+        ops_max: usize,
+    ) -> Result<(), ActionError> {
         // The keys of revoked leases are gone.
         let is_left = |kv: &&KeyValue| kv.lease == LeaseId(0) || self.has_lease_of(current, kv.lease);
         let left: BTreeMap<&Key, &KeyValue> =
@@ -209,17 +213,13 @@ fn transactions(ops: impl Iterator<Item = RequestOp>, ops_max: usize) -> Vec<Req
     requests
 }
 
-async fn auth(member: &CoreHandle, request: AuthRequest) -> Result<AuthResponse, String> {
+async fn auth(member: &CoreHandle, request: AuthRequest) -> Result<AuthResponse, ActionError> {
     match call(member, Request::Auth(request)).await? {
         Response::Auth { answer, .. } => Ok(answer),
-        _ => unexpected(),
+        _ => Err(ActionError::OtherResponse),
     }
 }
 
-async fn call(member: &CoreHandle, request: Request) -> Result<Response, String> {
-    member.call_as_root(request).await.map_err(|status: Status| status.to_string())
-}
-
-fn unexpected<T>() -> Result<T, String> {
-    Err("the member returned a response to another request".to_owned())
+async fn call(member: &CoreHandle, request: Request) -> Result<Response, ActionError> {
+    Ok(member.call_as_root(request).await?)
 }

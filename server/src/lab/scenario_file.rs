@@ -13,6 +13,7 @@ use holdfast_scenarios::{
 
 use super::scenario_run::required_count;
 use super::settings::{ELECTION_TICKS, HEARTBEAT_MS, MEMBER_COUNTS, MEMBERS_DEFAULT};
+use crate::config::text_file::{self, ReadError};
 
 /// The longest election timeout that a member accepts.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -32,14 +33,41 @@ pub struct Scenario {
     pub notes: Vec<String>,
 }
 
+/// Why a lab cannot use a scenario file.
+#[derive(Debug, thiserror::Error)]
+pub enum ScenarioError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("{name}:{line}: {what}")]
+    Invalid { name: String, line: u32, what: String },
+}
+
+/// What a lab cannot perform in a step.
+#[derive(Debug, thiserror::Error)]
+pub enum Unsupported {
+    #[error("only the simulator can wait for `snapshot_at` or `messages`; use `caught_up`")]
+    Condition,
+    #[error("write how long the member is down: `down` is a time or \"until_started\"")]
+    RandomDowntime,
+    /// The action as a file contains it.
+    #[error("a lab cannot do this, but the simulator can: {0}; remove the step")]
+    Action(String),
+    /// An action that no file can contain.
+    #[error("{0}")]
+    Unwritable(String),
+    #[error("a lab sends requests only as root; remove `by`")]
+    User,
+    #[error("the response to this request has no `{0}`; remove it from `expect`")]
+    Field(&'static str),
+}
+
 impl Scenario {
     /// Reads the scenario that `word` names: a file that ends in `.toml`, or a built-in one. `None`: it names neither.
     /// `members`: the value of `--members`, if it is given.
-    /// Errors: one line, which begins with the file and the line.
-    pub fn find(word: &OsStr, members: Option<usize>) -> Result<Option<Scenario>, String> {
+    pub fn find(word: &OsStr, members: Option<usize>) -> Result<Option<Scenario>, ScenarioError> {
         let path = Path::new(word);
         if path.extension().is_some_and(|kind| kind == "toml") {
-            let text = crate::text_file::read(path).map_err(|error| error.to_string())?;
+            let text = text_file::read(path)?;
             return Source { name: &word.to_string_lossy(), text: &text, is_built_in: false }
                 .read(members)
                 .map(Some);
@@ -60,8 +88,12 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    fn read(&self, members: Option<usize>) -> Result<Scenario, String> {
-        self.parse(members).map_err(|error| self.message(error.at, &error.what))
+    fn read(&self, members: Option<usize>) -> Result<Scenario, ScenarioError> {
+        self.parse(members).map_err(|error| ScenarioError::Invalid {
+            name: self.name.to_owned(),
+            line: self.line_of(error.at),
+            what: error.what,
+        })
     }
 
     fn line_of(&self, at: usize) -> u32 {
@@ -124,7 +156,7 @@ fn read_steps(tables: Vec<Table<'_>>, member_count: usize) -> Read<Vec<ScenarioS
         return Err(FileError::new(0, "the scenario has no steps; add `step = [...]`"));
     }
     for step in &steps {
-        check_step(step).map_err(|why| FileError::new(step.line as usize, why))?;
+        check_step(step).map_err(|why| FileError::new(step.line as usize, why.to_string()))?;
     }
     Ok(steps)
 }
@@ -185,14 +217,12 @@ pub fn known(member_count: usize, words: &[&str]) -> Known {
 }
 
 /// Refuses a step that a lab cannot perform, and says what to change.
-pub fn check_step(step: &ScenarioStep) -> Result<(), String> {
+pub fn check_step(step: &ScenarioStep) -> Result<(), Unsupported> {
     if let When::Once { condition: Condition::SnapshotAt(_) | Condition::Messages { .. }, .. } = &step.when {
-        return Err("only the simulator can wait for `snapshot_at` or `messages`; use `caught_up`".to_owned());
+        return Err(Unsupported::Condition);
     }
     match &step.action {
-        Action::Crash { down: Down::Random, .. } => {
-            Err("write how long the member is down: `down` is a time or \"until_started\"".to_owned())
-        }
+        Action::Crash { down: Down::Random, .. } => Err(Unsupported::RandomDowntime),
         Action::Call { call, .. } => check_request(call),
         Action::Wait
         | Action::Member(_)
@@ -211,15 +241,15 @@ pub fn check_step(step: &ScenarioStep) -> Result<(), String> {
         | Action::CompactAll(_) => Ok(()),
         other => {
             let mut text = Fields::writer();
-            text.kind(&mut other.clone()).map_err(|error| error.what)?;
-            Err(format!("a lab cannot do this, but the simulator can: {}; remove the step", text.inline()))
+            text.kind(&mut other.clone()).map_err(|error| Unsupported::Unwritable(error.what))?;
+            Err(Unsupported::Action(text.inline()))
         }
     }
 }
 
-fn check_request(call: &StepRequest) -> Result<(), String> {
+fn check_request(call: &StepRequest) -> Result<(), Unsupported> {
     if call.by != StepUser::Root {
-        return Err("a lab sends requests only as root; remove `by`".to_owned());
+        return Err(Unsupported::User);
     }
     let Expect::Ok(expected) = &call.expect else { return Ok(()) };
     // The responses to these requests are compared only in some fields. Any other response fails such an expectation.
@@ -236,9 +266,7 @@ fn check_request(call: &StepRequest) -> Result<(), String> {
         ("ttl", expected.ttl.is_some()),
     ];
     match fields.iter().find(|(field, is_set)| *is_set && !compared.contains(field)) {
-        Some((field, _)) => {
-            Err(format!("the response to this request has no `{field}`; remove it from `expect`"))
-        }
+        Some((field, _)) => Err(Unsupported::Field(field)),
         None => Ok(()),
     }
 }

@@ -12,6 +12,7 @@ use holdfast_scenarios::{Action, ScenarioStep, When};
 use tokio::sync::watch;
 
 use super::cluster::Lab;
+use super::error::ActionError;
 
 /// The progress of the scenario of a lab.
 #[derive(Debug, Default)]
@@ -30,18 +31,15 @@ enum State {
 }
 
 /// Why a scenario has not passed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+"the scenario ends in line {line}: {}",
+why.as_ref().map_or("this step was not reached".to_owned(), ToString::to_string)
+)]
 pub struct StepError {
     pub line: u32,
     /// `None`: the step was not reached.
-    pub why: Option<String>,
-}
-
-impl StepError {
-    fn text(&self) -> String {
-        let why = self.why.as_deref().unwrap_or("this step was not reached");
-        format!("the scenario ends in line {}: {why}", self.line)
-    }
+    pub why: Option<Arc<ActionError>>,
 }
 
 impl ScenarioRun {
@@ -55,7 +53,7 @@ impl ScenarioRun {
             State::NoScenario => String::new(),
             State::Running => "running".to_owned(),
             State::Ended(Ok(())) => "the scenario has ended".to_owned(),
-            State::Ended(Err(error)) => error.text(),
+            State::Ended(Err(error)) => error.to_string(),
         }
     }
 
@@ -121,21 +119,16 @@ impl Lab {
         tokio::spawn(async move {
             // After a panic, callers of `stop` must not wait forever.
             let panicked =
-                |error| Err(StepError { line: 0, why: Some(format!("the lab has failed: {error}")) });
+                |error| Err(StepError { line: 0, why: Some(Arc::new(ActionError::Panicked(error))) });
             let result = running.await.unwrap_or_else(panicked);
             lab.scenario.state.send_replace(State::Ended(result));
             lab.history.record(&lab.scenario.describe());
         });
     }
 
-    /// Stops the scenario, if there is one. Errors: it has not passed.
-    pub(super) async fn stop_scenario(&self) -> Result<(), String> {
-        self.scenario.stop().await.map_err(|error| error.text())
-    }
-
     async fn run_steps(&self, steps: &[ScenarioStep], required_count: usize) -> Result<(), StepError> {
         for (index, step) in steps.iter().enumerate() {
-            let failed = |why| StepError { line: step.line, why: Some(why) };
+            let failed = |why| StepError { line: step.line, why: Some(Arc::new(why)) };
             let required = steps.get(index..required_count).unwrap_or_default();
             let (mut members, action) = tokio::select! {
                 biased;

@@ -3,6 +3,8 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 
+use super::error::OpenError;
+use crate::config::text_file::ReadError;
 use crate::config::{ReadContext, ServerConfig, StartAction, parse};
 use crate::http::ports;
 
@@ -39,16 +41,16 @@ pub type Reservation = UdpSocket;
 
 impl LabSettings {
     /// The settings of all members, as those of a server with these flags, and the reservations of their client ports.
-    /// Errors: the problems with the user's flags.
-    pub fn configs(&self) -> Result<(Vec<ServerConfig>, Vec<Reservation>), String> {
+    pub fn configs(&self) -> Result<(Vec<ServerConfig>, Vec<Reservation>), OpenError> {
         if !MEMBER_COUNTS.contains(&self.member_count) {
-            return Err(format!("a lab has 1, 3 or {MEMBERS_MAX} members, not {}", self.member_count));
+            return Err(OpenError::MemberCount(self.member_count));
         }
         let names: Vec<String> = (1..=self.member_count).map(|number| format!("n{number}")).collect();
         let cluster: Vec<String> =
             names.iter().enumerate().map(|(index, name)| format!("{name}={}", peer_url(index))).collect();
-        let no_file = |path: &str| Err(format!("{path}: members of a lab cannot have a configuration file"));
-        let context = ReadContext { environment: &[], read_file: &no_file, default_host: &|| None };
+        let reason = "members of a lab cannot have a configuration file";
+        let no_file = |path: &str| Err(ReadError::Refused { path: path.to_owned(), reason });
+        let context = ReadContext { read_file: &no_file, ..ReadContext::EMPTY };
         let (ports, reservations) = self.client_ports()?;
         let mut configs = Vec::new();
         for (index, (name, port)) in names.iter().zip(ports).enumerate() {
@@ -71,32 +73,25 @@ impl LabSettings {
                 "--log-level=warn".to_owned(),
             ];
             let flags = defaults.into_iter().chain(self.flags.iter().cloned());
-            match parse(&flags.chain(own).collect::<Vec<_>>(), &context) {
-                Ok(StartAction::Run(config)) => configs.push(*config),
-                Ok(StartAction::Print(_)) => {
-                    return Err("the flags after `--` are those of the members".to_owned());
-                }
-                Err(exit) => return Err(exit.problems.join("\n")),
+            match parse(&flags.chain(own).collect::<Vec<_>>(), &context)? {
+                StartAction::Run(config) => configs.push(*config),
+                StartAction::Print(_) => return Err(OpenError::FlagsPrint),
             }
         }
         Ok((configs, reservations))
     }
 
     /// The client port of each member: consecutive ones from `client_port` on, or else any that are free.
-    fn client_ports(&self) -> Result<(Vec<u16>, Vec<Reservation>), String> {
+    fn client_ports(&self) -> Result<(Vec<u16>, Vec<Reservation>), OpenError> {
         if self.client_port > 0 {
             let ports = (0..self.member_count as u16).map(|index| self.client_port.checked_add(index));
-            return Ok((ports.collect::<Option<_>>().ok_or("the highest port is 65535")?, Vec::new()));
+            return Ok((ports.collect::<Option<_>>().ok_or(OpenError::PortTooHigh)?, Vec::new()));
         }
         let offsets = rand::seq::index::sample(&mut rand::rng(), CLIENT_PORTS.len(), 1000);
         let candidates = offsets.into_iter().map(|offset| CLIENT_PORTS.start + offset as u16);
         let reserved = candidates.filter_map(|port| Some((port, reserve(port)?)));
         let (ports, reservations): (Vec<_>, Vec<_>) = reserved.take(self.member_count).unzip();
-        if ports.len() < self.member_count {
-            Err("no port is free".to_owned())
-        } else {
-            Ok((ports, reservations))
-        }
+        if ports.len() < self.member_count { Err(OpenError::NoFreePort) } else { Ok((ports, reservations)) }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_ctl::go::duration;
+use holdfast_net::go::duration;
 use holdfast_scenarios::format::{Format, Worded};
 use holdfast_scenarios::{
     Action as Step, Cluster, Down, Expect, MemberGroup, RequestOutcome, ScenarioStep, StepRequest, When,
@@ -13,7 +13,8 @@ use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::client_port::PortCommand;
-use super::cluster::Lab;
+use super::cluster::{Lab, unknown_member};
+use super::error::ActionError;
 use super::member::LabMember;
 use super::requests::is_write;
 use super::scenario_file::check_step;
@@ -87,7 +88,7 @@ impl Lab {
     pub(super) async fn wait_until_due(
         &self,
         step: &ScenarioStep,
-    ) -> Result<(MutexGuard<'_, Vec<LabMember>>, Step), String> {
+    ) -> Result<(MutexGuard<'_, Vec<LabMember>>, Step), ActionError> {
         check_step(step)?;
         self.wait_for(&step.when).await?;
         let members = self.members.lock().await;
@@ -95,7 +96,7 @@ impl Lab {
         Ok((members, action))
     }
 
-    async fn wait_for(&self, when: &When) -> Result<(), String> {
+    async fn wait_for(&self, when: &When) -> Result<(), ActionError> {
         match when {
             When::After(0) => {}
             When::After(ns) => sleep(Duration::from_nanos(*ns)).await,
@@ -105,11 +106,10 @@ impl Lab {
                 let deadline = Instant::now() + within;
                 while !condition.holds(&self.view(&self.members.lock().await)) {
                     if Instant::now() >= deadline {
-                        return Err(format!(
-                            "the condition was not met in time: {} within {}; check the earlier steps, or raise `within`",
-                            as_written(condition),
-                            duration::format(within),
-                        ));
+                        return Err(ActionError::ConditionNotMet {
+                            condition: as_written(condition),
+                            within,
+                        });
                     }
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -126,7 +126,7 @@ impl Lab {
         members: &mut [LabMember],
         name: Option<&str>,
         action: Step,
-    ) -> Result<String, String> {
+    ) -> Result<String, ActionError> {
         if let Some(name) = name {
             self.name(name, &action);
         }
@@ -161,7 +161,7 @@ impl Lab {
     }
 
     /// Performs an action that takes effect at once.
-    fn disturb(&self, members: &[LabMember], action: Step) -> Result<String, String> {
+    fn disturb(&self, members: &[LabMember], action: Step) -> Result<String, ActionError> {
         let each = |group: &MemberGroup, act: &dyn Fn(&LabMember)| {
             group.numbers().into_iter().for_each(|member| act(&members[member]));
             names(members, group)
@@ -170,7 +170,7 @@ impl Lab {
             Step::Pause { members: group, lasts_ns } => {
                 let group = MemberGroup::of(group.numbers().into_iter().filter(|m| members[*m].is_running()));
                 if group.numbers().is_empty() {
-                    return Err("the member is not running; start it before the pause".to_owned());
+                    return Err(ActionError::NothingToPause);
                 }
                 let lasts = Duration::from_nanos(lasts_ns);
                 let paused = each(&group, &|member| self.pause(member, Some(lasts)));
@@ -200,18 +200,21 @@ impl Lab {
     }
 
     /// Finds the members of an action. An election may be in progress, so this waits for a while.
-    async fn resolve(&self, members: &[LabMember], action: &Step) -> Result<Step, String> {
+    async fn resolve(&self, members: &[LabMember], action: &Step) -> Result<Step, ActionError> {
         let deadline = Instant::now() + self.leader_timeout(members);
         loop {
             let view = self.view(members);
-            match action.resolved(&view).and_then(|action| check_numbers(action, members.len())) {
-                Err(_) if view.leader.is_none() && Instant::now() < deadline => sleep(CHECK_INTERVAL).await,
-                Err(why) => {
-                    let names: Vec<&str> = members.iter().map(LabMember::name).collect();
-                    return Err(format!("{why}; there are {}, leader, follower", names.join(", ")));
-                }
-                resolved => return resolved,
+            let why = match action.resolved(&view) {
+                Ok(resolved) => match missing_member(&resolved, members.len()) {
+                    None => return Ok(resolved),
+                    Some(number) => format!("there is no member {number}"),
+                },
+                Err(why) => why,
+            };
+            if view.leader.is_some() || Instant::now() >= deadline {
+                return Err(unknown_member(why, members));
             }
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -249,9 +252,9 @@ impl Lab {
         names.members.extend(member.map(|member| (name.to_owned(), member)));
     }
 
-    fn cut(&self, members: &[LabMember], links: Vec<(usize, usize)>) -> Result<String, String> {
+    fn cut(&self, members: &[LabMember], links: Vec<(usize, usize)>) -> Result<String, ActionError> {
         if links.is_empty() {
-            return Err("a single member has no links; `kill n1` ends it".to_owned());
+            return Err(ActionError::NoLinks);
         }
         self.surroundings.links.cut(links.iter().copied());
         let is_isolated = |member: &&LabMember| self.surroundings.links.is_isolated(member.index);
@@ -265,16 +268,20 @@ impl Lab {
         })
     }
 
-    fn end_partition(&self, members: &[LabMember], name: &str) -> Result<String, String> {
+    fn end_partition(&self, members: &[LabMember], name: &str) -> Result<String, ActionError> {
         let partition = self.names().partitions.remove(name);
-        match partition.ok_or_else(|| format!("there is no partition {name:?}"))? {
+        match partition.ok_or_else(|| ActionError::UnknownPartition(name.to_owned()))? {
             Partition::Links(links) => self.surroundings.links.repair(&links),
             Partition::Clients(cut) => cut.iter().for_each(|member| members[*member].reconnect_clients()),
         }
         Ok(format!("the partition {name} has ended"))
     }
 
-    async fn start_members(&self, members: &mut [LabMember], group: &MemberGroup) -> Result<String, String> {
+    async fn start_members(
+        &self,
+        members: &mut [LabMember],
+        group: &MemberGroup,
+    ) -> Result<String, ActionError> {
         let mut started = Vec::new();
         for member in group.numbers() {
             started.push(if members[member].is_running() {
@@ -294,7 +301,7 @@ impl Lab {
         member: &LabMember,
         name: Option<&str>,
         step: StepRequest,
-    ) -> Result<String, String> {
+    ) -> Result<String, ActionError> {
         let StepRequest { subject, request, expect, timeout_ns, .. } = step;
         let subject = subject.map(|subject| members[subject.number()].id);
         let request = request_about(&request, subject);
@@ -330,21 +337,19 @@ impl Lab {
         } else {
             format!("compare `expect` with the result: {outcome}")
         };
-        Err(format!("{result}, but {expected} was expected; {advice}"))
+        Err(ActionError::Unexpected { result, expected, advice })
     }
 }
 
-/// Refuses an action with the number of a member that the lab does not have, such as one that a step has added.
-fn check_numbers(mut action: Step, member_count: usize) -> Result<Step, String> {
+/// A member of an action that the lab does not have, such as one that a step has added.
+fn missing_member(action: &Step, member_count: usize) -> Option<usize> {
     let mut numbers = Vec::new();
-    action.visit_members(&mut |group| {
+    let visited = action.clone().visit_members(&mut |group| {
         numbers.extend(group.numbers());
         Ok(())
-    })?;
-    match numbers.into_iter().find(|number| *number >= member_count) {
-        Some(number) => Err(format!("there is no member {number}")),
-        None => Ok(action),
-    }
+    });
+    visited.expect("this visitor does not fail");
+    numbers.into_iter().find(|number| *number >= member_count)
 }
 
 /// A condition or an expectation as a scenario file contains it.

@@ -9,17 +9,17 @@ use std::process::{Command, ExitStatus};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
+use holdfast_net::go::system::error_text;
 use holdfast_scenarios::READY_SCENARIOS;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::oneshot;
 
 use super::cluster::Lab;
-use super::command::{LAB_VARIABLE, member_count, open};
+use super::command::{LAB_VARIABLE, MEMBERS, REPEAT, member_count, open};
 use super::scenario_file::Scenario;
 use super::scenario_run::StepError;
 use crate::config::suggest::{did_you_mean, nearest};
-use crate::logs;
 
 /// The exit code if the command has succeeded, but the scenario has not passed. `timeout` and `env` use it for their
 /// own failures too, so few commands return it.
@@ -30,13 +30,13 @@ const CANNOT_RUN: u8 = 127;
 
 pub async fn run(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
-    let members = parsed.is_set("members").then(|| member_count(parsed));
+    let members = parsed.is_set(MEMBERS).then(|| member_count(parsed));
     let scenario =
         words.first().map_or(Ok(None), |word| Scenario::find(word, members)).map_err(Exit::error)?;
     let Some((program, arguments)) = words[usize::from(scenario.is_some())..].split_first() else {
         return Err(Exit::error("no command; write for instance `holdfast lab run -- npm test`"));
     };
-    let repeats = parsed.bool("repeat");
+    let repeats = parsed.get(REPEAT);
     if repeats && scenario.is_none() {
         return Err(Exit::error(
             "--repeat needs a scenario; `holdfast lab scenarios` lists the built-in ones",
@@ -72,14 +72,10 @@ pub async fn run(parsed: &ParsedArgs) -> CommandResult {
             break code;
         }
     };
-    let failure = stop_scenario(&lab, &name, &mut signals).await.err();
+    let passed = stop_scenario(&lab, &name, &mut signals).await;
     print_error_line(&format!("\nWhat has happened in the lab:\n{}", lab.history.report().trim_end()));
-    match (code, failure) {
-        (0, None) => Ok(()),
-        (0, text) => Err(Exit { code: SCENARIO_FAILED, text }),
-        // The history shows how far the scenario has come.
-        (code, _) => Err(Exit::silent(code)),
-    }
+    // If the command has failed, the history shows how far the scenario has come.
+    if code == 0 { passed } else { Err(Exit::silent(code)) }
 }
 
 /// Runs the command, and returns its exit code.
@@ -111,23 +107,24 @@ fn forward(signal: Signal, command: Pid) {
 
 /// Waits for the result of the scenario `name`, after the command has ended.
 /// Errors: the step that has failed or was not reached, and what to change.
-async fn stop_scenario(lab: &Lab, name: &str, signals: &mut Signals) -> Result<(), String> {
+async fn stop_scenario(lab: &Lab, name: &str, signals: &mut Signals) -> CommandResult {
     if lab.scenario.is_running() {
         lab.history.record("the command has ended before the scenario");
     }
+    let failed = |text| Exit { code: SCENARIO_FAILED, text: Some(text) };
     let result = tokio::select! {
         biased;
         result = lab.scenario.stop() => result,
-        _ = signals.next() => return Err(format!("{name}: a signal has interrupted the scenario")),
+        _ = signals.next() => return Err(failed(format!("{name}: a signal has interrupted the scenario"))),
     };
-    result.map_err(|StepError { line, why }| match why {
+    result.map_err(|StepError { line, why }| failed(match why {
         Some(why) => format!("{name}:{line}: this step has failed: {why}"),
         None if signals.has_received => format!("{name}:{line}: a signal ended the command before this step"),
         None => format!(
             "{name}:{line}: the command ended before this step, so the scenario has not tested it; let the command \
              run longer, or add --repeat to run it again until the scenario ends"
         ),
-    })
+    }))
 }
 
 /// Catches SIGINT and SIGTERM, so that the lab outlives its command and prints its report.
@@ -158,7 +155,7 @@ impl Signals {
 fn cannot_run(program: &OsStr, error: &io::Error) -> String {
     let names = READY_SCENARIOS.iter().map(|scenario| scenario.name);
     let meant = did_you_mean(nearest(&program.to_string_lossy(), names));
-    format!("cannot run {program:?}: {}{meant}", logs::io_text(error))
+    format!("cannot run {program:?}: {}{meant}", error_text(error))
 }
 
 /// The exit code of a command, as a shell returns it.

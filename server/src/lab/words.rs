@@ -27,6 +27,24 @@ pub enum Action {
     End,
 }
 
+/// Why words are no action.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum WordsError {
+    #[error(
+        "a lab cannot do {text:?}{}\nIt can do:\n{}",
+        did_you_mean(meant.map(|name| format!("`{name}`"))),
+        help()
+    )]
+    Unknown { text: String, meant: Option<&'static str> },
+    #[error("{text:?} cannot be read; write `{usage}`")]
+    Arguments { text: String, usage: String },
+    /// The problem with the words as a step of a scenario.
+    #[error("{0}")]
+    Step(String),
+    #[error("{0:?} is not the id of a lease; `etcdctl lease list` prints them")]
+    Lease(String),
+}
+
 /// The name, the arguments and the meaning of each action.
 const ACTIONS: [(&str, &str, &str); 19] = [
     ("isolate", "MEMBER", "cuts a member off from all others; clients still reach it"),
@@ -59,8 +77,7 @@ pub fn help() -> String {
 }
 
 /// Reads an action from words such as `pause n1 5s`.
-/// Errors: what was probably meant, and what there is.
-pub fn parse(text: &str) -> Result<Action, String> {
+pub fn parse(text: &str) -> Result<Action, WordsError> {
     let words: Vec<&str> = text.split_whitespace().collect();
     Ok(match words.as_slice() {
         ["pause", member] => Action::Pause((*member).to_owned()),
@@ -76,37 +93,35 @@ pub fn parse(text: &str) -> Result<Action, String> {
         ["load", name] => Action::Load((*name).to_owned()),
         _ => match parse_step(text, &known(MEMBERS_MAX, &words)) {
             Ok(step) => Action::Step(Box::new(step)),
-            Err(why) => return Err(refuse(&words, &why)),
+            Err(why) => return Err(refuse(&words, why)),
         },
     })
 }
 
 /// Explains why words are not an action. `why`: the problem with them as a step of a scenario.
-fn refuse(words: &[&str], why: &str) -> String {
+fn refuse(words: &[&str], why: String) -> WordsError {
     let text = words.join(" ");
     let starts_with = |(name, _, _): &&(&str, &str, &str)| {
         text == *name || text.strip_prefix(name).is_some_and(|rest| rest.starts_with(' '))
     };
     if let Some((name, arguments, _)) = ACTIONS.iter().find(starts_with) {
         let usage = format!("{name} {arguments}");
-        return format!("{text:?} cannot be read; write `{}`", usage.trim_end());
+        return WordsError::Arguments { text, usage: usage.trim_end().to_owned() };
     }
     if !why.starts_with("unknown action") {
-        return why.to_owned();
+        return WordsError::Step(why);
     }
     // The words before the arguments are compared: the first two, or only the first one.
     let names = || ACTIONS.iter().map(|(name, _, _)| *name);
     let first_words = |count| words.iter().take(count).copied().collect::<Vec<_>>().join(" ");
     let meant = nearest(&first_words(2), names()).or_else(|| nearest(&first_words(1), names()));
-    let meant = did_you_mean(meant.map(|name| format!("`{name}`")));
-    format!("a lab cannot do {text:?}{meant}\nIt can do:\n{}", help())
+    WordsError::Unknown { text, meant }
 }
 
 /// Reads the id of a lease as etcdctl prints it.
-fn read_lease(text: &str) -> Result<LeaseId, String> {
+fn read_lease(text: &str) -> Result<LeaseId, WordsError> {
     let id = i64::from_str_radix(text, 16);
-    id.map(LeaseId)
-        .map_err(|_| format!("{text:?} is not the id of a lease; `etcdctl lease list` prints them"))
+    id.map(LeaseId).map_err(|_| WordsError::Lease(text.to_owned()))
 }
 
 #[cfg(test)]
@@ -133,7 +148,7 @@ mod tests {
 
     #[test]
     fn unknown_words_are_refused_with_what_was_meant() {
-        let refusal = |text| parse(text).expect_err("the words are wrong");
+        let refusal = |text| parse(text).expect_err("the words are wrong").to_string();
         assert!(
             refusal("isolat leader")
                 .starts_with("a lab cannot do \"isolat leader\"; did you mean `isolate`?")

@@ -1,6 +1,7 @@
 //! Formats an event as one line.
 
-use super::{FATAL, LogFormat};
+use super::FATAL;
+use crate::config::LogFormat;
 use chrono::{DateTime, FixedOffset, Local};
 use serde_json::{Number, Value};
 use std::fmt;

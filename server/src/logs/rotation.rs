@@ -11,67 +11,20 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::Duration;
 
 use chrono::{Local, NaiveDateTime, Utc};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use serde_json::Value;
+
+use crate::config::Rotation;
 
 /// Format of the time between the file's stem and its extension.
 const TIME: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 const COMPRESSED: &str = ".gz";
-const MEGABYTE: u64 = 1 << 20;
-const MEGABYTES_DEFAULT: u64 = 100;
-const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// `--log-rotation-config-json`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rotation {
-    /// `maxsize`, which the flag contains in megabytes.
-    pub bytes_max: u64,
-    /// `maxage`, which the flag contains in days; `None` keeps files of any age.
-    pub age_max: Option<Duration>,
-    /// `maxbackups`; `None` keeps any number of files.
-    pub backups_max: Option<usize>,
-    /// `localtime`: whether the times in file names are local instead of UTC.
-    pub is_local: bool,
-    /// `compress`
-    pub is_compressed: bool,
-}
-
-impl Rotation {
-    /// Parses the settings. Unknown ones are ignored, as in etcd.
-    /// Errors: the text is not a JSON object, or a value has the wrong type.
-    pub fn parse(text: &str) -> Result<Rotation, String> {
-        let settings: Value = serde_json::from_str(text)
-            .map_err(|error| format!("improperly formatted log rotation config: {error}"))?;
-        let settings = settings.as_object().ok_or("invalid log rotation config: it is not an object")?;
-        let find = |name: &str| settings.get(name).filter(|value| !value.is_null());
-        let invalid = |name, expected| format!("invalid log rotation config: {name} must be {expected}");
-        let number = |name| match find(name) {
-            None => Ok(0),
-            Some(value) => value.as_u64().ok_or_else(|| invalid(name, "a number that is not negative")),
-        };
-        let boolean = |name| match find(name) {
-            None => Ok(false),
-            Some(value) => value.as_bool().ok_or_else(|| invalid(name, "true or false")),
-        };
-        let non_zero = |number: u64| Some(number).filter(|number| *number > 0);
-        let days = |days: u64| DAY.saturating_mul(u32::try_from(days).unwrap_or(u32::MAX));
-        Ok(Rotation {
-            bytes_max: non_zero(number("maxsize")?).unwrap_or(MEGABYTES_DEFAULT).saturating_mul(MEGABYTE),
-            age_max: non_zero(number("maxage")?).map(days),
-            backups_max: non_zero(number("maxbackups")?)
-                .map(|count| usize::try_from(count).unwrap_or(usize::MAX)),
-            is_local: boolean("localtime")?,
-            is_compressed: boolean("compress")?,
-        })
-    }
-
-    fn now(&self) -> NaiveDateTime {
-        if self.is_local { Local::now().naive_local() } else { Utc::now().naive_utc() }
-    }
+/// The time for the names of files.
+fn now(rotation: &Rotation) -> NaiveDateTime {
+    if rotation.is_local { Local::now().naive_local() } else { Utc::now().naive_utc() }
 }
 
 /// The current log file.
@@ -117,7 +70,7 @@ impl RotatingFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        match fs::rename(&self.path, backup_path(&self.path, self.rotation.now())) {
+        match fs::rename(&self.path, backup_path(&self.path, now(&self.rotation))) {
             // The file is missing: it was removed by another program, or an earlier attempt could not create the next
             // one.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -157,7 +110,7 @@ fn start_cleaner(path: PathBuf, rotation: Rotation) -> io::Result<SyncSender<()>
     let (wake, woken): (_, Receiver<()>) = sync_channel(1);
     std::thread::Builder::new().name("log-rotation".to_owned()).spawn(move || {
         while woken.recv().is_ok() {
-            clean(&path, &rotation, rotation.now());
+            clean(&path, &rotation, now(&rotation));
         }
     })?;
     Ok(wake)
@@ -227,6 +180,8 @@ fn compress(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use std::io::Read;
 
     use chrono::DateTime;
@@ -246,40 +201,6 @@ mod tests {
             fs::read_dir(directory).expect("the directory is readable").map(name).collect();
         names.sort();
         names
-    }
-
-    #[test]
-    fn settings_are_parsed_as_by_etcd() {
-        let rotation = |text| Rotation::parse(text);
-        let default = Rotation {
-            bytes_max: 100 << 20,
-            age_max: None,
-            backups_max: None,
-            is_local: false,
-            is_compressed: false,
-        };
-        assert_eq!(rotation("{}"), Ok(default.clone()));
-        let text = "{\"maxsize\": 1, \"maxage\": 2, \"maxbackups\": 3, \"localtime\": true, \"compress\": true, \"x\": 1}";
-        let expected = Rotation {
-            bytes_max: 1 << 20,
-            age_max: Some(2 * DAY),
-            backups_max: Some(3),
-            is_local: true,
-            is_compressed: true,
-        };
-        assert_eq!(rotation(text), Ok(expected));
-        for (text, expected) in [
-            (
-                "{\"maxsize\": true}",
-                "invalid log rotation config: maxsize must be a number that is not negative",
-            ),
-            ("{\"compress\": 1}", "invalid log rotation config: compress must be true or false"),
-            ("[]", "invalid log rotation config: it is not an object"),
-        ] {
-            assert_eq!(rotation(text), Err(expected.to_owned()));
-        }
-        let broken = rotation("{").expect_err("the text is not valid JSON");
-        assert!(broken.starts_with("improperly formatted log rotation config: "), "{broken}");
     }
 
     #[test]

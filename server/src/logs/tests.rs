@@ -2,6 +2,7 @@
 
 use super::format::EtcdFormat;
 use super::*;
+use crate::config::LogFormat;
 use chrono::{DateTime, FixedOffset};
 use std::sync::Mutex;
 
@@ -121,53 +122,6 @@ fn events_under_the_level_are_not_logged() {
 }
 
 #[test]
-fn flags_determine_the_outputs_and_invalid_ones_are_refused() {
-    let outputs = |names: &[&str]| {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        LogSettings::parse("info", "json", &names, None).map(|settings| settings.outputs)
-    };
-    assert_eq!(outputs(&["default"]), Ok(vec![LogOutput::Stderr]));
-    assert_eq!(outputs(&[]), Ok(vec![LogOutput::Stderr]));
-    assert_eq!(outputs(&["stdout", "stderr", "/a"]).map(|list| list.len()), Ok(3));
-    assert_eq!(outputs(&["stderr", "/dev/null"]), Ok(vec![]));
-    assert_eq!(
-        outputs(&["default", "/a"]),
-        Err("multi logoutput for \"default\" is not supported yet".to_owned())
-    );
-    assert_eq!(
-        outputs(&["stderr", "systemd/journal"]),
-        Err("running with systemd/journal but other '--log-outputs' values ([\"stderr\" \"systemd/journal\"]) are \
-             configured with 'default'; override 'default' value with something else"
-            .to_owned())
-    );
-    assert_eq!(outputs(&["systemd/journal"]), Ok(vec![LogOutput::Journal]));
-    assert_eq!(LogSettings::parse("x", "", &[], None), Err("unrecognized level: \"x\"".to_owned()));
-    assert_eq!(
-        LogSettings::parse("", "xml", &[], None),
-        Err("unknown log format: xml, supported values json, console".to_owned())
-    );
-    assert_eq!(LogSettings::parse("", "", &[], None), Ok(LogSettings::default()));
-}
-
-#[test]
-fn rotation_requires_a_single_file() {
-    let parse = |names: &[&str]| {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        LogSettings::parse("", "", &names, Some("{\"maxsize\": 1}"))
-            .map(|settings| settings.rotation.is_some())
-    };
-    let refused = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
-    for (names, expected) in [
-        (&["default"][..], Err(refused)),
-        (&["/a", "/b"], Err(refused)),
-        (&["/a"], Ok(true)),
-        (&["/a", "stderr"], Ok(true)),
-    ] {
-        assert_eq!(parse(names), expected.map_err(str::to_owned), "{names:?}");
-    }
-}
-
-#[test]
 fn lines_are_appended_to_a_file() {
     let path = std::env::temp_dir().join(format!("holdfast-logs-{}.log", std::process::id()));
     let to = |path| LogSettings { outputs: vec![LogOutput::File(path)], ..LogSettings::default() };
@@ -179,7 +133,7 @@ fn lines_are_appended_to_a_file() {
     std::fs::remove_file(&path).expect("the file can be removed");
     assert_eq!(text, "one\ntwo\n");
     assert_eq!(
-        Outputs::open(&to("/no/such/folder/x.log".into())).err(),
+        Outputs::open(&to("/no/such/folder/x.log".into())).err().map(|error| error.to_string()),
         Some(
             "open sink \"/no/such/folder/x.log\": open /no/such/folder/x.log: no such file or directory"
                 .to_owned()

@@ -1,16 +1,17 @@
 //! Tells a person who has started a member in a terminal how to make the first request.
 
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 
-use crate::config::ServerConfig;
+use crate::config::Url;
 
 /// The URL that clients connect to if they are given none.
 const DEFAULT_URL: &str = "http://localhost:2379";
 
 /// Writes the note to standard error if that is a terminal. Programs that collect the log never receive it.
-pub fn show(config: &ServerConfig) {
-    if let Some(url) = config.advertise_client_urls.first().filter(|_| io::stderr().is_terminal()) {
-        let text = text(&url.to_string(), &config.data_dir.display().to_string(), &client());
+pub fn show(client_urls: &[Url], data_dir: &Path) {
+    if let Some(url) = client_urls.first().filter(|_| io::stderr().is_terminal()) {
+        let text = text(&url.to_string(), &data_dir.display().to_string(), &client());
         // A terminal that was closed must not stop the member.
         io::stderr().write_all(text.as_bytes()).ok();
     }

@@ -7,8 +7,6 @@
 use std::borrow::Cow;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::base::Instant;
@@ -27,7 +25,7 @@ use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
 use tracing::{info, warn};
 
-use crate::config::{ClusterState, Discovery, ServerConfig, Url};
+use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
 use crate::disk::read_ahead::ReadAhead;
 use crate::disk::{Disk, remedy_for_lost_data};
 use crate::journal::SIZE_FILE;
@@ -45,8 +43,18 @@ pub enum StartError {
     Recover(RecoverError<io::Error>),
     #[error("the data directory is refused and left untouched: {0}")]
     Loss(Loss),
-    #[error("{0}")]
-    Bootstrap(String),
+    #[error(transparent)]
+    Flags(#[from] ClusterError),
+    #[error(transparent)]
+    Join(#[from] join::Refusal),
+    #[cfg(not(madsim))]
+    #[error(transparent)]
+    Discovery(#[from] discovery::DiscoveryError),
+    #[cfg(not(madsim))]
+    #[error(transparent)]
+    Srv(#[from] srv::SrvError),
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
     #[error(transparent)]
     Boot(#[from] BootError),
 }
@@ -83,21 +91,6 @@ impl StartError {
             }
             _ => self.to_string(),
         }
-    }
-}
-
-/// Counts the steps of a start: files read, entries applied, chunks of a snapshot written. While the count increases,
-/// the service manager is notified that the start makes progress.
-#[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<AtomicU64>);
-
-impl Progress {
-    pub fn advance(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub fn steps(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
     }
 }
 
@@ -139,7 +132,7 @@ pub fn read<D: Disk, C>(
     let Some(found) = recovered.found.as_ref().filter(|found| !found.is_bare()) else {
         return Ok(Stored::Nothing(Box::new(recovered)));
     };
-    if matches!(config.discovery, Discovery::Service(_)) {
+    if matches!(config.cluster.discovery, Discovery::Service(_)) {
         warn!("discovery token is ignored since cluster already initialized; valid logs are found");
     }
     let restart = FirstStart { identity: found.identity, start: Start::Join, known: Vec::new() };
@@ -171,7 +164,7 @@ pub async fn open<D: Disk, C>(
         Stored::Member(opened) => return Ok(*opened),
         Stored::Nothing(recovered) => *recovered,
     };
-    let first = first_start(config, transport).await?;
+    let first = first_start(&config.cluster, transport).await?;
     match &recovered.found {
         Some(found) if found.identity != first.identity => {
             return Err(BootError::BootstrapChanged { member_id: found.identity.member_id }.into());
@@ -195,20 +188,20 @@ fn open_node<D, C>(
 ) -> Result<Opened, StartError> {
     let layout = recover::layout(identity, host.layout, found.as_ref());
     let boot = match found {
-        Some(found) if config.force_new_cluster => Boot::ForceNewCluster(Box::new(found)),
+        Some(found) if config.cluster.force_new_cluster => Boot::ForceNewCluster(Box::new(found)),
         Some(found) => Boot::Existing(Box::new(found), start),
         None => Boot::Fresh(start),
     };
     let mut node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
     node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
     node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));
-    if config.bootstrap_defrag_bytes > 0 {
+    if config.storage.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).
         info!(
             "current-db-size-bytes" = node.gauges().bytes,
             "freeable-bytes" = 0,
-            "bootstrap-defrag-threshold-bytes" = config.bootstrap_defrag_bytes,
+            "bootstrap-defrag-threshold-bytes" = config.storage.bootstrap_defrag_bytes,
             "Skipping defragmentation"
         );
     }
@@ -224,44 +217,46 @@ struct FirstStart {
 
 /// Determines the identity and the cluster of a member that has no data.
 /// Errors: the flags contradict each other or the cluster, or the cluster does not respond.
-async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result<FirstStart, StartError> {
-    let refused = StartError::Bootstrap;
-    let config = &*with_initial_members(config).await.map_err(refused)?;
-    if config.initial_cluster_state == ClusterState::Existing {
-        let Joined { identity, members } = join::join(config, transport).await.map_err(refused)?;
+async fn first_start(
+    settings: &ClusterSettings,
+    transport: &PeerTransport,
+) -> Result<FirstStart, StartError> {
+    let settings = &*with_initial_members(settings).await?;
+    if settings.initial_cluster_state == ClusterState::Existing {
+        let Joined { identity, members } = join::join(settings, transport).await?;
         return Ok(FirstStart { identity, start: Start::Join, known: members });
     }
-    let cluster = config.check_bootstrap().map_err(refused)?;
+    let cluster = settings.check_bootstrap()?;
     let texts = |urls: &Vec<Url>| urls.iter().map(ToString::to_string).collect();
     let members = cluster.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect();
-    let token = config.initial_cluster_token.clone();
-    let bootstrap = Bootstrap { token, members, name: config.name.clone() };
-    let name = config.name.clone();
+    let token = settings.initial_cluster_token.clone();
+    let bootstrap = Bootstrap { token, members, name: settings.name.clone() };
+    let name = settings.name.clone();
     let member_id = bootstrap.member_id().ok_or(BootError::NameNotInCluster { name })?;
-    join::check_not_bootstrapped(config, &cluster, member_id, transport).await.map_err(refused)?;
+    join::check_not_bootstrapped(settings, &cluster, member_id, transport).await?;
     let identity = Identity { cluster_id: bootstrap.cluster_id(), member_id };
     Ok(FirstStart { identity, start: Start::New(bootstrap), known: Vec::new() })
 }
 
-/// Returns the configuration with the initial members, which may have to be requested from a discovery service or DNS.
+/// Returns the settings with the initial members, which may have to be requested from a discovery service or DNS.
 #[cfg(not(madsim))]
-async fn with_initial_members(config: &ServerConfig) -> Result<Cow<'_, ServerConfig>, String> {
-    match &config.discovery {
-        Discovery::Service(service) if config.initial_cluster_state == ClusterState::New => {
-            discovery::join(config, service).await.map(Cow::Owned)
+async fn with_initial_members(settings: &ClusterSettings) -> Result<Cow<'_, ClusterSettings>, StartError> {
+    match &settings.discovery {
+        Discovery::Service(service) if settings.initial_cluster_state == ClusterState::New => {
+            Ok(Cow::Owned(discovery::join(settings, service).await?))
         }
-        Discovery::Srv { domain, suffix } => srv::discover(config, domain, suffix).await.map(Cow::Owned),
-        Discovery::Listed if config.initial_cluster_state == ClusterState::New => {
-            Ok(names::resolve_for_comparison(config).await)
+        Discovery::Srv { domain, suffix } => Ok(Cow::Owned(srv::discover(settings, domain, suffix).await?)),
+        Discovery::Listed if settings.initial_cluster_state == ClusterState::New => {
+            Ok(names::resolve_for_comparison(settings).await)
         }
-        _ => Ok(Cow::Borrowed(config)),
+        _ => Ok(Cow::Borrowed(settings)),
     }
 }
 
 /// The simulation has neither a discovery service nor DNS.
 #[cfg(madsim)]
-async fn with_initial_members(config: &ServerConfig) -> Result<Cow<'_, ServerConfig>, String> {
-    Ok(Cow::Borrowed(config))
+async fn with_initial_members(settings: &ClusterSettings) -> Result<Cow<'_, ClusterSettings>, StartError> {
+    Ok(Cow::Borrowed(settings))
 }
 
 /// Logs what the data directory contains, and which parts of it were skipped.
@@ -290,33 +285,35 @@ fn log_recovery(found: &Found) {
 
 /// The settings of the core for these flags.
 pub fn node_config(config: &ServerConfig, limits: Limits, identity: Identity) -> Config {
-    let heartbeat_ns = nanos(config.heartbeat_interval);
-    let election_ticks = config.election_ticks();
+    let heartbeat_ns = nanos(config.raft.heartbeat_interval);
+    let election_ticks = config.raft.election_ticks();
     Config {
-        name: config.name.clone(),
-        client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
+        name: config.cluster.name.clone(),
+        client_urls: config.cluster.advertise_client_urls.iter().map(ToString::to_string).collect(),
         heartbeat_ns,
         election_ticks,
-        pre_vote: config.pre_vote,
-        watch_progress_ns: nanos(config.watch_progress_notify_interval),
-        auto_compaction: config.auto_compaction,
-        lease_checkpoint_ns: config.lease_checkpoint_interval.map(nanos),
-        auth_token_ttl_ns: nanos(config.auth_token_ttl),
+        pre_vote: config.raft.pre_vote,
+        watch_progress_ns: nanos(config.clients.watch_progress_notify_interval),
+        auto_compaction: config.store.auto_compaction,
+        lease_checkpoint_ns: config.store.lease_checkpoint_interval.map(nanos),
+        auth_token_ttl_ns: nanos(config.auth.token_ttl),
         state_version_max: STATE_VERSION,
         cluster_version: ClusterVersion::OURS,
-        downgrade_check_ns: Some(nanos(config.downgrade_check_time)).filter(|pause_ns| *pause_ns > 0),
-        integrity: config.integrity,
+        downgrade_check_ns: Some(nanos(config.cluster.downgrade_check_time)).filter(|pause_ns| *pause_ns > 0),
+        integrity: config.store.integrity,
         admit: holdfast_core::admit::AdmitConfig {
-            limits: RequestLimits { txn_ops_max: u32::try_from(config.max_txn_ops).unwrap_or(u32::MAX) },
-            request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
-            quota_bytes: config.memory.fit_quota(config.quota_backend_bytes),
+            limits: RequestLimits {
+                txn_ops_max: u32::try_from(config.clients.max_txn_ops).unwrap_or(u32::MAX),
+            },
+            request_bytes_max: usize::try_from(config.clients.max_request_bytes).unwrap_or(usize::MAX),
+            quota_bytes: config.memory.quota_bytes(),
             lease_ttl_min_s: ttl_min_s(u64::from(election_ticks), heartbeat_ns),
-            learners_max: config.max_learners,
-            strict_reconfig: config.strict_reconfig_check,
+            learners_max: config.cluster.max_learners,
+            strict_reconfig: config.cluster.strict_reconfig_check,
         },
         // With the feature gate `PriorityRequest`, lease revocations are accepted even above `proposals_max`.
         limits: Limits {
-            revokes_max: if config.priority_request { limits.proposals_max } else { 0 },
+            revokes_max: if config.clients.priority_request { limits.proposals_max } else { 0 },
             ..limits
         },
         identity,

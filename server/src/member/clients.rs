@@ -15,7 +15,7 @@ use holdfast_net::core_handle::Origin;
 use holdfast_net::proto::holdfast::v1::{Client, ClientsResponse, WatchedRange};
 
 use crate::member::streams::Streams;
-use crate::member::users;
+use crate::users;
 
 /// Duration of a window. A report covers the current window and the one before.
 const WINDOW_NS: u64 = 3_600_000_000_000;

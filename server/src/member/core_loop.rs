@@ -6,12 +6,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use holdfast_core::base::{Instant, LogIndex, Lsn, WaiterId};
-use holdfast_core::boundary::{
-    CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note, PastRevision,
-};
+use holdfast_core::base::{Instant, LogIndex, WaiterId};
+use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
 use holdfast_core::node::{AutoCompaction, Node, PastSize};
-use holdfast_core::request::Secret;
 use holdfast_core::status::Status;
 use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, Reply, ReplyBatch};
 use holdfast_net::peer::{PeerEvent, REMOVED};
@@ -19,61 +16,36 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
 use crate::disk::log_writer::LogWork;
+use crate::event::{DiskFailure, Event};
+use crate::host::Progress;
 use crate::journal::{JournalWriter, PendingRequest};
 use crate::logs::event_log;
-use crate::member::boot::Progress;
 use crate::member::clients::Clients;
 use crate::member::clock::MemberClock;
 use crate::member::passwords::Passwords;
 use crate::member::streams::Streams;
-use crate::member::users;
 use crate::metrics::requests;
 use crate::metrics::requests::{Kind, RequestTimer};
 use crate::metrics::{Metrics, Share, WorkTimes};
 use crate::peers::Peers;
 use crate::peers::unreachable_reporter::UnreachableReporter;
+use crate::users;
 
 /// Limit for the inputs of one turn. Further inputs wait for the next turn.
 const BATCH_MAX: usize = 4096;
-
-/// Messages from other threads of this process to the loop.
-#[derive(Debug)]
-pub enum Event {
-    /// All log frames up to this one are on stable storage.
-    Persisted(Lsn),
-    /// A step of the checkpoint was written, or failed.
-    Checkpointed {
-        ok: bool,
-    },
-    /// The checkpoint at this index is damaged.
-    CheckpointDamaged(LogIndex),
-    /// The result of `Effect::HashPassword`.
-    PasswordHashed {
-        job: u64,
-        hash: Secret,
-    },
-    PasswordChecked {
-        job: u64,
-        fits: bool,
-        entropy: u128,
-    },
-    /// Past revisions with their times, which the journal has recorded.
-    Recalled(Vec<PastRevision>),
-    /// The disk has failed. Nothing may be acknowledged after this event.
-    DiskFailed(String),
-    /// The process is shutting down.
-    Stop,
-}
 
 /// How long a member that others report as removed waits for the log entry that removes it. Its own clients may have
 /// requested the removal, and receive their response when that entry is applied.
 const LEARN_REMOVAL_NS: u64 = 1_000_000_000;
 
 /// Why the loop ended without `Event::Stop`. The text is one line for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum ExitReason {
+    #[error(transparent)]
+    Disk(#[from] DiskFailure),
+    /// The node has stopped itself, for this reason.
     #[error("{0}")]
-    Failed(String),
+    Halted(String),
     /// The cluster has removed this member.
     #[error("{REMOVED}")]
     Removed,
@@ -211,7 +183,7 @@ impl<C: MemberClock> CoreLoop<C> {
             biased;
             taken = self.parts.events.recv_many(&mut self.events, BATCH_MAX) => {
                 if taken == 0 {
-                    self.events.push(Event::DiskFailed("the disk writers have ended unexpectedly".to_owned()));
+                    self.events.push(Event::DiskFailed(DiskFailure::WorkerEnded("each disk writer")));
                 }
             }
             // `parts` contains a sender of this channel, so it is never closed.
@@ -238,7 +210,7 @@ impl<C: MemberClock> CoreLoop<C> {
                     self.inputs.push(Input::PasswordChecked { job, fits, entropy });
                 }
                 Event::Recalled(moments) => self.inputs.push(Input::Recalled { moments }),
-                Event::DiskFailed(why) => return Err(ExitReason::Failed(why)),
+                Event::DiskFailed(failure) => return Err(failure.into()),
                 Event::Stop => return Ok(true),
             }
         }
@@ -418,9 +390,7 @@ impl<C: MemberClock> CoreLoop<C> {
             Effect::Checkpoint(step) => {
                 self.parts.progress.advance();
                 let sent = self.parts.checkpoints.send(step);
-                sent.map_err(|_| {
-                    ExitReason::Failed("the checkpoint writer has ended unexpectedly".to_owned())
-                })?;
+                sent.map_err(|_| DiskFailure::WorkerEnded("the checkpoint writer"))?;
             }
             Effect::HashPassword { job, password } => self.parts.passwords.hash(job, password),
             Effect::CheckPassword { job, password, hash } => {
@@ -441,7 +411,7 @@ impl<C: MemberClock> CoreLoop<C> {
             }
             Effect::Note(note) => self.on_note(&note),
             Effect::Halt { .. } if self.is_removed => return Err(ExitReason::Removed),
-            Effect::Halt { why } => return Err(ExitReason::Failed(why)),
+            Effect::Halt { why } => return Err(ExitReason::Halted(why)),
         }
         Ok(())
     }
@@ -472,17 +442,17 @@ impl<C: MemberClock> CoreLoop<C> {
     }
 
     fn log(&mut self, work: LogWork) -> Result<(), ExitReason> {
-        self.parts.log.send(work).map_err(|_| self.writer_error("the log writer has ended unexpectedly"))
+        self.parts.log.send(work).map_err(|_| self.log_writer_failure().into())
     }
 
-    /// Returns why a writer has ended. It has reported the reason before, but the event may still be in the queue.
-    fn writer_error(&mut self, otherwise: &str) -> ExitReason {
+    /// Returns why the log writer has ended. It has reported the reason before, but the event may still be in the queue.
+    fn log_writer_failure(&mut self) -> DiskFailure {
         while let Ok(event) = self.parts.events.try_recv() {
-            if let Event::DiskFailed(why) = event {
-                return ExitReason::Failed(why);
+            if let Event::DiskFailed(failure) = event {
+                return failure;
             }
         }
-        ExitReason::Failed(otherwise.to_owned())
+        DiskFailure::WorkerEnded("the log writer")
     }
 
     /// Updates streams and metrics after a turn. `took`: its duration.

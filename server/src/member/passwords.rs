@@ -13,8 +13,8 @@ use std::time::Duration;
 use holdfast_core::request::Secret;
 use tokio::sync::mpsc;
 
-use crate::member::core_loop::Event;
-use crate::member::worker;
+use crate::event::Event;
+use crate::host::worker;
 
 /// The cost that is used if `--bcrypt-cost` is not valid for bcrypt.
 const COST_DEFAULT: u32 = 10;

@@ -1,8 +1,6 @@
 //! Assembles a member: the node, and the workers around it.
 
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_core::boundary::{FurtherInput, Limits};
 use holdfast_core::disk::DiskOp;
@@ -22,14 +20,16 @@ use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
 use crate::disk::log_writer::{LogWork, LogWriter, create_spares};
 use crate::disk::watermark_writer::{WatermarkWriter, Watermarks};
+use crate::event::Event;
+use crate::host::Progress;
+use crate::host::worker::{self, Worker};
 use crate::http::Versions;
 use crate::http::peer_port::PeerEndpoints;
 use crate::journal::JournalWriter;
-use crate::member::boot::{Opened, Progress, StartError, Stored, open, read};
+use crate::member::boot::{Opened, StartError, Stored, open, read};
 use crate::member::clock::{HostClock, MemberClock};
-use crate::member::core_loop::{CoreLoop, CoreLoopParts, Event, ExitReason};
+use crate::member::core_loop::{CoreLoop, CoreLoopParts, ExitReason};
 use crate::member::passwords::Passwords;
-use crate::member::worker::{self, Worker};
 use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
 use crate::peers::unreachable_reporter::UnreachableReporter;
@@ -113,18 +113,18 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     let assembled = assemble(config, limits, host, stored).await?;
     let Assembled { core_handle, identity, metrics, events, published, core, writers, links } = assembled;
     let Writers { log, spares, watermark, checkpoints } = writers;
-    worker::start("log", move || log.run()).map_err(thread_error)?;
+    worker::start("log", move || log.run()).map_err(StartError::Thread)?;
     worker::start("spares", move || create_spares(spares.disk, spares.requests, spares.log))
-        .map_err(thread_error)?;
-    let watermark = worker::start("watermark", move || watermark.run()).map_err(thread_error)?;
-    worker::start("checkpoint", move || checkpoints.run()).map_err(thread_error)?;
+        .map_err(StartError::Thread)?;
+    let watermark = worker::start("watermark", move || watermark.run()).map_err(StartError::Thread)?;
+    worker::start("checkpoint", move || checkpoints.run()).map_err(StartError::Thread)?;
     let peer_core_handle = core_handle.clone();
     worker::start_with_sockets("peers", move || async move {
         let PeerLinks { peer_listener, service, endpoints, dials } = links;
         tokio::join!(dial_all(dials), peer_listener.open(service, endpoints, peer_core_handle));
     })
-    .map_err(thread_error)?;
-    let core = worker::start("core", move || core.run()).map_err(thread_error)?;
+    .map_err(StartError::Thread)?;
+    let core = worker::start("core", move || core.run()).map_err(StartError::Thread)?;
     Ok(Member { core_handle, identity, metrics, events, core, watermark, published })
 }
 
@@ -144,8 +144,10 @@ async fn assemble<D: Disk, C: MemberClock>(
     core_handle.request_memory().limit(config.memory.request_bytes());
     let metrics = new_metrics(config, identity);
     let (events, event_queue) = mpsc::unbounded_channel();
-    journal
-        .recall(config.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns), events.clone());
+    journal.recall(
+        config.store.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns),
+        events.clone(),
+    );
     let (work, log_work) = mpsc::unbounded_channel();
     let (checkpoint_sender, checkpoint_steps) = mpsc::unbounded_channel();
     let (spare_requests, requests) = mpsc::unbounded_channel();
@@ -176,16 +178,16 @@ async fn assemble<D: Disk, C: MemberClock>(
         inbox,
         events: event_queue,
         peers,
-        unreachable_reporter: UnreachableReporter::new(identity.member_id, &config.listen_peer_urls),
+        unreachable_reporter: UnreachableReporter::new(identity.member_id, &config.listen.peer_urls),
         peer_events,
         log: work,
         checkpoints: checkpoint_sender,
-        passwords: Passwords::start(config.bcrypt_cost, &events).map_err(thread_error)?,
+        passwords: Passwords::start(config.auth.bcrypt_cost, &events).map_err(StartError::Thread)?,
         metrics: metrics.clone(),
         clock: clock.begin(),
-        tick_ns: u64::try_from(config.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
-        slow_apply: config.warning_apply_duration,
-        auto_compaction: config.auto_compaction,
+        tick_ns: u64::try_from(config.raft.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
+        slow_apply: config.monitoring.warning_apply_duration,
+        auto_compaction: config.store.auto_compaction,
         publish: Some(publish),
         journal,
         progress,
@@ -199,8 +201,8 @@ fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> co
     core_handle::ServerInfo {
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
-        request_bytes_max: u32::try_from(config.max_request_bytes).unwrap_or(u32::MAX),
-        election_timeout_ms: u64::try_from(config.election_timeout.as_millis()).unwrap_or(u64::MAX),
+        request_bytes_max: u32::try_from(config.clients.max_request_bytes).unwrap_or(u32::MAX),
+        election_timeout_ms: u64::try_from(config.raft.election_timeout.as_millis()).unwrap_or(u64::MAX),
         wall,
     }
 }
@@ -208,18 +210,14 @@ fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> co
 fn new_metrics(config: &ServerConfig, identity: Identity) -> Metrics {
     let metrics = Metrics::new(crate::metrics::MetricLabels {
         member_id: identity.member_id.0,
-        extensive: config.extensive_metrics,
+        extensive: config.monitoring.extensive_metrics,
         server_version: crate::config::ETCD_VERSION,
         cluster_version: "3.7",
-        features: &config.feature_gates,
+        features: &config.monitoring.feature_gates,
     });
-    metrics.store.quota_bytes.set(config.memory.fit_quota(config.quota_backend_bytes).unwrap_or(0) as f64);
+    metrics.store.quota_bytes.set(config.memory.quota_bytes().unwrap_or(0) as f64);
     metrics.memory.budget_bytes.set(config.memory.client_bytes() as f64);
     metrics
-}
-
-fn thread_error(error: io::Error) -> StartError {
-    StartError::Bootstrap(format!("cannot start a thread: {error}"))
 }
 
 /// The connections to other members, which run outside of the core loop.
@@ -239,7 +237,7 @@ fn new_peer_links(
     peer_listener: PeerListener,
 ) -> (Peers, PeerLinks, mpsc::UnboundedReceiver<PeerEvent>) {
     let Identity { cluster_id, member_id } = identity;
-    let peer_urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
+    let peer_urls = config.cluster.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
     let (event_sender, events) = mpsc::unbounded_channel();
     let (dial, dials) = mpsc::unbounded_channel();
     let (publish, roster) = watch::channel(Roster { members: known.clone(), ..Roster::default() });
@@ -257,15 +255,8 @@ fn new_peer_links(
     (Peers::new(shared, publish, dial, &known, metrics.clone()), links, events)
 }
 
-/// Returns the timeout for the reads of health checks.
-pub fn request_timeout(config: &ServerConfig) -> Duration {
-    Duration::from_secs(5) + 2 * config.election_timeout
-}
-
 #[cfg(all(test, not(madsim)))]
-#[path = "run_tests.rs"]
 mod tests;
 
 #[cfg(all(test, not(madsim)))]
-#[path = "run_schedules.rs"]
 mod schedules;

@@ -14,19 +14,23 @@ use holdfast_core::members::derive_member_id;
 use holdfast_ctl::client::keys::prefix_end;
 use holdfast_ctl::client::watch::Watcher;
 use holdfast_ctl::client::{CallError, Client, Config, LoginMethod, tls};
+use holdfast_net::go::duration::GoDuration;
 use holdfast_net::proto::etcdserverpb as pb;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::config::duration::GoDuration;
-use crate::config::{ServerConfig, Service, parse_initial_cluster};
+use crate::config::{ClusterSettings, Service, parse_initial_cluster};
 
 const REGISTRY: &str = "/_etcd/registry";
 /// How often the pause between attempts is doubled. The longest pause is about four minutes.
 const DOUBLINGS_MAX: u32 = 8;
 
 /// Why a member cannot join through the discovery service. Retries would not help.
+#[derive(Debug, Error)]
+#[error("failed to join discovery cluster ({0})")]
+pub struct DiscoveryError(Refusal);
+
 #[derive(Debug, Error, PartialEq, Eq)]
 enum Refusal {
     #[error("discovery: size key not found")]
@@ -42,16 +46,15 @@ enum Refusal {
     InvalidClient(String),
 }
 
-/// Registers this member, and waits until all members have registered. Returns the configuration with these members.
-/// Errors: why the service refuses this member, in one line.
-pub async fn join(config: &ServerConfig, service: &Service) -> Result<ServerConfig, String> {
+/// Registers this member, and waits until all members have registered. Returns the settings with these members.
+pub async fn join(settings: &ClusterSettings, service: &Service) -> Result<ClusterSettings, DiscoveryError> {
     let (token, endpoints) = (&service.token, service.endpoints.join(","));
     info!(
         "discovery-token" = token,
         "discovery-endpoints" = endpoints,
         "Bootstrapping cluster using v3 discovery."
     );
-    let found = match Registry::open(config, service).await {
+    let found = match Registry::open(settings, service).await {
         Ok(mut registry) => registry.join().await,
         Err(refusal) => Err(refusal),
     };
@@ -62,19 +65,19 @@ pub async fn join(config: &ServerConfig, service: &Service) -> Result<ServerConf
                 cluster = initial_cluster,
                 "discovery joined cluster successfully"
             );
-            Ok(ServerConfig { initial_cluster, ..config.clone() })
+            Ok(ClusterSettings { initial_cluster, ..settings.clone() })
         }
         Err(refusal) => {
-            let why = format!("failed to join discovery cluster ({refusal})");
             error!("discovery-token" = token, error = %refusal, "discovery failed to join cluster");
+            let error = DiscoveryError(refusal);
             warn!(
                 "discovery-token" = token,
                 "discovery-endpoints" = endpoints,
-                error = why,
+                %error,
                 "failed to bootstrap; discovery token was already used"
             );
             warn!("do not reuse discovery token; generate a new one to bootstrap a cluster");
-            Err(why)
+            Err(error)
         }
     }
 }
@@ -109,8 +112,8 @@ struct Registry {
 }
 
 impl Registry {
-    async fn open(config: &ServerConfig, service: &Service) -> Result<Registry, Refusal> {
-        let client = client_config(service).map_err(Refusal::InvalidClient)?;
+    async fn open(settings: &ClusterSettings, service: &Service) -> Result<Registry, Refusal> {
+        let client = client_config(service)?;
         let client_error =
             |exit: holdfast_ctl::exit::Exit| Refusal::InvalidClient(exit.text.unwrap_or_default());
         let client = Client::new(client).await.map_err(client_error)?;
@@ -118,15 +121,16 @@ impl Registry {
         let token: Vec<&str> = service.token.split('/').filter(|part| !part.is_empty()).collect();
         let cluster_key = format!("{REGISTRY}/{}", token.join("/"));
         let members_key = format!("{cluster_key}/members");
-        let urls: Vec<String> = config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
-        let member_id = derive_member_id(&urls, &config.initial_cluster_token);
+        let urls: Vec<String> =
+            settings.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
+        let member_id = derive_member_id(&urls, &settings.initial_cluster_token);
         Ok(Registry {
             client,
             request_timeout: service.request_timeout,
             size_key: format!("{cluster_key}/_config/size"),
             own_key: format!("{members_key}/{member_id:x}"),
             members_key,
-            own: config.own_cluster(),
+            own: settings.own_cluster(),
             failures: 0,
         })
     }
@@ -308,7 +312,7 @@ fn read_size(value: &[u8]) -> Option<usize> {
 
 /// The settings of the client for the discovery service.
 /// Errors: a certificate file cannot be read or used.
-fn client_config(service: &Service) -> Result<Config, String> {
+fn client_config(service: &Service) -> Result<Config, Refusal> {
     let tls = tls::Config::new(&tls::Flags {
         cert: service.cert.clone(),
         key: service.key.clone(),
@@ -316,7 +320,8 @@ fn client_config(service: &Service) -> Result<Config, String> {
         server_name: service.server_name.clone(),
         insecure_transport: service.insecure_transport,
         insecure_skip_verify: service.insecure_skip_tls_verify,
-    })?;
+    })
+    .map_err(Refusal::InvalidClient)?;
     let (user, password) = match (service.user.split_once(':'), service.password.as_str()) {
         (Some((user, password)), "") => (user, password),
         (_, password) => (service.user.as_str(), password),

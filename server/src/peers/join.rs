@@ -21,7 +21,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use crate::config::{ServerConfig, Url};
+use crate::config::{ClusterError, ClusterSettings, MemberUrls, Url};
 
 /// How long a joining member waits for a list that contains its addition.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,9 +39,12 @@ pub struct Joined {
     pub members: Vec<Member>,
 }
 
-/// Why the lists that have arrived do not allow this member to start.
+/// Why the flags, or the lists that have arrived, do not allow this member to start.
 #[derive(Debug, Error, PartialEq, Eq)]
-enum Refusal {
+#[non_exhaustive]
+pub enum Refusal {
+    #[error(transparent)]
+    Flags(#[from] ClusterError),
     #[error(
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
     )]
@@ -61,12 +64,12 @@ enum Refusal {
 /// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by member,
 /// and finds this member in it by its peer URLs.
 /// Errors: no member responds, the flags describe another cluster, or this member has been started before.
-pub async fn join(config: &ServerConfig, transport: &PeerTransport) -> Result<Joined, String> {
-    let cluster = config.check_join()?;
-    let urls = other_urls(&cluster, &config.name);
+pub async fn join(settings: &ClusterSettings, transport: &PeerTransport) -> Result<Joined, Refusal> {
+    let cluster = settings.check_join()?;
+    let urls = other_urls(&cluster, &settings.name);
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let responses = stream::select_all(urls.iter().map(|url| Box::pin(poll(transport, url, deadline))));
-    decide(&config.name, &cluster, urls.len(), responses).await.map_err(|refusal| refusal.to_string())
+    decide(&settings.name, &cluster, urls.len(), responses).await
 }
 
 /// A URL with the result of a request to it.
@@ -90,7 +93,7 @@ fn poll<'a>(
 /// Reads the responses from `url_count` URLs until further ones cannot change the result, or until they end.
 async fn decide<'a>(
     name: &str,
-    cluster: &BTreeMap<String, Vec<Url>>,
+    cluster: &MemberUrls,
     url_count: usize,
     mut responses: impl Stream<Item = Response<'a>> + Unpin,
 ) -> Result<Joined, Refusal> {
@@ -131,11 +134,7 @@ async fn decide<'a>(
 
 /// Chooses the newest list that matches `--initial-cluster`, and whose id for this member is unused according to all
 /// lists. Errors: the refusal by the newest list.
-fn choose(
-    name: &str,
-    cluster: &BTreeMap<String, Vec<Url>>,
-    mut lists: Vec<&MemberList>,
-) -> Result<Joined, Refusal> {
+fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Result<Joined, Refusal> {
     // A removed member stands for two changes of the membership, and a current one for one.
     lists.sort_by_key(|list| std::cmp::Reverse(list.members.len() + 2 * list.removed.len()));
     let results = lists.iter().map(|list| {
@@ -153,11 +152,7 @@ fn choose(
 }
 
 /// Finds this member among `members`, after a comparison of them with `--initial-cluster`.
-fn find_this_member(
-    this_name: &str,
-    cluster: &BTreeMap<String, Vec<Url>>,
-    members: &[Member],
-) -> Result<MemberId, Refusal> {
+fn find_this_member(this_name: &str, cluster: &MemberUrls, members: &[Member]) -> Result<MemberId, Refusal> {
     let mismatch = |why: String| mismatch(members, why);
     if members.len() != cluster.len() {
         return Err(mismatch("member count is unequal".to_owned()));
@@ -183,17 +178,17 @@ fn find_this_member(
 /// Refuses to bootstrap a member that has already been started in this cluster: its log is lost, and with it the votes
 /// and entries that it had acknowledged. If the cluster is really new, no other member has its name yet.
 pub async fn check_not_bootstrapped(
-    config: &ServerConfig,
-    cluster: &BTreeMap<String, Vec<Url>>,
+    settings: &ClusterSettings,
+    cluster: &MemberUrls,
     member_id: MemberId,
     transport: &PeerTransport,
-) -> Result<(), String> {
-    let urls = other_urls(cluster, &config.name);
+) -> Result<(), Refusal> {
+    let urls = other_urls(cluster, &settings.name);
     let responses = join_all(urls.iter().map(|url| request_members(transport, url, OBJECTION_TIMEOUT))).await;
-    match responses.iter().flatten().any(|list| has_started(list, member_id)) {
-        true => Err(Refusal::AlreadyStarted(member_id).to_string()),
-        false => Ok(()),
+    if responses.iter().flatten().any(|list| has_started(list, member_id)) {
+        return Err(Refusal::AlreadyStarted(member_id));
     }
+    Ok(())
 }
 
 fn has_started(list: &MemberList, member_id: MemberId) -> bool {
@@ -201,7 +196,7 @@ fn has_started(list: &MemberList, member_id: MemberId) -> bool {
 }
 
 /// Peer URLs of the other members, sorted.
-fn other_urls(cluster: &BTreeMap<String, Vec<Url>>, name: &str) -> Vec<String> {
+fn other_urls(cluster: &MemberUrls, name: &str) -> Vec<String> {
     let others = cluster.iter().filter(|(other, _)| *other != name);
     let mut urls: Vec<String> = others.flat_map(|(_, urls)| urls).map(Url::to_string).collect();
     urls.sort();
@@ -215,5 +210,4 @@ fn mismatch(members: &[Member], why: String) -> Refusal {
 }
 
 #[cfg(all(test, not(madsim)))]
-#[path = "join_tests.rs"]
 mod tests;

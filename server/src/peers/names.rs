@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,22 +12,22 @@ use holdfast_net::dial::look_up;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::config::{ServerConfig, Url, parse_initial_cluster};
+use crate::config::{ClusterSettings, Url, parse_initial_cluster};
 
 /// Timeout for resolving host names. The name of a member may become resolvable only after the member has started.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// If the URLs of this member in `--initial-cluster` resolve to the same addresses as the advertised ones, returns a
-/// configuration that advertises the former. Otherwise the configuration is unchanged, and `check_bootstrap` reports
+/// If the URLs of this member in `--initial-cluster` resolve to the same addresses as the advertised ones, returns
+/// settings that advertise the former. Otherwise they are unchanged, and `check_bootstrap` reports
 /// the problem.
-pub async fn resolve_for_comparison(config: &ServerConfig) -> Cow<'_, ServerConfig> {
-    let unchanged = Cow::Borrowed(config);
-    let cluster = parse_initial_cluster(&config.initial_cluster);
-    let Some(mut listed) = cluster.ok().and_then(|mut cluster| cluster.remove(&config.name)) else {
+pub async fn resolve_for_comparison(settings: &ClusterSettings) -> Cow<'_, ClusterSettings> {
+    let unchanged = Cow::Borrowed(settings);
+    let cluster = parse_initial_cluster(&settings.initial_cluster);
+    let Some(mut listed) = cluster.ok().and_then(|mut cluster| cluster.remove(&settings.name)) else {
         return unchanged;
     };
-    let advertised = &config.initial_advertise_peer_urls;
+    let advertised = &settings.initial_advertise_peer_urls;
     let comparable = |urls: &[Url]| urls.iter().map(Url::comparable).collect::<BTreeSet<String>>();
     if listed.len() != advertised.len() || comparable(&listed) == comparable(advertised) {
         return unchanged;
@@ -38,7 +39,7 @@ pub async fn resolve_for_comparison(config: &ServerConfig) -> Cow<'_, ServerConf
             if are_all_in(&listed_urls, &advertised_urls) && are_all_in(&advertised_urls, &listed_urls) =>
         {
             listed.sort_by(|a, b| a.as_str().cmp(b.as_str()));
-            Cow::Owned(ServerConfig { initial_advertise_peer_urls: listed, ..config.clone() })
+            Cow::Owned(ClusterSettings { initial_advertise_peer_urls: listed, ..settings.clone() })
         }
         _ => unchanged,
     }
@@ -64,7 +65,7 @@ async fn resolve_all(urls: &[Url]) -> Vec<ResolvedUrl> {
         let addresses = loop {
             match resolve(&url.host, url.port).await {
                 Ok(addresses) => break addresses,
-                Err(error) => warn!(url = %url, error, "failed to resolve URL Host"),
+                Err(error) => warn!(url = %url, %error, "failed to resolve URL Host"),
             }
             sleep(PAUSE).await;
         };
@@ -74,9 +75,8 @@ async fn resolve_all(urls: &[Url]) -> Vec<ResolvedUrl> {
 }
 
 /// Resolves a host name.
-/// Errors: the name cannot be resolved; one line.
-pub async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    look_up(host, &port.to_string()).await.map_err(|error| error.to_string())
+pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    look_up(host, &port.to_string()).await
 }
 
 #[cfg(test)]
@@ -91,10 +91,10 @@ mod tests {
             format!("--initial-cluster=default={listed}"),
             format!("--initial-advertise-peer-urls={advertised}"),
         ];
-        let read_file = |path: &str| Err(path.to_owned());
-        let context = ReadContext { environment: &[], read_file: &read_file, default_host: &|| None };
-        let Ok(StartAction::Run(config)) = parse(&arguments, &context) else { panic!("the flags are valid") };
-        resolve_for_comparison(&config).await.check_bootstrap().is_ok()
+        let Ok(StartAction::Run(config)) = parse(&arguments, &ReadContext::EMPTY) else {
+            panic!("the flags are valid")
+        };
+        resolve_for_comparison(&config.cluster).await.check_bootstrap().is_ok()
     }
 
     #[tokio::test]

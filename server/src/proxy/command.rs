@@ -2,6 +2,8 @@
 //!
 //! Source: etcd 3.7.4 server/etcdmain/gateway.go, util.go.
 
+use std::time::Duration;
+
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
@@ -10,6 +12,7 @@ use holdfast_ctl::client::discovery;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_line;
 use holdfast_net::dial::look_up;
+use holdfast_net::go::system::error_text;
 use holdfast_net::tls::{Connector, Settings, Socket};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -18,8 +21,9 @@ use tracing::{info, warn};
 use super::grpc::GRPC_PROXY;
 use super::tcp::{CONNECT_TIMEOUT, dial};
 use super::{Gateway, Remote, Remotes};
+use crate::config::LogSettings;
 use crate::host::supervisor::notify_ready;
-use crate::logs::{self, LogSettings};
+use crate::logs;
 
 /// The subcommands that are not part of the server.
 pub static ROOT: Spec = Spec::holder(
@@ -34,27 +38,39 @@ static GATEWAY: Spec = Spec::holder(
     &[&START],
 );
 
+const DISCOVERY_SRV: Flag<String> = Flag::text(
+    "discovery-srv",
+    "",
+    "DNS domain whose SRV records list the endpoints; preferred to --endpoints",
+);
+const DISCOVERY_SRV_NAME: Flag<String> =
+    Flag::text("discovery-srv-name", "", "suffix of the service name in SRV queries");
+const ENDPOINTS: Flag<Vec<String>> =
+    Flag::texts("endpoints", "127.0.0.1:2379", "client endpoints of the cluster, separated by commas");
+const INSECURE_DISCOVERY: Flag<bool> =
+    Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS");
+const LISTEN_ADDR: Flag<String> =
+    Flag::text("listen-addr", "127.0.0.1:23790", "host:port on which to accept clients");
+const RETRY_DELAY: Flag<Duration> = Flag::duration(
+    "retry-delay",
+    "1m0s",
+    "time between attempts to reconnect to a failed endpoint (0 means 5m)",
+);
+const TRUSTED_CA_FILE: Flag<String> = Flag::text(
+    "trusted-ca-file",
+    "",
+    "CA certificates to verify endpoints from SRV records, unless --insecure-discovery is set",
+);
+
 static START: Spec =
     Spec::leaf("start", "Starts the TCP gateway", |parsed| Box::pin(start(parsed))).flags(&[
-        Flag::text(
-            "discovery-srv",
-            "",
-            "DNS domain whose SRV records list the endpoints; preferred to --endpoints",
-        ),
-        Flag::text("discovery-srv-name", "", "suffix of the service name in SRV queries"),
-        Flag::texts("endpoints", "127.0.0.1:2379", "client endpoints of the cluster, separated by commas"),
-        Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS"),
-        Flag::text("listen-addr", "127.0.0.1:23790", "host:port on which to accept clients"),
-        Flag::duration(
-            "retry-delay",
-            "1m0s",
-            "time between attempts to reconnect to a failed endpoint (0 means 5m)",
-        ),
-        Flag::text(
-            "trusted-ca-file",
-            "",
-            "CA certificates to verify endpoints from SRV records, unless --insecure-discovery is set",
-        ),
+        DISCOVERY_SRV.spec,
+        DISCOVERY_SRV_NAME.spec,
+        ENDPOINTS.spec,
+        INSECURE_DISCOVERY.spec,
+        LISTEN_ADDR.spec,
+        RETRY_DELAY.spec,
+        TRUSTED_CA_FILE.spec,
     ]);
 
 /// Prints an error to standard output, as etcd does for this command, and returns exit code 1.
@@ -71,26 +87,26 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
     if remotes.is_empty() {
         return Err(error_on_stdout("no endpoints found".to_owned()));
     }
-    let address = parsed.text("listen-addr");
+    let address = parsed.get(LISTEN_ADDR);
     check_no_loop(&address, &remotes).await?;
     let listener = TcpListener::bind(&address).await;
     let listener = listener
-        .map_err(|error| Exit::error(format!("listen tcp {address}: bind: {}", logs::io_text(&error))))?;
+        .map_err(|error| Exit::error(format!("listen tcp {address}: bind: {}", error_text(&error))))?;
     let endpoints: Vec<String> = remotes.iter().map(Remote::to_string).collect();
     info!(endpoints = endpoints.join(","), address, "ready to proxy client requests");
     notify_ready();
-    Gateway::new(Remotes::new(remotes), parsed.duration("retry-delay")).run(listener).await;
+    Gateway::new(Remotes::new(remotes), parsed.get(RETRY_DELAY)).run(listener).await;
     Ok(())
 }
 
 /// Returns the endpoints from SRV records, or those of `--endpoints` if there are none.
 async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
-    let domain = parsed.text("discovery-srv");
+    let domain = parsed.get(DISCOVERY_SRV);
     if !domain.is_empty() {
-        let suffix = parsed.text("discovery-srv-name");
+        let suffix = parsed.get(DISCOVERY_SRV_NAME);
         let found = discovery::services(&domain, "etcd-client", &suffix).await.map_err(Exit::error)?;
         let found = found.merged().map_err(Exit::error)?;
-        let accepts_plain = parsed.bool("insecure-discovery");
+        let accepts_plain = parsed.get(INSECURE_DISCOVERY);
         let accepted = found.into_iter().filter(|(scheme, _)| accepts_plain || *scheme == "https");
         let mut remotes: Vec<Remote> = accepted
             .map(|(_, record)| Remote {
@@ -100,7 +116,7 @@ async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
                 weight: record.weight,
             })
             .collect();
-        let ca_file = parsed.text("trusted-ca-file");
+        let ca_file = parsed.get(TRUSTED_CA_FILE);
         if !accepts_plain && !ca_file.is_empty() {
             remotes = check_certificates(remotes, ca_file, &domain).await?;
         }
@@ -108,7 +124,7 @@ async fn remotes(parsed: &ParsedArgs) -> Result<Vec<Remote>, Exit> {
             return Ok(remotes);
         }
     }
-    parsed.list("endpoints").iter().map(|endpoint| parse_endpoint(endpoint)).collect()
+    parsed.get(ENDPOINTS).iter().map(|endpoint| parse_endpoint(endpoint)).collect()
 }
 
 /// Returns the endpoints that present a certificate for the domain, signed by one of these authorities.
@@ -123,16 +139,13 @@ async fn check_certificates(found: Vec<Remote>, ca_file: String, domain: &str) -
         let handshake = async {
             let socket = dial(&remote.to_string()).await?;
             let connecting = connector.connect(domain, &[], Socket::Tcp(socket));
-            timeout(CONNECT_TIMEOUT, connecting)
-                .await
-                .map_err(|_| "i/o timeout".to_owned())?
-                .map_err(|error| error.to_string())
+            timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| std::io::Error::other("i/o timeout"))?
         };
         match handshake.await {
             Ok(_) => verified.push(remote),
             Err(error) => {
                 let detail = "failed to validate a discovered endpoint";
-                warn!(endpoint = %remote, error, detail, "failed to validate discovered endpoints");
+                warn!(endpoint = %remote, %error, detail, "failed to validate discovered endpoints");
             }
         }
     }

@@ -75,7 +75,7 @@ impl Gateway {
                 Ok(server) => return Some(server),
                 Err(error) => {
                     self.remotes().set_active(index, false);
-                    warn!(address, interval = ?self.retry_interval, error, "deactivated endpoint");
+                    warn!(address, interval = ?self.retry_interval, %error, "deactivated endpoint");
                 }
             }
         }
@@ -95,7 +95,7 @@ impl Gateway {
                     Err(error) => warn!(
                         address,
                         interval = ?self.retry_interval,
-                        error,
+                        %error,
                         "failed to activate endpoint (stay inactive for another interval)"
                     ),
                 }
@@ -109,7 +109,6 @@ impl Gateway {
 }
 
 /// Connects to `HOST:PORT`.
-/// Errors: why the connection failed.
-pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
-    holdfast_net::dial::dial(address, CONNECT_TIMEOUT).await.map_err(|error| error.to_string())
+pub(super) async fn dial(address: &str) -> std::io::Result<TcpStream> {
+    holdfast_net::dial::dial(address, CONNECT_TIMEOUT).await
 }

@@ -6,6 +6,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use holdfast_net::go::system::error_text;
 use holdfast_net::tls::files::private_key;
 use holdfast_net::tls::rustls::pki_types::PrivateKeyDer;
 use holdfast_net::tokens::SignedTokens;
@@ -15,10 +16,11 @@ use thiserror::Error;
 use tracing::warn;
 
 use crate::config::JwtOptions;
-use crate::logs::io_text;
 
 mod es512;
 mod keys;
+
+pub use keys::KeyError;
 
 /// Why tokens cannot be signed or verified. The first texts begin like those of etcd.
 #[derive(Debug, Error)]
@@ -29,10 +31,25 @@ pub enum JwtError {
     MissingKey(String, &'static str),
     #[error("auth: public and private keys don't match")]
     KeyMismatch,
-    #[error("open {path}: {why}")]
-    File { path: String, why: String },
+    #[error("open {path}: {}", error_text(error))]
+    File { path: String, error: std::io::Error },
     #[error("{path} has no key for sign-method {method}: {why}")]
-    Key { path: String, method: String, why: String },
+    Key { path: String, method: String, why: KeyError },
+}
+
+/// Why a token is refused. The texts are those of golang-jwt.
+#[derive(Debug, Error)]
+enum TokenError {
+    #[error(transparent)]
+    Encoding(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Signature(#[from] jsonwebtoken::errors::Error),
+    #[error("token has invalid claims: token is expired")]
+    Expired,
+    #[error("token has invalid claims: token is not valid yet")]
+    NotValidYet,
+    #[error("token has invalid claims: {0} is invalid")]
+    Claim(&'static str),
 }
 
 /// The error for a login if only a public key is configured. The text is that of etcd.
@@ -99,8 +116,14 @@ impl Jwt {
             method: options.sign_method.clone(),
             why,
         };
-        let token = self.sign("", 1).map_err(key_error)?;
+        let token = self.sign("", 1).map_err(KeyError::Unusable).map_err(key_error)?;
         self.verify(&token).map(drop).map_err(|_| JwtError::KeyMismatch)
+    }
+
+    fn valid_claims(&self, token: &[u8]) -> Result<Value, TokenError> {
+        let claims = self.verify(std::str::from_utf8(token)?)?;
+        check_times(&claims)?;
+        Ok(claims)
     }
 
     /// Verifies the signature, and returns the claims. The token may have expired.
@@ -120,13 +143,10 @@ impl Jwt {
 
 impl SignedTokens for Jwt {
     fn read(&self, token: &[u8]) -> Option<(String, u64)> {
-        let verified = std::str::from_utf8(token).map_err(|error| error.to_string());
-        let verified = verified.and_then(|token| self.verify(token).map_err(|error| error.to_string()));
-        let checked = verified.and_then(|claims| check_times(&claims).map(|()| claims));
-        let claims = match checked {
+        let claims = match self.valid_claims(token) {
             Ok(claims) => claims,
             Err(error) => {
-                warn!(error, "failed to parse a JWT token");
+                warn!(%error, "failed to parse a JWT token");
                 return None;
             }
         };
@@ -142,7 +162,7 @@ impl SignedTokens for Jwt {
     }
 
     fn sign(&self, user: &str, auth_revision: u64) -> Result<String, String> {
-        let end = since_1970()? + self.ttl;
+        let end = since_1970() + self.ttl;
         let claims = json!({ "username": user, "revision": auth_revision, "exp": end.as_secs() });
         let token = match &self.keys {
             Keys::Library(algorithm, pair) => jsonwebtoken::encode(
@@ -156,27 +176,27 @@ impl SignedTokens for Jwt {
     }
 }
 
-fn since_1970() -> Result<Duration, String> {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| error.to_string())
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Checks `exp` and `nbf`. Both are optional, but must be numbers. All other claims are ignored.
-fn check_times(claims: &Value) -> Result<(), String> {
-    let now = since_1970()?.as_secs_f64();
+fn check_times(claims: &Value) -> Result<(), TokenError> {
+    let now = since_1970().as_secs_f64();
     if time(claims, "exp")?.is_some_and(|end| now >= end) {
-        return Err("token has invalid claims: token is expired".to_owned());
+        return Err(TokenError::Expired);
     }
     if time(claims, "nbf")?.is_some_and(|start| now < start) {
-        return Err("token has invalid claims: token is not valid yet".to_owned());
+        return Err(TokenError::NotValidYet);
     }
     Ok(())
 }
 
 /// Returns a time in seconds since 1970, without fractions. `None`: the claim is missing, or 0, which golang-jwt treats
 /// as missing.
-fn time(claims: &Value, name: &str) -> Result<Option<f64>, String> {
+fn time(claims: &Value, name: &'static str) -> Result<Option<f64>, TokenError> {
     let Some(value) = claims.get(name) else { return Ok(None) };
-    let seconds = value.as_f64().ok_or_else(|| format!("token has invalid claims: {name} is invalid"))?;
+    let seconds = value.as_f64().ok_or(TokenError::Claim(name))?;
     Ok(Some(seconds.trunc()).filter(|_| seconds != 0.0))
 }
 
@@ -207,8 +227,8 @@ fn secret(options: &JwtOptions) -> Result<KeyPair<EncodingKey, DecodingKey>, Jwt
 /// are verified but not signed.
 fn key_pair<Signing, Verifying>(
     options: &JwtOptions,
-    read_public: impl FnOnce(&[u8]) -> Result<Verifying, String>,
-    read_private: impl FnOnce(&PrivateKeyDer<'static>) -> Result<(Signing, Verifying), String>,
+    read_public: impl FnOnce(&[u8]) -> Result<Verifying, KeyError>,
+    read_private: impl FnOnce(&PrivateKeyDer<'static>) -> Result<(Signing, Verifying), KeyError>,
 ) -> Result<KeyPair<Signing, Verifying>, JwtError> {
     let key_error = |path: &str| {
         let (path, method) = (path.to_owned(), options.sign_method.clone());
@@ -220,7 +240,8 @@ fn key_pair<Signing, Verifying>(
         let missing = || JwtError::MissingKey(options.sign_method.clone(), "a key in priv-key or pub-key");
         return public.map(|verifying| KeyPair { signing: None, verifying }).ok_or_else(missing);
     }
-    let pair = private_key(&options.private_key).and_then(|key| read_private(&key));
+    let pair =
+        private_key(&options.private_key).map_err(KeyError::Unusable).and_then(|key| read_private(&key));
     let (signing, derived) = pair.map_err(key_error(&options.private_key))?;
     Ok(KeyPair { signing: Some(signing), verifying: public.unwrap_or(derived) })
 }
@@ -229,9 +250,7 @@ fn key_pair<Signing, Verifying>(
 fn read(path: &str) -> Result<Option<Vec<u8>>, JwtError> {
     match path {
         "" => Ok(None),
-        path => fs::read(path)
-            .map(Some)
-            .map_err(|error| JwtError::File { path: path.to_owned(), why: io_text(&error) }),
+        path => fs::read(path).map(Some).map_err(|error| JwtError::File { path: path.to_owned(), error }),
     }
 }
 
@@ -245,5 +264,4 @@ fn names() -> String {
 }
 
 #[cfg(test)]
-#[path = "jwt_tests.rs"]
 mod tests;

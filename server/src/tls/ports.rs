@@ -8,8 +8,8 @@ use holdfast_net::tls::{Acceptor, Connector, PortRole, Settings};
 use tracing::info;
 
 use crate::config::url::Scheme;
-use crate::config::{Security, ServerConfig, Url};
-use crate::tls::self_signed;
+use crate::config::{ListenUrls, Security, Url};
+use crate::tls::self_signed::{self, GenerateError};
 
 pub mod expiry;
 
@@ -24,18 +24,27 @@ pub struct Secured {
     pub transport: PeerTransport,
 }
 
+/// Why a port cannot use TLS.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TlsError {
+    /// A file that a flag names cannot be read or used.
+    #[error("{0}")]
+    File(String),
+    #[error(transparent)]
+    SelfSigned(#[from] GenerateError),
+}
+
 impl Secured {
-    /// Reads all files that the flags contain.
-    /// Errors: a file cannot be read or used, in one line.
-    pub fn read(config: &ServerConfig) -> Result<Secured, String> {
-        let Security { client, peer, client_auto, peer_auto, .. } = &config.security;
+    /// Reads all files that the flags name.
+    pub fn read(security: &Security, listen: &ListenUrls) -> Result<Secured, TlsError> {
         let mut secured =
             Secured { clients: None, metrics: None, peers: None, transport: PeerTransport::default() };
-        if !client_auto {
-            secured.set_client(config, client)?;
+        if !security.client_auto {
+            secured.set_client(listen, &security.client)?;
         }
-        if !peer_auto {
-            secured.set_peer(config, peer)?;
+        if !security.peer_auto {
+            secured.set_peer(listen, &security.peer)?;
         }
         Ok(secured)
     }
@@ -44,10 +53,15 @@ impl Secured {
     /// certificates expire.
     /// Source: etcd 3.7.4 server/embed/config.go (ClientSelfCert, PeerSelfCert). Of the other TLS flags, only versions
     /// and cipher suites apply to these ports.
-    pub fn add_self_signed(&mut self, config: &ServerConfig) -> Result<(), String> {
-        let Security { client, peer, client_auto, peer_auto, self_signed_years } = &config.security;
-        let create_settings = |tls: &Settings, name: &str, urls: &[Url]| -> Result<Settings, String> {
-            let directory = config.data_dir.join("fixtures").join(name);
+    pub fn add_self_signed(
+        &mut self,
+        security: &Security,
+        listen: &ListenUrls,
+        data_dir: &Path,
+    ) -> Result<(), TlsError> {
+        let Security { client, peer, client_auto, peer_auto, self_signed_years } = security;
+        let create_settings = |tls: &Settings, name: &str, urls: &[Url]| -> Result<Settings, TlsError> {
+            let directory = data_dir.join("fixtures").join(name);
             let hosts = urls.iter().filter(|url| !url.scheme.is_socket_file());
             let hosts: Vec<String> = hosts.map(|url| url.host.clone()).collect();
             let (cert_file, key_file) = self_signed::create(&directory, &hosts, *self_signed_years)?;
@@ -62,15 +76,16 @@ impl Secured {
                 ..Settings::default()
             })
         };
-        let (mut client, mut peer) = (client.clone(), peer.clone());
+        let mut client = client.clone();
+        let mut peer = peer.clone();
         if *client_auto {
-            let urls = [&config.listen_client_urls[..], &config.listen_client_http_urls].concat();
+            let urls = listen.all_client_urls();
             client = create_settings(&client, "client", &urls)?;
-            self.set_client(config, &client)?;
+            self.set_client(listen, &client)?;
         }
         if *peer_auto {
-            peer = create_settings(&peer, "peer", &config.listen_peer_urls)?;
-            self.set_peer(config, &peer)?;
+            peer = create_settings(&peer, "peer", &listen.peer_urls)?;
+            self.set_peer(listen, &peer)?;
         }
         let mut expiry = ExpiryWatch::default();
         expiry.add("client", &client);
@@ -79,19 +94,19 @@ impl Secured {
         Ok(())
     }
 
-    fn set_client(&mut self, config: &ServerConfig, tls: &Settings) -> Result<(), String> {
-        let urls = [&config.listen_client_urls[..], &config.listen_client_http_urls].concat();
+    fn set_client(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {
+        let urls = listen.all_client_urls();
         self.clients = acceptor(tls, PortRole::Clients, &urls)?;
-        self.metrics = acceptor(tls, PortRole::Metrics, &config.listen_metrics_urls)?;
+        self.metrics = acceptor(tls, PortRole::Metrics, &listen.metrics_urls)?;
         if self.clients.is_some() {
             info!("tls-info" = %tls, "cipher-suites" = ?tls.cipher_suites, "starting with client TLS");
         }
         Ok(())
     }
 
-    fn set_peer(&mut self, config: &ServerConfig, tls: &Settings) -> Result<(), String> {
-        self.peers = acceptor(tls, PortRole::Peers, &config.listen_peer_urls)?;
-        self.transport = PeerTransport::secure(Connector::new(tls.clone())?);
+    fn set_peer(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {
+        self.peers = acceptor(tls, PortRole::Peers, &listen.peer_urls)?;
+        self.transport = PeerTransport::secure(Connector::new(tls.clone()).map_err(TlsError::File)?);
         if tls.has_certificate() {
             info!("tls-info" = %tls, "cipher-suites" = ?tls.cipher_suites, "starting with peer TLS");
         }
@@ -100,7 +115,7 @@ impl Secured {
 }
 
 /// Creates the acceptor for the ports of one kind; `None` if none of their URLs uses TLS.
-fn acceptor(tls: &Settings, role: PortRole, urls: &[Url]) -> Result<Option<Arc<Acceptor>>, String> {
+fn acceptor(tls: &Settings, role: PortRole, urls: &[Url]) -> Result<Option<Arc<Acceptor>>, TlsError> {
     let is_needed = urls.iter().any(|url| matches!(url.scheme, Scheme::Https | Scheme::Unixs));
-    is_needed.then(|| Acceptor::new(tls.clone(), role).map(Arc::new)).transpose()
+    is_needed.then(|| Acceptor::new(tls.clone(), role).map(Arc::new)).transpose().map_err(TlsError::File)
 }

@@ -17,17 +17,27 @@ use tracing::{info, warn};
 
 const DAYS_A_YEAR: u64 = 365;
 
+/// Why no certificate was created.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum GenerateError {
+    #[error("cannot generate cert: {0} years are too long")]
+    Validity(u64),
+    #[error("cannot generate cert: {0}")]
+    Certificate(#[from] rcgen::Error),
+    #[error("cannot generate cert: {}: {error}", directory.display())]
+    Write { directory: PathBuf, error: io::Error },
+}
+
 /// Returns the paths of certificate and key in `directory`. Creates both unless both exist.
-/// Errors: one line.
-pub fn create(directory: &Path, hosts: &[String], years: u64) -> Result<(PathBuf, PathBuf), String> {
-    let directory = std::path::absolute(directory).map_err(|error| error.to_string())?;
+pub fn create(directory: &Path, hosts: &[String], years: u64) -> Result<(PathBuf, PathBuf), GenerateError> {
+    let file_error = |error| GenerateError::Write { directory: directory.to_owned(), error };
+    let directory = std::path::absolute(directory).map_err(file_error)?;
     let (cert_file, key_file) = (directory.join("cert.pem"), directory.join("key.pem"));
     if cert_file.is_file() && key_file.is_file() {
         return Ok((cert_file, key_file));
     }
-    let failed = |why: String| format!("cannot generate cert: {why}");
-    let file_error = |error: io::Error| failed(format!("{}: {error}", directory.display()));
-    let (certificate, key) = generate(hosts, years).map_err(failed)?;
+    let (certificate, key) = generate(hosts, years)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(file_error)?;
     write(&key_file, "PRIVATE KEY", &key).map_err(file_error)?;
     write(&cert_file, "CERTIFICATE", &certificate).map_err(file_error)?;
@@ -37,22 +47,22 @@ pub fn create(directory: &Path, hosts: &[String], years: u64) -> Result<(PathBuf
 }
 
 /// Creates a certificate and its key, in DER.
-fn generate(hosts: &[String], years: u64) -> Result<(Vec<u8>, Vec<u8>), String> {
+fn generate(hosts: &[String], years: u64) -> Result<(Vec<u8>, Vec<u8>), GenerateError> {
     let today = Utc::now().date_naive();
     let end = years.checked_mul(DAYS_A_YEAR).and_then(|days| i64::try_from(days).ok());
     let end = end.and_then(Duration::try_days).and_then(|days| today.checked_add_signed(days));
     // The year in a certificate has four digits.
-    let end = end.filter(|end| end.year() <= 9999).ok_or(format!("{years} years are too long"))?;
+    let end = end.filter(|end| end.year() <= 9999).ok_or(GenerateError::Validity(years))?;
     warn!("certificate-validity-bound-not-after" = end.to_string(), "automatically generate certificates");
-    let mut params = CertificateParams::new(hosts.to_vec()).map_err(|error| error.to_string())?;
+    let mut params = CertificateParams::new(hosts.to_vec())?;
     let date = |date: chrono::NaiveDate| date_time_ymd(date.year(), date.month() as u8, date.day() as u8);
     (params.not_before, params.not_after) = (date(today), date(end));
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "holdfast");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let key = KeyPair::generate().map_err(|error| error.to_string())?;
-    let certificate = params.self_signed(&key).map_err(|error| error.to_string())?;
+    let key = KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?;
     Ok((certificate.der().to_vec(), key.serialize_der()))
 }
 
@@ -85,9 +95,9 @@ mod tests {
         assert_eq!(fs::metadata(&key_file).expect("the key exists").permissions().mode() & 0o777, 0o600);
         let (cert_text, key_text) = (cert_file.to_string_lossy(), key_file.to_string_lossy());
         holdfast_net::tls::files::identity(&cert_text, &key_text).expect("the files are a valid pair");
-        assert_eq!(create(&directory, &hosts, 1), Ok((cert_file.clone(), key_file)));
+        assert_eq!(create(&directory, &hosts, 1).ok(), Some((cert_file.clone(), key_file)));
         assert_eq!(fs::read(&cert_file).expect("the certificate exists"), first);
         let endless = create(&temporary.path().join("other"), &hosts, u64::MAX);
-        assert_eq!(endless, Err(format!("cannot generate cert: {} years are too long", u64::MAX)));
+        assert!(matches!(endless, Err(GenerateError::Validity(u64::MAX))), "{endless:?}");
     }
 }

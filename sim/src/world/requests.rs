@@ -133,17 +133,7 @@ impl World {
         mark_auth_result(&mut self.env, waiter, &recorded);
         // A client that has timed out does not receive the response, but the response must be correct all the same.
         let waits = self.clients.list[client as usize].waits_for == Some(waiter.0 as u32);
-        let is_lost_by_script =
-            waits && is_write && recorded.result.is_ok() && self.faults.replies_to_lose > 0;
-        self.faults.replies_to_lose -= u64::from(is_lost_by_script);
-        let is_lost = waits
-            && (is_lost_by_script
-                || !self.machines[m].reaches_clients()
-                || self
-                    .env
-                    .random
-                    .rng_for("replies", m as u64, self.env.clock.now_ns)
-                    .chance(self.env.plan.clients.reply_lost));
+        let is_lost = waits && self.loses_response(m, is_write && recorded.result.is_ok());
         self.env.history.ops[op_of(waiter)].response = Some(recorded);
         if is_lost {
             self.env.record(|| What::ResponseLost(waiter.0 as u32));
@@ -156,6 +146,19 @@ impl World {
                 think(&mut self.env, client);
             }
         }
+    }
+
+    /// Whether a response of a member is lost on its way to a client that waits for it.
+    fn loses_response(&mut self, m: usize, acknowledges_write: bool) -> bool {
+        if acknowledges_write && self.faults.replies_to_lose > 0 {
+            self.faults.replies_to_lose -= 1;
+            return true;
+        }
+        if !self.machines[m].reaches_clients() {
+            return true;
+        }
+        let mut rng = self.env.random.rng_for("replies", m as u64, self.env.clock.now_ns);
+        rng.chance(self.env.plan.clients.reply_lost)
     }
 
     /// Closes the connections to a member, which abandons their requests.

@@ -211,21 +211,42 @@ impl World {
                 members.numbers().into_iter().for_each(|m| self.machines.start_machine(&mut self.env, m))
             }
             Action::Pause { members, lasts_ns } => {
-                members
-                    .numbers()
-                    .into_iter()
-                    .for_each(|m| pause(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns));
+                for m in members.numbers() {
+                    pause(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns);
+                }
             }
             Action::Suspend { members, lasts_ns } => {
-                members
-                    .numbers()
-                    .into_iter()
-                    .for_each(|m| suspend(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns));
+                for m in members.numbers() {
+                    suspend(&mut self.env, &mut self.machines, &self.checks, m, lasts_ns);
+                }
             }
             Action::Wipe { member, returns_ns } => self.wipe_for(member.number(), returns_ns)?,
             Action::ChangeRelease { member, state_version } => {
                 self.change_release(member.number(), state_version);
             }
+            Action::Clog { from, to, lasts_ns } => {
+                clog(&mut self.env, &mut self.network, from.number(), to.number(), lasts_ns)
+            }
+            Action::Release { name, count, times } => self.release(&name, count, times)?,
+            Action::Clock { member, rate } => {
+                self.machines.set_clock_rate(&mut self.env, member.number(), rate)
+            }
+            Action::WallClock { member, ahead_s } => {
+                self.machines.set_wall_clock(&mut self.env, member.number(), ahead_s)
+            }
+            Action::Stream { name, op } => self.send_on_stream(&name, op)?,
+            Action::Cut { .. } | Action::Advance(_) => {
+                unreachable!(
+                    "a resolved partition has links, and a script waits instead of advancing the time"
+                )
+            }
+            other => self.disturb_disk(other)?,
+        }
+        Ok(())
+    }
+
+    fn disturb_disk(&mut self, action: Action) -> Result<(), String> {
+        match action {
             Action::DisturbFlush { member, occurrence, fault } => {
                 self.machines[member.number()].disk.plan_flush_fault(occurrence, fault);
             }
@@ -247,22 +268,6 @@ impl World {
             }
             Action::Mishandle { member, accident } => {
                 mishandle(&mut self.env, &mut self.machines, member.number(), accident)?
-            }
-            Action::Clog { from, to, lasts_ns } => {
-                clog(&mut self.env, &mut self.network, from.number(), to.number(), lasts_ns)
-            }
-            Action::Release { name, count, times } => self.release(&name, count, times)?,
-            Action::Clock { member, rate } => {
-                self.machines.set_clock_rate(&mut self.env, member.number(), rate)
-            }
-            Action::WallClock { member, ahead_s } => {
-                self.machines.set_wall_clock(&mut self.env, member.number(), ahead_s)
-            }
-            Action::Stream { name, op } => self.send_on_stream(&name, op)?,
-            Action::Cut { .. } | Action::Advance(_) => {
-                unreachable!(
-                    "a resolved partition has links, and a script waits instead of advancing the time"
-                )
             }
             named => unreachable!("`perform` performs {named:?}"),
         }

@@ -7,12 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
-use holdfast_core::boundary::{Effect, Effects, Input, Limits};
-use holdfast_core::check::RequestLimits;
+use holdfast_core::boundary::{Effect, Effects, Input};
 use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::recover::{self, Listed, Recovered};
@@ -21,7 +18,7 @@ use holdfast_core::request::{
     PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{Identity, Layout, LayoutConfig};
+use holdfast_core::wal::{Layout, LayoutConfig};
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 
 const LAYOUT: LayoutConfig =

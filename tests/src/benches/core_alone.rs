@@ -36,11 +36,11 @@ pub fn puts(count: u32) -> Figures {
 
 /// A member with the default flags that has elected itself.
 fn leader() -> Node {
-    let context =
-        ReadContext { environment: &[], read_file: &|_| Ok(Default::default()), default_host: &|| None };
-    let Ok(StartAction::Run(flags)) = parse(&[], &context) else { panic!("the defaults are valid") };
-    let members = vec![(flags.name.clone(), vec!["http://localhost:2380".to_owned()])];
-    let bootstrap = Bootstrap { token: String::new(), members, name: flags.name.clone() };
+    let Ok(StartAction::Run(flags)) = parse(&[], &ReadContext::EMPTY) else {
+        panic!("the defaults are valid")
+    };
+    let members = vec![(flags.cluster.name.clone(), vec!["http://localhost:2380".to_owned()])];
+    let bootstrap = Bootstrap { token: String::new(), members, name: flags.cluster.name.clone() };
     let member_id = bootstrap.member_id().expect("the member is in its own cluster");
     let config =
         node_config(&flags, Limits::default(), Identity { cluster_id: bootstrap.cluster_id(), member_id });

@@ -3,15 +3,11 @@
 //! Shape of an input: any number of `kind u8 | length u16, little-endian | message`. All are sent to the same node.
 
 use bytes::Bytes;
-use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LeaseId, StreamId, WaiterId};
-use holdfast_core::boundary::{Effect, Effects, Input, Limits, StreamOp};
-use holdfast_core::check::RequestLimits;
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, IntegrityChecks, Node, Start};
+use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{self as core, AuthRequest, Credentials, Request, Response, Secret};
-use holdfast_core::state::STATE_VERSION;
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_net::convert;

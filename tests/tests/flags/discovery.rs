@@ -5,11 +5,12 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tls::{Connector, Settings};
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Schemes, Server, built, run_ctl};
+use holdfast_tests::wait::until_logged;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use super::setup::{CLIENT_TLS, Site, accept, listen, paths, until_logged};
+use super::setup::{CLIENT_TLS, Site, accept, listen, paths};
 
 const NO_RESPONSE: &str = "failed to get cluster size from discovery service";
 
@@ -26,7 +27,7 @@ async fn discovery_times_out_as_configured() {
     let (_listener, [endpoints, token]) = silent_service().await;
     let spawn = async |name: &str, flags: &[&str]| {
         let member = site.spawn(name, Schemes::PLAIN, &[flags, &[&endpoints, &token]].concat());
-        until_logged(&member, "Bootstrapping cluster using v3 discovery").await;
+        until_logged(&member, &["Bootstrapping cluster using v3 discovery"]).await;
         member
     };
     let mut logging_in = spawn("a", &["--discovery-user=u:p", "--discovery-dial-timeout=1h"]).await;
@@ -35,7 +36,7 @@ async fn discovery_times_out_as_configured() {
     assert_eq!(hasty.wait_end().code(), Some(1));
     assert!(hasty.log().contains("failed to join discovery cluster"), "{}", hasty.log_tail());
     let hasty = spawn("d", &["--discovery-dial-timeout=1h", "--discovery-request-timeout=1ms"]).await;
-    until_logged(&hasty, NO_RESPONSE).await;
+    until_logged(&hasty, &[NO_RESPONSE]).await;
     assert!(!logging_in.has_ended() && !reading.log().contains(NO_RESPONSE));
 }
 
@@ -121,8 +122,8 @@ async fn config_file_sets_the_client_of_discovery() {
     let small_requests = spawn("b", json!({"max-request-bytes": 10}));
     let small_responses = spawn("c", json!({"max-request-bytes": 40, "max-recv-bytes": 41}));
     unlimited.wait_ready();
-    until_logged(&small_requests, "vs. 10)").await;
-    until_logged(&small_responses, "the limit is: 41 bytes").await;
+    until_logged(&small_requests, &["vs. 10)"]).await;
+    until_logged(&small_responses, &["the limit is: 41 bytes"]).await;
 }
 
 #[test]

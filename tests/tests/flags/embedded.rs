@@ -20,10 +20,10 @@ fn bootstrap(size: usize) -> Bootstrap {
 }
 
 fn config(flags: &[&str], limits: Limits, cluster: &Bootstrap) -> Config {
-    let read_file = |path: &str| Err(format!("{path} does not exist"));
-    let context = ReadContext { environment: &[], read_file: &read_file, default_host: &|| None };
     let flags: Vec<String> = flags.iter().chain(&["--name=m1"]).map(|flag| (*flag).to_owned()).collect();
-    let Ok(StartAction::Run(config)) = parse(&flags, &context) else { panic!("{flags:?} are invalid") };
+    let Ok(StartAction::Run(config)) = parse(&flags, &ReadContext::EMPTY) else {
+        panic!("{flags:?} are invalid")
+    };
     let member_id = cluster.member_id().expect("the member is in its own cluster");
     node_config(&config, limits, Identity { cluster_id: cluster.cluster_id(), member_id })
 }

@@ -4,8 +4,9 @@ use std::fs;
 
 use holdfast_tests::client::Client;
 use holdfast_tests::wait::until;
+use holdfast_tests::wait::until_logged;
 
-use super::setup::{Site, until_logged};
+use super::setup::Site;
 
 #[tokio::test]
 async fn slow_requests_are_logged_in_the_configured_format_and_level() {
@@ -13,8 +14,8 @@ async fn slow_requests_are_logged_in_the_configured_format_and_level() {
     let slow = ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
     let server = site.start("one", &[&slow[..], &["--log-level=warn", "--log-format=console"]].concat());
     Client::new(&server.endpoint()).put("k", "v").await.expect("it serves");
-    until_logged(&server, "apply request took too long").await;
-    until_logged(&server, "/etcdserverpb.KV/Put").await;
+    until_logged(&server, &["apply request took too long"]).await;
+    until_logged(&server, &["/etcdserverpb.KV/Put"]).await;
     let log = server.log();
     assert!(log.contains("\"expected-duration\": \"1ns\""), "{log}");
     assert!(log.contains("\twarn\t") && !log.contains("\tinfo\t"), "{log}");

@@ -8,10 +8,11 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Schemes, Server, free_port, http_get};
 use holdfast_tests::wait::until;
+use holdfast_tests::wait::until_logged;
 use holdfast_tests::watch_stream::WatchStream;
 
 use super::holdfast;
-use super::setup::{Site, until_logged};
+use super::setup::Site;
 
 /// Whether a file in `directory` contains these bytes.
 fn has_stored(directory: &Path, bytes: &[u8]) -> bool {
@@ -40,7 +41,7 @@ async fn member_has_the_name_urls_and_directories_of_its_flags() {
         &format!("--initial-advertise-peer-urls={public_peer}"),
     ];
     let server = site.spawn("one", Schemes::PLAIN, &flags);
-    until_logged(&server, "ready to serve client requests").await;
+    until_logged(&server, &["ready to serve client requests"]).await;
     let mut client = Client::new(&url(client));
     let listed = client.cluster.member_list(pb::MemberListRequest::default()).await.expect("it serves");
     let member = listed.into_inner().members.remove(0);

@@ -10,9 +10,10 @@ use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::process::{Program, Schemes, Server, free_port, http_get};
 use holdfast_tests::wait::until;
+use holdfast_tests::wait::until_logged;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::setup::{Site, until_logged};
+use super::setup::Site;
 
 #[tokio::test]
 async fn elections_and_heartbeats_follow_the_configured_times() {
@@ -97,7 +98,7 @@ async fn time_until_disconnected(flags: &[&str], reason: &str) -> (Duration, Dur
     for _ in 0..4 {
         client.put("k", vec![0; 1 << 20]).await.expect("the leader is the only voter");
     }
-    until_logged(&leader, reason).await;
+    until_logged(&leader, &[reason]).await;
     (started.elapsed(), frozen.elapsed())
 }
 

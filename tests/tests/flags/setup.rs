@@ -8,7 +8,6 @@ use holdfast_net::tls::{Connector, Settings, Socket, files};
 use holdfast_tests::dns;
 use holdfast_tests::pki::{Authority, Pair};
 use holdfast_tests::process::{Program, Schemes, Server};
-use holdfast_tests::wait::until;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -115,8 +114,4 @@ pub async fn listen() -> (TcpListener, String) {
 pub async fn accept(listener: &TcpListener) -> TcpStream {
     let accepted = tokio::time::timeout(Duration::from_secs(60), listener.accept()).await;
     accepted.expect("a client connects").expect("the port is open").0
-}
-
-pub async fn until_logged(server: &Server, text: &str) {
-    until(&format!("{} logs {text}", server.name()), async || server.log().contains(text)).await;
 }

@@ -3,9 +3,10 @@
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Program, Schemes, Server, free_port};
+use holdfast_tests::wait::until_logged;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 
-use super::setup::{PEER_TLS, Site, accepts, paths, until_logged, validity_days};
+use super::setup::{PEER_TLS, Site, accepts, paths, validity_days};
 
 #[tokio::test]
 async fn peer_port_accepts_only_the_configured_certificates() {
@@ -81,7 +82,7 @@ async fn config_file_sets_common_names_and_the_address_check() {
         });
         server.set_flags(&["--config-file", &site.write("config.json", &file.to_string())]);
         server.spawn();
-        until_logged(&server, "ready to serve client requests").await;
+        until_logged(&server, &["ready to serve client requests"]).await;
         assert!(accepts(server.client_port, site.client(Some(&remote))).await);
         assert!(!accepts(server.client_port, site.client(Some(&other))).await);
         assert_eq!(accepts(metrics, site.client(Some(&remote))).await, skips);

@@ -38,7 +38,9 @@ impl ResolvConf {
         let mut text = match std::fs::read(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => String::new(),
-            Err(error) => return Err(format!("open {path}: {}", crate::go::system::error_text(&error))),
+            Err(error) => {
+                return Err(format!("open {path}: {}", holdfast_net::go::system::error_text(&error)));
+            }
         };
         // Both variables take precedence over the file, as in resolv.conf(5).
         for (variable, keyword) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {

@@ -89,7 +89,7 @@ async fn within_timeout<T>(
     exchange: impl Future<Output = io::Result<T>>,
 ) -> Result<T, Failure> {
     match tokio::time::timeout(conf.timeout, exchange).await {
-        Ok(result) => result.map_err(|error| Failure::Unknown(crate::go::system::error_text(&error))),
+        Ok(result) => result.map_err(|error| Failure::Unknown(holdfast_net::go::system::error_text(&error))),
         Err(_) => Err(Failure::Unknown("i/o timeout".to_owned())),
     }
 }

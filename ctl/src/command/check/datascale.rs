@@ -11,6 +11,9 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 use crate::terminal;
 
+const PREFIX: Flag<String> =
+    Flag::text("prefix", "/etcdctl-check-datascale/", "prefix of the test keys; no existing key may have it");
+
 pub static SPEC: Spec =
     Spec::leaf("datascale", "Measures how much memory a member needs for a number of keys", |parsed| {
         Box::pin(datascale(parsed))
@@ -21,16 +24,7 @@ pub static SPEC: Spec =
 The test writes 10,000 (s), 100,000 (m), 1,000,000 (l) or 3,000,000 (xl) keys of 1 KiB each, including
 the value. It prints the growth of the first endpoint's resident memory, and deletes the keys.",
     )
-    .flags(&[
-        LOAD,
-        Flag::text(
-            "prefix",
-            "/etcdctl-check-datascale/",
-            "prefix of the test keys; no existing key may have it",
-        ),
-        AUTO_COMPACT,
-        AUTO_DEFRAG,
-    ]);
+    .flags(&[LOAD.spec, PREFIX.spec, AUTO_COMPACT.spec, AUTO_DEFRAG.spec]);
 
 const METRIC: &str = "process_resident_memory_bytes";
 const KEY_BYTES: usize = 512;
@@ -51,7 +45,7 @@ const SIZES: [Size; 4] = [
 
 async fn datascale(parsed: &ParsedArgs) -> CommandResult {
     let size = &SIZES[load(parsed)?];
-    let prefix = parsed.text("prefix");
+    let prefix = parsed.get(PREFIX);
     let config = globals::config(parsed).await?;
     parsed.printer()?;
     let mut clients = Vec::new();
@@ -77,10 +71,10 @@ async fn datascale(parsed: &ParsedArgs) -> CommandResult {
     let report = load.finish().await;
     let after = memory(&config, "after").await?;
     let revision = delete_keys(&clients[0], &prefix).await?;
-    if parsed.bool("auto-compact") {
+    if parsed.get(AUTO_COMPACT) {
         compact(&clients[0], revision).await?;
     }
-    if parsed.bool("auto-defrag") {
+    if parsed.get(AUTO_DEFRAG) {
         defragment(&clients[0]).await?;
     }
     if !report.failures.is_empty() {

@@ -16,6 +16,9 @@ use crate::output::print_line;
 use crate::signals::Signals;
 use crate::terminal;
 
+const PREFIX: Flag<String> =
+    Flag::text("prefix", "/etcdctl-check-perf/", "prefix of the test keys; no existing key may have it");
+
 pub static SPEC: Spec = Spec::leaf("perf", "Tests whether the cluster sustains a rate of writes", |parsed| {
     Box::pin(perf(parsed))
 })
@@ -26,12 +29,7 @@ For 60 seconds, the test sends 150 (s), 1,000 (m), 8,000 (l) or 15,000 (xl) puts
 deletes its keys. It passes if no put fails, the throughput exceeds 90% of that rate, no put takes more
 than 500 ms, and the standard deviation of the latency is at most 100 ms. Otherwise the exit code is 1.",
 )
-.flags(&[
-    LOAD,
-    Flag::text("prefix", "/etcdctl-check-perf/", "prefix of the test keys; no existing key may have it"),
-    AUTO_COMPACT,
-    AUTO_DEFRAG,
-]);
+.flags(&[LOAD.spec, PREFIX.spec, AUTO_COMPACT.spec, AUTO_DEFRAG.spec]);
 
 const DURATION_S: u64 = 60;
 const KEY_BYTES: usize = 256;
@@ -56,7 +54,7 @@ const SIZES: [Size; 4] = [
 
 async fn perf(parsed: &ParsedArgs) -> CommandResult {
     let size = &SIZES[load(parsed)?];
-    let prefix = parsed.text("prefix");
+    let prefix = parsed.get(PREFIX);
     let config = globals::config(parsed).await?;
     parsed.printer()?;
     let mut clients = Vec::new();
@@ -68,11 +66,11 @@ async fn perf(parsed: &ParsedArgs) -> CommandResult {
     let puts = Puts { prefix: prefix.clone(), key_bytes: KEY_BYTES, value_bytes: VALUE_BYTES };
     let (report, took) = run(&clients, &puts, size.rate, &mut signals).await;
     match delete_keys(&clients[0], &prefix).await {
-        Ok(revision) if parsed.bool("auto-compact") => compact(&clients[0], revision).await?,
+        Ok(revision) if parsed.get(AUTO_COMPACT) => compact(&clients[0], revision).await?,
         Ok(_) => {}
         Err(error) => print_line(&format!("FAIL: Cleanup failed during key deletion: ERROR({error})"))?,
     }
-    if parsed.bool("auto-defrag") {
+    if parsed.get(AUTO_DEFRAG) {
         defragment(&clients[0]).await?;
     }
     check(&report, took, size.rate)

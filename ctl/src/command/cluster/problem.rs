@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use holdfast_core::status::Status as Refusal;
+use holdfast_net::go::duration;
 
 use super::overview::{MemberView, Overview, Report, is_unstarted};
-use crate::go::{duration, humanize};
+use crate::go::humanize;
 use crate::output::screen::plain;
 use crate::probe::ClockOffset;
 

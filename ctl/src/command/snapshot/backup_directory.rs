@@ -6,9 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, NaiveDateTime, Utc};
+use holdfast_net::go::system::error_text;
 
 use crate::exit::Exit;
-use crate::go::system::error_text;
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 

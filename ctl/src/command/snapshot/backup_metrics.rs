@@ -7,11 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_net::go::system::error_text;
 use prometheus::core::Collector;
 use prometheus::{Encoder as _, Gauge, IntCounter, IntGauge, Opts, Registry, TextEncoder};
 
 use crate::exit::{CommandResult, Exit};
-use crate::go::system::error_text;
 
 pub struct BackupMetrics {
     /// `None`: the metrics are not written.

@@ -3,14 +3,15 @@
 use std::io;
 
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use holdfast_net::go::duration;
+use holdfast_net::go::system::error_text;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::Instant;
 
 use super::{interrupted, not_written};
 use crate::client::{CallError, Client, Config};
 use crate::exit::{Code, Exit};
-use crate::go::system::error_text;
-use crate::go::{duration, humanize};
+use crate::go::humanize;
 use crate::{log, terminal};
 
 /// A snapshot ends with the SHA-256 of the bytes before it, whose length is a multiple of `BLOCK_BYTES`.

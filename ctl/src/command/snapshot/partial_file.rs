@@ -5,9 +5,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use holdfast_net::go::system::error_text;
+
 use super::interrupted;
 use crate::exit::{CommandResult, Exit};
-use crate::go::system::error_text;
 
 /// An incomplete file, which is deleted when this is dropped.
 pub struct PartialFile {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use chrono::Utc;
 use holdfast_net::backup::{CheckError, check};
+use holdfast_net::go::duration;
+use holdfast_net::go::system::error_text;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -16,13 +18,12 @@ use super::backup_metrics::BackupMetrics;
 use super::download::Download;
 use super::partial_file::PartialFile;
 use super::schedule::Schedule;
+use super::{EVERY, KEEP, METRICS_FILE};
 use super::{interrupted, not_written};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::client::{CallError, Config};
 use crate::exit::{CommandResult, Exit};
-use crate::go::duration;
-use crate::go::system::error_text;
 use crate::output::print_line;
 use crate::signals::Signals;
 use crate::{diagnosis, log};
@@ -46,9 +47,9 @@ pub struct ScheduledBackups<'a> {
 impl<'a> ScheduledBackups<'a> {
     /// Errors: mistakes in the flags or paths, which no later attempt would mend.
     pub fn new(parsed: &'a ParsedArgs, config: Config, path: &Path) -> Result<ScheduledBackups<'a>, Exit> {
-        let interval = parsed.duration("every");
-        let metrics_file = Some(PathBuf::from(parsed.os_text("metrics-file")));
-        let metrics_file = metrics_file.filter(|_| parsed.is_on_command_line("metrics-file"));
+        let interval = parsed.get(EVERY);
+        let metrics_file = Some(PathBuf::from(parsed.os_text(METRICS_FILE)));
+        let metrics_file = metrics_file.filter(|_| parsed.is_on_command_line(METRICS_FILE));
         let metrics = BackupMetrics::new(metrics_file, path, interval)?;
         let directory = BackupDirectory::open(path)?;
         let failed =
@@ -59,7 +60,7 @@ impl<'a> ScheduledBackups<'a> {
             parsed,
             config,
             directory,
-            keep: usize::try_from(parsed.uint("keep")).unwrap_or(usize::MAX),
+            keep: usize::try_from(parsed.get(KEEP)).unwrap_or(usize::MAX),
             schedule: Schedule::new(interval, last.map(|name| name.time)),
             metrics,
         };
@@ -124,8 +125,8 @@ impl<'a> ScheduledBackups<'a> {
         let began = Utc::now();
         let (download, latest_revision) = self.connect().await?;
         let part = PartialFile::create(self.directory.path().join(PART_NAME))?;
-        let limit = match self.parsed.is_set("command-timeout") {
-            true => self.parsed.duration("command-timeout"),
+        let limit = match self.parsed.is_set(globals::COMMAND_TIMEOUT) {
+            true => self.parsed.get(globals::COMMAND_TIMEOUT),
             false => DOWNLOAD_TIMEOUT,
         };
         let received = timeout(limit, download.receive(async |bytes| part.write(bytes))).await;
@@ -146,7 +147,7 @@ impl<'a> ScheduledBackups<'a> {
         let mut endpoints = self.config.endpoints.clone();
         let first = self.schedule.failures as usize % endpoints.len();
         endpoints.rotate_left(first);
-        let limit = self.parsed.duration("command-timeout");
+        let limit = self.parsed.get(globals::COMMAND_TIMEOUT);
         let mut failures = Vec::new();
         for endpoint in &endpoints {
             let error = match timeout(limit, self.connect_to(endpoint)).await {

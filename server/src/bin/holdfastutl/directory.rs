@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
-use holdfast_ctl::go::system::error_text;
 use holdfast_ctl::output::print_error_line;
+use holdfast_net::go::system::error_text;
 use holdfast_server::disk::data_dir::{DataDir, Refusal};
 
 /// Storage version of this program's data directories: major and minor.
@@ -19,7 +19,7 @@ const STORAGE_VERSION: (u32, u32) = (3, 7);
 /// Oldest version to which etcdutl migrates.
 const OLDEST_VERSION: (u32, u32) = (3, 5);
 
-const DATA_DIR: Flag = Flag::text("data-dir", "", "data directory of a stopped member (required)");
+const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory of a stopped member (required)");
 
 pub static DEFRAG: Spec =
     Spec::leaf("defrag", "Has no effect, because Holdfast needs no defragmentation", |parsed| {
@@ -31,7 +31,10 @@ pub static DEFRAG: Spec =
 The command exists for scripts written for etcd. It only checks that the directory belongs to a stopped
 Holdfast member.",
     )
-    .flags(&[DATA_DIR]);
+    .flags(&[DATA_DIR.spec]);
+
+const FORCE: Flag<bool> = Flag::bool("force", "no effect");
+const TARGET_VERSION: Flag<String> = Flag::text("target-version", "", "storage version, as X.Y (required)");
 
 pub static MIGRATE: Spec =
     Spec::leaf("migrate", "Has no effect, because Holdfast has only one storage version", |parsed| {
@@ -43,15 +46,11 @@ pub static MIGRATE: Spec =
 The command exists for scripts written for etcd. It succeeds if the directory belongs to a stopped
 Holdfast member and the target version is 3.7.",
     )
-    .flags(&[
-        DATA_DIR,
-        Flag::bool("force", "no effect"),
-        Flag::text("target-version", "", "storage version, as X.Y (required)"),
-    ]);
+    .flags(&[DATA_DIR.spec, FORCE.spec, TARGET_VERSION.spec]);
 
 fn defrag(parsed: &ParsedArgs) -> CommandResult {
-    let path = required(parsed, &["data-dir"])?;
-    let failed = |why: String| Exit::error(format!("Failed to defragment etcd data[{path}] ({why})"));
+    let path = required(parsed, &[DATA_DIR])?;
+    let failed = |why| Exit::error(format!("Failed to defragment etcd data[{path}] ({why})"));
     check_directory(&path).map_err(failed)?;
     // Scripts search for etcd's text.
     print_error_line(&format!(
@@ -61,8 +60,8 @@ fn defrag(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn migrate(parsed: &ParsedArgs) -> CommandResult {
-    let path = required(parsed, &["data-dir", "target-version"])?;
-    let text = parsed.text("target-version");
+    let path = required(parsed, &[DATA_DIR, TARGET_VERSION])?;
+    let text = parsed.get(TARGET_VERSION);
     let target = read_version(&text).map_err(Exit::arguments)?;
     check_directory(&path).map_err(Exit::error)?;
     let (major, minor) = STORAGE_VERSION;
@@ -78,39 +77,56 @@ fn migrate(parsed: &ParsedArgs) -> CommandResult {
 
 /// Checks that the required flags are set, and returns the directory.
 /// Source: cobra 1.10.2 (`ValidateRequiredFlags`).
-fn required(parsed: &ParsedArgs, names: &[&str]) -> Result<String, Exit> {
-    let missing: Vec<String> = names
+fn required(parsed: &ParsedArgs, flags: &[Flag<String>]) -> Result<String, Exit> {
+    let missing: Vec<String> = flags
         .iter()
-        .filter(|name| !parsed.is_on_command_line(name))
-        .map(|name| format!("{name:?}"))
+        .filter(|flag| !parsed.is_on_command_line(**flag))
+        .map(|flag| format!("{:?}", flag.spec.name))
         .collect();
     match missing.as_slice() {
-        [] => Ok(parsed.text("data-dir")),
+        [] => Ok(parsed.get(DATA_DIR)),
         missing => Err(Exit::error(format!("required flag(s) {} not set", missing.join(", ")))),
     }
 }
 
-fn read_version(text: &str) -> Result<(u32, u32), String> {
+#[derive(Debug, thiserror::Error)]
+enum VersionError {
+    #[error("wrong target version format, expected \"X.Y\", got {0:?}")]
+    Format(String),
+    #[error("failed to parse target version: {0:?}")]
+    Number(String),
+    #[error("target version {0:?} not supported. Minimal \"3.5\"")]
+    TooOld(String),
+}
+
+fn read_version(text: &str) -> Result<(u32, u32), VersionError> {
     let parts: Vec<&str> = text.split('.').collect();
-    let [major, minor] = parts.as_slice() else {
-        return Err(format!("wrong target version format, expected \"X.Y\", got {text:?}"));
-    };
-    let number = |part: &str| part.parse().map_err(|_| format!("failed to parse target version: {text:?}"));
+    let [major, minor] = parts.as_slice() else { return Err(VersionError::Format(text.to_owned())) };
+    let number = |part: &str| part.parse().map_err(|_| VersionError::Number(text.to_owned()));
     let version = (number(major)?, number(minor)?);
     if version < OLDEST_VERSION {
-        return Err(format!("target version {text:?} not supported. Minimal \"3.5\""));
+        return Err(VersionError::TooOld(text.to_owned()));
     }
     Ok(version)
 }
 
-/// Checks that the directory belongs to this program.
-/// Errors: it does not exist, belongs to etcd, or is in use.
-fn check_directory(path: &str) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+enum DirectoryError {
+    #[error("stat {}: {}", member.display(), error_text(error))]
+    Missing { member: PathBuf, error: std::io::Error },
+    #[error("{0} is a data directory of etcd; use etcdutl")]
+    OfEtcd(String),
+    #[error(transparent)]
+    Refused(Refusal),
+}
+
+/// Checks that the directory belongs to this program, and is not in use.
+fn check_directory(path: &str) -> Result<(), DirectoryError> {
     let member = PathBuf::from(path).join("member");
-    fs::metadata(&member).map_err(|error| format!("stat {}: {}", member.display(), error_text(&error)))?;
+    fs::metadata(&member).map_err(|error| DirectoryError::Missing { member, error })?;
     match DataDir::open(path.as_ref(), None) {
         Ok(_) => Ok(()),
-        Err(Refusal::RealEtcd { .. }) => Err(format!("{path} is a data directory of etcd; use etcdutl")),
-        Err(refusal) => Err(refusal.to_string()),
+        Err(Refusal::RealEtcd { .. }) => Err(DirectoryError::OfEtcd(path.to_owned())),
+        Err(refusal) => Err(DirectoryError::Refused(refusal)),
     }
 }

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
-use holdfast_ctl::cli::spec::{Flag, Spec};
+use holdfast_ctl::cli::spec::{Flag, FlagSpec, Spec};
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported};
@@ -13,6 +13,8 @@ use holdfast_net::backup::{HistoryHash, Snapshot};
 use holdfast_net::bolt::Source;
 
 use crate::{rescue, snapshot_file};
+
+const REV: Flag<i64> = Flag::int("rev", "0", "hash the history up to this revision (0: the latest)");
 
 pub static SPEC: Spec =
     Spec::leaf("hashkv <filename>", "Shows a hash of the key-value history in a snapshot", |parsed| {
@@ -27,9 +29,9 @@ so it differs from the hash that a running Holdfast member reports.
 The simple format has these fields: hash, hash revision, compact revision.",
     )
     .flags(&[
-        Flag::int("rev", "0", "hash the history up to this revision (0: the latest)"),
-        Flag::bool("skip-hash-check", "use the intact part of a damaged data directory"),
-        rescue::SOURCE_WAL_DIR,
+        REV.spec,
+        FlagSpec { about: "use the intact part of a damaged data directory", ..rescue::SKIP_HASH_CHECK.spec },
+        rescue::SOURCE_WAL_DIR.spec,
     ]);
 
 fn hashkv(parsed: &ParsedArgs) -> CommandResult {
@@ -37,9 +39,9 @@ fn hashkv(parsed: &ParsedArgs) -> CommandResult {
     let [path] = words.as_slice() else {
         return Err(Exit::error(format!("accepts 1 arg(s), received {}", words.len())));
     };
-    let printer = Printer::new(&parsed.text("write-out"), false)
+    let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
         .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))?;
-    let (path, revision) = (Path::new(path), parsed.int("rev"));
+    let (path, revision) = (Path::new(path), parsed.get(REV));
     let hash = match rescue::snapshot_of(path, parsed)? {
         Some(snapshot) => history_hash(snapshot.as_slice(), path, revision)?,
         None => history_hash(&snapshot_file::open(path)?, path, revision)?,

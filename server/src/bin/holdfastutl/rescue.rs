@@ -10,13 +10,17 @@ use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
 use holdfast_server::disk::rescue::StoppedMember;
 
-pub const SOURCE_WAL_DIR: Flag =
+pub const SKIP_HASH_CHECK: Flag<bool> = Flag::bool(
+    "skip-hash-check",
+    "do not verify a snapshot's checksum; use the intact part of a damaged data directory",
+);
+pub const SOURCE_WAL_DIR: Flag<String> =
     Flag::text("source-wal-dir", "", "WAL directory of the stopped member, if it was moved");
 
 /// Returns the data as a snapshot in memory, if `path` names the directory of a member. Prints what is damaged, lost or
 /// uncertain.
 pub fn snapshot_of(path: &Path, parsed: &ParsedArgs) -> Result<Option<Vec<u8>>, Exit> {
-    let log = Some(PathBuf::from(parsed.os_text("source-wal-dir"))).filter(|log| !log.as_os_str().is_empty());
+    let log = Some(PathBuf::from(parsed.os_text(SOURCE_WAL_DIR))).filter(|log| !log.as_os_str().is_empty());
     let Some(member) = find_member(path, log.as_deref()) else {
         return match log {
             Some(_) => Err(Exit::error(format!(
@@ -31,7 +35,7 @@ pub fn snapshot_of(path: &Path, parsed: &ParsedArgs) -> Result<Option<Vec<u8>>, 
         print_error_line(&line);
     }
     if let Some(damage) = rescued.report.damage.first()
-        && !parsed.bool("skip-hash-check")
+        && !parsed.get(SKIP_HASH_CHECK)
     {
         return Err(Exit::error(format!(
             "the data directory is damaged: {damage}; use another member or a backup, or accept the data up to \

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
-use holdfast_ctl::cli::spec::{Flag, Spec};
+use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
 use holdfast_ctl::go::humanize;
 use holdfast_ctl::output::table::Table;
@@ -40,13 +40,7 @@ checksum is refused.
 
 The simple format has these fields: hash, revision, total keys, total size, storage version.",
 )
-.flags(&[
-    Flag::bool(
-        "skip-hash-check",
-        "do not verify a snapshot's checksum; use the intact part of a damaged data directory",
-    ),
-    rescue::SOURCE_WAL_DIR,
-]);
+.flags(&[rescue::SKIP_HASH_CHECK.spec, rescue::SOURCE_WAL_DIR.spec]);
 
 fn status(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
@@ -56,9 +50,9 @@ fn status(parsed: &ParsedArgs) -> CommandResult {
     let path = Path::new(path);
     let contents = match rescue::snapshot_of(path, parsed)? {
         Some(snapshot) => Snapshot::read(snapshot.as_slice()).map_err(Exit::error)?.contents().clone(),
-        None => contents_of_file(path, parsed.bool("skip-hash-check"))?,
+        None => contents_of_file(path, parsed.get(rescue::SKIP_HASH_CHECK))?,
     };
-    let printer = Printer::new(&parsed.text("write-out"), false)
+    let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
         .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))?;
     printer.print(&Status(contents))
 }

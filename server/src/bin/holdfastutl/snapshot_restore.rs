@@ -9,11 +9,27 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
-use holdfast_server::config::{self, ReadContext, ServerConfig};
+use holdfast_server::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
 use holdfast_server::disk::restore::RestoreOptions;
 use serde_json::{Value, json};
 
 use crate::{rescue, snapshot_file};
+
+const BUMP_REVISION: Flag<u64> =
+    Flag::uint("bump-revision", "0", "amount to add to the snapshot's revision (requires --mark-compacted)");
+const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory to create (default: <name>.etcd)");
+const INITIAL_ADVERTISE_PEER_URLS: Flag<String> =
+    Flag::text("initial-advertise-peer-urls", "http://localhost:2380", "peer URLs of this member");
+const INITIAL_CLUSTER: Flag<String> =
+    Flag::text("initial-cluster", "default=http://localhost:2380", "all members, as name=peer-URL,...");
+const INITIAL_CLUSTER_TOKEN: Flag<String> =
+    Flag::text("initial-cluster-token", "etcd-cluster", "unique token of the new cluster");
+const INITIAL_MEMORY_MAP_SIZE: Flag<u64> = Flag::uint("initial-memory-map-size", "10737418240", "no effect");
+const MARK_COMPACTED: Flag<bool> =
+    Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)");
+const NAME: Flag<String> = Flag::text("name", "default", "name of this member");
+const WAL_DIR: Flag<String> =
+    Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)");
 
 pub static SPEC: Spec = Spec::leaf(
     "restore <filename>",
@@ -30,20 +46,17 @@ A restore creates a new cluster. Restore the same snapshot once for each member,
 controllers do, set --bump-revision and --mark-compacted so that the revision does not go back.",
 )
 .flags(&[
-    Flag::uint("bump-revision", "0", "amount to add to the snapshot's revision (requires --mark-compacted)"),
-    Flag::text("data-dir", "", "data directory to create (default: <name>.etcd)"),
-    Flag::text("initial-advertise-peer-urls", "http://localhost:2380", "peer URLs of this member"),
-    Flag::text("initial-cluster", "default=http://localhost:2380", "all members, as name=peer-URL,..."),
-    Flag::text("initial-cluster-token", "etcd-cluster", "unique token of the new cluster"),
-    Flag::uint("initial-memory-map-size", "10737418240", "no effect"),
-    Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)"),
-    Flag::text("name", "default", "name of this member"),
-    Flag::bool(
-        "skip-hash-check",
-        "do not verify a snapshot's checksum; use the intact part of a damaged data directory",
-    ),
-    rescue::SOURCE_WAL_DIR,
-    Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)"),
+    BUMP_REVISION.spec,
+    DATA_DIR.spec,
+    INITIAL_ADVERTISE_PEER_URLS.spec,
+    INITIAL_CLUSTER.spec,
+    INITIAL_CLUSTER_TOKEN.spec,
+    INITIAL_MEMORY_MAP_SIZE.spec,
+    MARK_COMPACTED.spec,
+    NAME.spec,
+    rescue::SKIP_HASH_CHECK.spec,
+    rescue::SOURCE_WAL_DIR.spec,
+    WAL_DIR.spec,
 ]);
 
 async fn restore(parsed: &ParsedArgs) -> CommandResult {
@@ -51,17 +64,17 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
     let [path] = words.as_slice() else {
         return Err(Exit::arguments("snapshot restore requires exactly one argument"));
     };
-    let bump_revision = parsed.uint("bump-revision");
-    if (bump_revision > 0) != parsed.bool("mark-compacted") {
+    let bump_revision = parsed.get(BUMP_REVISION);
+    if (bump_revision > 0) != parsed.get(MARK_COMPACTED) {
         return Err(Exit::arguments("--mark-compacted required if --revision-bump > 0"));
     }
-    let config = cluster(parsed).map_err(Exit::error)?;
+    let config = server_config(parsed)?;
     let options = RestoreOptions {
         snapshot: PathBuf::from(path),
-        data_dir: config.data_dir.clone(),
+        data_dir: config.storage.data_dir.clone(),
         wal_dir: wal_dir(parsed)?,
-        bootstrap: bootstrap(&config).map_err(Exit::error)?,
-        skip_hash_check: parsed.bool("skip-hash-check"),
+        bootstrap: bootstrap(&config.cluster).map_err(Exit::error)?,
+        skip_hash_check: parsed.get(rescue::SKIP_HASH_CHECK),
         bump_revision,
     };
     let paths_json = paths(&options);
@@ -89,34 +102,34 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
 }
 
 /// Parses the flags of the new cluster like those of a server.
-fn cluster(parsed: &ParsedArgs) -> Result<ServerConfig, String> {
-    let names =
-        ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls", "data-dir"];
-    let arguments: Vec<String> = names.iter().map(|name| format!("--{name}={}", parsed.text(name))).collect();
-    let context = ReadContext {
-        environment: &[],
-        read_file: &|path| Err(format!("open {path}: no file is read here")),
-        default_host: &|| None,
-    };
-    match config::parse(&arguments, &context).map_err(|exit| exit.problems.join("; "))? {
+fn server_config(parsed: &ParsedArgs) -> Result<ServerConfig, Exit> {
+    let flags = [NAME, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, INITIAL_ADVERTISE_PEER_URLS, DATA_DIR];
+    let arguments = flags.map(|flag| format!("--{}={}", flag.spec.name, parsed.get(flag)));
+    match config::parse(&arguments, &ReadContext::EMPTY)
+        .map_err(|exit| Exit::error(exit.problems.join("; ")))?
+    {
         // A server replaces the name in the default of `--initial-cluster` with its own; etcdutl does not.
-        config::StartAction::Run(config) => {
-            Ok(ServerConfig { initial_cluster: parsed.text("initial-cluster"), ..*config })
+        config::StartAction::Run(mut config) => {
+            config.cluster.initial_cluster = parsed.get(INITIAL_CLUSTER);
+            Ok(*config)
         }
         config::StartAction::Print(_) => unreachable!("no flag among the arguments prints anything"),
     }
 }
 
-fn bootstrap(config: &ServerConfig) -> Result<Bootstrap, String> {
-    let cluster = config.check_bootstrap()?;
+fn bootstrap(settings: &ClusterSettings) -> Result<Bootstrap, ClusterError> {
+    let cluster = settings.check_bootstrap()?;
     let members =
         cluster.iter().map(|(name, urls)| (name.clone(), urls.iter().map(ToString::to_string).collect()));
-    let (token, name) = (config.initial_cluster_token.clone(), config.name.clone());
-    Ok(Bootstrap { token, members: members.collect(), name })
+    Ok(Bootstrap {
+        token: settings.initial_cluster_token.clone(),
+        members: members.collect(),
+        name: settings.name.clone(),
+    })
 }
 
 fn wal_dir(parsed: &ParsedArgs) -> Result<Option<PathBuf>, Exit> {
-    let directory = parsed.text("wal-dir");
+    let directory = parsed.get(WAL_DIR);
     match directory.as_str() {
         "" => Ok(None),
         path if Path::new(path).exists() => Err(Exit::error(format!("wal-dir {directory:?} exists"))),

@@ -1,5 +1,7 @@
 //! The table of all commands.
 
+use std::time::Duration;
+
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::cli::table::{HELP, OPTIONS};
 use holdfast_ctl::command::completion;
@@ -10,17 +12,19 @@ use crate::{directory, hashkv, snapshot};
 /// The output of `version`, which is that of etcdutl, because scripts read it.
 const VERSION_LINES: &[u8] = b"etcdutl version: 3.7.4\nAPI version: 3.7\n";
 
+const TIMEOUT: Flag<Duration> =
+    Flag::duration("timeout", "10s", "no effect; a data directory that is in use is refused at once");
+pub const WRITE_OUT: Flag<String> =
+    Flag::text("write-out", "simple", "output format: fields, json, protobuf, simple or table")
+        .short('w')
+        .values(&["fields", "json", "protobuf", "simple", "table"]);
+
 pub static ROOT: Spec = Spec::holder(
     "etcdutl",
     "An offline tool for snapshots and for the data directories of stopped members.",
     COMMANDS,
 )
-.persistent_flags(&[
-    Flag::duration("timeout", "10s", "no effect; a data directory that is in use is refused at once"),
-    Flag::text("write-out", "simple", "output format: fields, json, protobuf, simple or table")
-        .short('w')
-        .values(&["fields", "json", "protobuf", "simple", "table"]),
-]);
+.persistent_flags(&[TIMEOUT.spec, WRITE_OUT.spec]);
 
 const COMMANDS: &[&Spec] = &[
     &directory::DEFRAG,

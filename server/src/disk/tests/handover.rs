@@ -3,7 +3,7 @@
 //!
 //! The workers are the real ones, and so are their channels, whose implementation is tested by tokio itself. The test
 //! takes the part of the core loop: it sends work, receives completions like `CoreLoop::collect`, and ends.
-//! `run_schedules.rs` tests the loop itself.
+//! `member/run/schedules.rs` tests the loop itself.
 
 use holdfast_core::base::Lsn;
 use shuttle::future::{block_on, spawn};

@@ -14,8 +14,8 @@ use holdfast_net::core_handle::CoreHandle;
 use sd_notify::NotifyState;
 use tracing::{info, warn};
 
+use crate::host::Progress;
 use crate::host::system;
-use crate::member::boot::Progress;
 
 const SOCKET: &str = "NOTIFY_SOCKET";
 

@@ -16,6 +16,7 @@ use tower_layer::Layer as _;
 use tracing::{info, warn};
 
 use super::cluster::ProxyClusterService;
+use super::flags;
 use super::kv::ProxyKvService;
 use super::lease::ProxyLeaseService;
 use super::leasing::Leasing;
@@ -27,10 +28,11 @@ use super::router::{LIMITS, ProxyRouter};
 use super::security;
 use super::watch::ProxyWatchService;
 use crate::config::Url;
+use crate::config::{LogLevel, LogSettings};
 use crate::host::supervisor::{Signals, notify_ready};
 use crate::http::grpc_count::CountCalls;
 use crate::http::ports::{Port, PortOptions, serve_all, thread_count};
-use crate::logs::{self, LogLevel, LogSettings};
+use crate::logs;
 
 /// Time that calls in flight have to complete after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +40,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the duration after which a call is logged. By default none are, because members log their slow requests
 /// themselves.
 fn slow_after(parsed: &ParsedArgs) -> Duration {
-    if parsed.bool("experimental-enable-grpc-logging") { Duration::ZERO } else { Duration::MAX }
+    if parsed.get(flags::EXPERIMENTAL_ENABLE_GRPC_LOGGING) { Duration::ZERO } else { Duration::MAX }
 }
 
 pub static GRPC_PROXY: Spec = Spec::holder(
@@ -48,128 +50,17 @@ pub static GRPC_PROXY: Spec = Spec::holder(
 );
 
 static START: Spec =
-    Spec::leaf("start", "Starts the gRPC proxy", |parsed| Box::pin(start(parsed))).flags(FLAGS);
-
-static FLAGS: &[Flag] = &[
-    Flag::text(
-        "advertise-client-url",
-        "127.0.0.1:23790",
-        "address at which clients reach this proxy, for member lists and /proxy/health",
-    ),
-    Flag::bool("auto-tls", "serve TLS with a generated self-signed certificate, unless --cert-file is set"),
-    Flag::text("cacert", "", "CA certificates with which to verify the cluster"),
-    Flag::text("cert", "", "TLS client certificate to present to the cluster; its common name must be empty"),
-    Flag::text("cert-file", "", "TLS server certificate to present to clients"),
-    Flag::text("client-crl-file", "", "certificate revocation list (CRL) for client certificates"),
-    Flag::text("data-dir", "default.proxy", "directory in which --auto-tls stores its certificate"),
-    Flag::bool("debug", "log at debug level"),
-    Flag::duration(
-        "dial-keepalive-time",
-        "0s",
-        "time without data from the cluster before a ping; at least 10s (0 disables pings)",
-    ),
-    Flag::duration(
-        "dial-keepalive-timeout",
-        "20s",
-        "time to wait for the cluster's response to a ping before disconnecting",
-    ),
-    Flag::text(
-        "discovery-srv",
-        "",
-        "DNS domain whose SRV records list the endpoints; preferred to --endpoints",
-    ),
-    Flag::text("discovery-srv-name", "", "suffix of the service name in SRV queries"),
-    Flag::bool("enable-pprof", "has no effect: it serves Go profiles, and this proxy is not written in Go"),
-    Flag::texts("endpoints", "127.0.0.1:2379", "client endpoints of the cluster, separated by commas"),
-    Flag::duration(
-        "endpoints-auto-sync-interval",
-        "0s",
-        "time between updates of the endpoints from the member list (0 disables them)",
-    ),
-    Flag::bool("experimental-enable-grpc-logging", "log each unary call, with its keys and sizes"),
-    Flag::text(
-        "experimental-leasing-prefix",
-        "",
-        "cache linearizable reads, and store the ownership of cached keys under this prefix",
-    ),
-    Flag::bool(
-        "experimental-serializable-ordering",
-        "never let a serializable read return an older revision than an earlier one",
-    ),
-    Flag::duration(
-        "grpc-keepalive-interval",
-        "2h0m0s",
-        "time without data from a client before a ping (0 resets it and the timeout)",
-    ),
-    Flag::duration("grpc-keepalive-min-time", "5s", "has no effect: clients may ping as often as they want"),
-    Flag::duration(
-        "grpc-keepalive-timeout",
-        "20s",
-        "time to wait for a client's response to a ping (0 resets it and the interval)",
-    ),
-    Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS"),
-    Flag::bool(
-        "insecure-skip-tls-verify",
-        "accept any certificate from the cluster; insecure, and meant for tests",
-    ),
-    Flag::text("key", "", "private key of --cert"),
-    Flag::text("key-file", "", "private key of --cert-file"),
-    Flag::text("listen-addr", "127.0.0.1:23790", "host:port on which to accept clients"),
-    Flag::texts(
-        "listen-cipher-suites",
-        "",
-        "TLS 1.2 cipher suites to allow for clients (empty allows all supported suites)",
-    ),
-    Flag::uint(
-        "max-concurrent-streams",
-        "4294967295",
-        "maximum number of concurrent calls on one client connection",
-    ),
-    Flag::int("max-recv-bytes", "2147483647", "maximum size of a response from the cluster, in bytes"),
-    Flag::int("max-send-bytes", "1572864", "maximum size of a request to the cluster, in bytes"),
-    Flag::text("metrics-addr", "", "additional URL on which to serve only metrics and health checks"),
-    Flag::text(
-        "namespace",
-        "",
-        "prefix that the proxy adds to the keys of requests and removes from responses",
-    ),
-    Flag::bool(
-        "permit-without-stream",
-        "has no effect: the cluster is pinged only while a call is in progress",
-    ),
-    Flag::text(
-        "resolver-prefix",
-        "",
-        "key prefix under which proxies register; member lists then contain the proxies",
-    ),
-    Flag::int("resolver-ttl", "0", "TTL of this proxy's registration under --resolver-prefix, in seconds"),
-    Flag::uint(
-        "self-signed-cert-validity",
-        "1",
-        "validity of the certificate that --auto-tls generates, in years",
-    ),
-    Flag::text(
-        "tls-max-version",
-        "",
-        "newest TLS version to allow for clients: TLS1.2 or TLS1.3 (empty means TLS1.3)",
-    ),
-    Flag::text("tls-min-version", "TLS1.2", "oldest TLS version to allow for clients: TLS1.2 or TLS1.3"),
-    Flag::text(
-        "trusted-ca-file",
-        "",
-        "CA certificates with which to verify clients; each must then present a certificate",
-    ),
-];
+    Spec::leaf("start", "Starts the gRPC proxy", |parsed| Box::pin(start(parsed))).flags(flags::FLAGS);
 
 fn check(parsed: &ParsedArgs) -> CommandResult {
-    let (prefix, ttl) = (parsed.text("resolver-prefix"), parsed.int("resolver-ttl"));
+    let (prefix, ttl) = (parsed.get(flags::RESOLVER_PREFIX), parsed.get(flags::RESOLVER_TTL));
     if !prefix.is_empty() && ttl < 1 {
         return Err(Exit::error(format!("invalid resolver-ttl {ttl}")));
     }
     if prefix.is_empty() && ttl > 0 {
         return Err(Exit::error("invalid resolver-prefix \"\""));
     }
-    if !prefix.is_empty() && parsed.text("advertise-client-url").is_empty() {
+    if !prefix.is_empty() && parsed.get(flags::ADVERTISE_CLIENT_URL).is_empty() {
         return Err(Exit::error("invalid advertise-client-url \"\""));
     }
     Ok(())
@@ -177,15 +68,15 @@ fn check(parsed: &ParsedArgs) -> CommandResult {
 
 async fn start(parsed: &ParsedArgs) -> CommandResult {
     check(parsed)?;
-    let level = if parsed.bool("debug") { LogLevel::Debug } else { LogLevel::Info };
+    let level = if parsed.get(flags::DEBUG) { LogLevel::Debug } else { LogLevel::Info };
     logs::init(&LogSettings { level, ..LogSettings::default() }).map_err(Exit::error)?;
     let server_settings = security::server_settings(parsed)?;
     let acceptor =
         server_settings.clone().map(|settings| Acceptor::new(settings, PortRole::Clients).map(Arc::new));
     let acceptor = acceptor.transpose().map_err(Exit::error)?;
-    let address = parsed.text("listen-addr");
+    let address = parsed.get(flags::LISTEN_ADDR);
     let port = bind(&format!("{}://{address}", if acceptor.is_some() { "https" } else { "http" }))?;
-    let metrics_address = parsed.text("metrics-addr");
+    let metrics_address = parsed.get(flags::METRICS_ADDR);
     let metrics_port = if metrics_address.is_empty() { None } else { Some(bind(&metrics_address)?) };
     if metrics_port.as_ref().is_some_and(|port| port.is_secure) && acceptor.is_none() {
         return Err(Exit::error(format!(
@@ -223,7 +114,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
             serve_all(&[port], || router.clone(), &port_options, &stop.subscribe()).map_err(thread_error)?,
         );
     }
-    tokio::spawn(sync_endpoints(client, parsed.duration("endpoints-auto-sync-interval")));
+    tokio::spawn(sync_endpoints(client, parsed.get(flags::ENDPOINTS_AUTO_SYNC_INTERVAL)));
     info!(address, "started gRPC proxy");
     notify_ready();
 
@@ -243,9 +134,9 @@ fn bind(url: &str) -> Result<Port, Exit> {
 
 fn options(parsed: &ParsedArgs) -> Options {
     Options {
-        streams_max: u32::try_from(parsed.uint("max-concurrent-streams")).unwrap_or(u32::MAX),
-        keepalive_interval: parsed.duration("grpc-keepalive-interval"),
-        keepalive_timeout: parsed.duration("grpc-keepalive-timeout"),
+        streams_max: u32::try_from(parsed.get(flags::MAX_CONCURRENT_STREAMS)).unwrap_or(u32::MAX),
+        keepalive_interval: parsed.get(flags::GRPC_KEEPALIVE_INTERVAL),
+        keepalive_timeout: parsed.get(flags::GRPC_KEEPALIVE_TIMEOUT),
         grace: DRAIN_TIMEOUT,
         ..Options::default()
     }
@@ -253,12 +144,12 @@ fn options(parsed: &ParsedArgs) -> Options {
 
 /// Returns the settings of the client for the cluster.
 async fn cluster(parsed: &ParsedArgs) -> Result<Config, Exit> {
-    let bytes = |name| usize::try_from(parsed.int(name)).unwrap_or(0);
+    let bytes = |flag: Flag<i64>| usize::try_from(parsed.get(flag)).unwrap_or(0);
     Ok(Config {
-        keepalive_time: parsed.duration("dial-keepalive-time"),
-        keepalive_timeout: parsed.duration("dial-keepalive-timeout"),
-        send_bytes_max: bytes("max-send-bytes"),
-        receive_bytes_max: bytes("max-recv-bytes"),
+        keepalive_time: parsed.get(flags::DIAL_KEEPALIVE_TIME),
+        keepalive_timeout: parsed.get(flags::DIAL_KEEPALIVE_TIMEOUT),
+        send_bytes_max: bytes(flags::MAX_SEND_BYTES),
+        receive_bytes_max: bytes(flags::MAX_RECV_BYTES),
         tls: security::client_config(parsed)?,
         ..Config::new(endpoints(parsed).await?)
     })
@@ -266,10 +157,10 @@ async fn cluster(parsed: &ParsedArgs) -> Result<Config, Exit> {
 
 /// Returns the endpoints from SRV records, or those of `--endpoints` if there are none.
 async fn endpoints(parsed: &ParsedArgs) -> Result<Vec<String>, Exit> {
-    let domain = parsed.text("discovery-srv");
+    let domain = parsed.get(flags::DISCOVERY_SRV);
     if !domain.is_empty() {
-        let found = discovery::endpoints(&domain, &parsed.text("discovery-srv-name")).await;
-        let accepts_plain = parsed.bool("insecure-discovery");
+        let found = discovery::endpoints(&domain, &parsed.get(flags::DISCOVERY_SRV_NAME)).await;
+        let accepts_plain = parsed.get(flags::INSECURE_DISCOVERY);
         let found: Vec<String> = found
             .map_err(Exit::error)?
             .into_iter()
@@ -282,7 +173,7 @@ async fn endpoints(parsed: &ParsedArgs) -> Result<Vec<String>, Exit> {
             return Ok(found);
         }
     }
-    Ok(parsed.list("endpoints"))
+    Ok(parsed.get(flags::ENDPOINTS))
 }
 
 /// Returns the settings of a client for this proxy itself; `None` without an advertised URL.
@@ -290,7 +181,7 @@ fn own_client_config(
     parsed: &ParsedArgs,
     server_settings: Option<&Settings>,
 ) -> Result<Option<Config>, Exit> {
-    let advertised = parsed.text("advertise-client-url");
+    let advertised = parsed.get(flags::ADVERTISE_CLIENT_URL);
     if advertised.is_empty() {
         return Ok(None);
     }
@@ -298,12 +189,12 @@ fn own_client_config(
 }
 
 async fn new_kv_service(parsed: &ParsedArgs, client: &Client, metrics: &ProxyMetrics) -> ProxyKvService {
-    let is_ordered = parsed.bool("experimental-serializable-ordering");
-    let leasing_prefix = parsed.text("experimental-leasing-prefix");
+    let is_ordered = parsed.get(flags::EXPERIMENTAL_SERIALIZABLE_ORDERING);
+    let leasing_prefix = parsed.get(flags::EXPERIMENTAL_LEASING_PREFIX);
     let leasing = (!leasing_prefix.is_empty()).then(|| Arc::new(Leasing::new(&leasing_prefix)));
     let kv = ProxyKvService {
         client: client.clone(),
-        namespace: Namespace::new(&parsed.text("namespace")),
+        namespace: Namespace::new(&parsed.get(flags::NAMESPACE)),
         cache: Arc::default(),
         order: if is_ordered { Order::start(client).await } else { Order::default() },
         leasing: leasing.clone(),
@@ -320,11 +211,11 @@ fn router(parsed: &ParsedArgs, kv: ProxyKvService, plain: PlainHttp) -> ProxyRou
     let cluster = ProxyClusterService {
         client: client.clone(),
         namespace: namespace.clone(),
-        advertised: parsed.text("advertise-client-url"),
-        prefix: parsed.text("resolver-prefix"),
+        advertised: parsed.get(flags::ADVERTISE_CLIENT_URL),
+        prefix: parsed.get(flags::RESOLVER_PREFIX),
     };
     if !cluster.prefix.is_empty() {
-        tokio::spawn(cluster.clone().stay_registered(parsed.int("resolver-ttl")));
+        tokio::spawn(cluster.clone().stay_registered(parsed.get(flags::RESOLVER_TTL)));
     }
     let mut services = GrpcServices::new(LIMITS);
     services.add_kv(kv);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use holdfast_core::status::Status as Refusal;
 use holdfast_ctl::client::page::page;
 use holdfast_ctl::client::watch::Watcher;
-use holdfast_ctl::client::{Client, Config};
+use holdfast_ctl::client::{CallError, Client, Config};
+use holdfast_ctl::exit::Exit;
 use holdfast_net::listen::PlainHttp;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::{Instant, timeout};
@@ -70,31 +71,46 @@ impl PlainEndpoints {
     }
 
     /// Performs a read and creates a watch through this proxy, like a client.
-    async fn check_proxy(&self) -> Result<(), String> {
-        let Some(own_config) = &self.own_config else { return Err("no connection to proxy".to_owned()) };
-        let client = Client::new(own_config.clone()).await.map_err(|exit| exit.text.unwrap_or_default())?;
+    async fn check_proxy(&self) -> Result<(), Unhealthy> {
+        let Some(own_config) = &self.own_config else { return Err(Unhealthy::NoConnection) };
+        let client = Client::new(own_config.clone()).await.map_err(Unhealthy::Client)?;
         check(&client).await?;
         let create = pb::WatchCreateRequest { key: "a".into(), start_revision: 1, ..Default::default() };
         let mut watcher = Watcher::new(&client, create);
         match timeout(WATCH_TIMEOUT, watcher.created()).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(format!("WATCH ERROR:{error}")),
-            Err(_) => Err("WATCH TIMEOUT".to_owned()),
+            Ok(Err(error)) => Err(Unhealthy::Watch(error)),
+            Err(_) => Err(Unhealthy::WatchTimeout),
         }
     }
 }
 
+/// Why a health check fails, in the words of etcd's proxy.
+#[derive(Debug, thiserror::Error)]
+enum Unhealthy {
+    #[error("no connection to proxy")]
+    NoConnection,
+    #[error("{}", .0.text.as_deref().unwrap_or_default())]
+    Client(Exit),
+    #[error("GET ERROR:{0}")]
+    Read(CallError),
+    #[error("WATCH ERROR:{0}")]
+    Watch(CallError),
+    #[error("WATCH TIMEOUT")]
+    WatchTimeout,
+}
+
 /// Performs a read. If the cluster denies permission, it is healthy.
-async fn check(client: &Client) -> Result<(), String> {
+async fn check(client: &Client) -> Result<(), Unhealthy> {
     let read = client.clone().until(Instant::now() + READ_TIMEOUT).get(b"a").await;
     match read {
-        Err(error) if !error.is(Refusal::PermissionDenied) => Err(format!("GET ERROR:{error}")),
+        Err(error) if !error.is(Refusal::PermissionDenied) => Err(Unhealthy::Read(error)),
         _ => Ok(()),
     }
 }
 
-fn health(path: &str, result: Result<(), String>) -> HttpResponse {
-    let body = health_body(result.as_ref().err().map(String::as_str));
+fn health(path: &str, result: Result<(), Unhealthy>) -> HttpResponse {
+    let body = health_body(result.as_ref().err().map(ToString::to_string).as_deref());
     match result {
         Ok(()) => HttpResponse::ok(TEXT, body),
         Err(_) => {

@@ -11,25 +11,29 @@ use holdfast_ctl::exit::Exit;
 use holdfast_net::tls::{Names, Settings, files};
 use tracing::{info, warn};
 
+use super::flags;
 use crate::config::security::{check_cipher_suites, check_versions};
 use crate::tls::self_signed;
 
 /// TLS settings for clients; `None` without TLS. Reads no files, except for the certificates that `--auto-tls` creates.
 pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
-    let suites =
-        parsed.list("listen-cipher-suites").into_iter().filter(|suite| !suite.is_empty()).collect::<Vec<_>>();
-    let versions = ["tls-min-version", "tls-max-version"].map(|name| parsed.text(name));
+    let suites = parsed
+        .get(flags::LISTEN_CIPHER_SUITES)
+        .into_iter()
+        .filter(|suite| !suite.is_empty())
+        .collect::<Vec<_>>();
+    let versions = [flags::TLS_MIN_VERSION, flags::TLS_MAX_VERSION].map(|flag| parsed.get(flag));
     let (version_min, version_max) = check_versions(&versions, &suites).map_err(Exit::error)?;
-    let years = parsed.uint("self-signed-cert-validity");
-    let is_auto = parsed.bool("auto-tls");
+    let years = parsed.get(flags::SELF_SIGNED_CERT_VALIDITY);
+    let is_auto = parsed.get(flags::AUTO_TLS);
     if is_auto && years == 0 {
         return Err(Exit::error("selfSignedCertValidity is invalid,it should be greater than 0"));
     }
     let mut settings = Settings {
-        cert_file: parsed.text("cert-file"),
-        key_file: parsed.text("key-file"),
-        trusted_ca_file: parsed.text("trusted-ca-file"),
-        crl_file: parsed.text("client-crl-file"),
+        cert_file: parsed.get(flags::CERT_FILE),
+        key_file: parsed.get(flags::KEY_FILE),
+        trusted_ca_file: parsed.get(flags::TRUSTED_CA_FILE),
+        crl_file: parsed.get(flags::CLIENT_CRL_FILE),
         version_min,
         version_max,
         ..Settings::default()
@@ -42,10 +46,10 @@ pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
     settings.cipher_suites = check_cipher_suites(suites, version_max, &mut warnings).map_err(Exit::error)?;
     warnings.iter().for_each(|warning| warn!("{warning}"));
     if !has_files {
-        let address = parsed.text("listen-addr");
+        let address = parsed.get(flags::LISTEN_ADDR);
         let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
         let hosts = [host.trim_matches(['[', ']']).to_owned()];
-        let directory = Path::new(&parsed.text("data-dir")).join("fixtures").join("proxy");
+        let directory = Path::new(&parsed.get(flags::DATA_DIR)).join("fixtures").join("proxy");
         let (cert_file, key_file) = self_signed::create(&directory, &hosts, years).map_err(Exit::error)?;
         settings.cert_file = cert_file.to_string_lossy().into_owned();
         settings.key_file = key_file.to_string_lossy().into_owned();
@@ -58,14 +62,14 @@ pub fn server_settings(parsed: &ParsedArgs) -> Result<Option<Settings>, Exit> {
 /// TLS settings for the connection to the cluster.
 pub fn client_config(parsed: &ParsedArgs) -> Result<Option<Arc<tls::Config>>, Exit> {
     let flags = Flags {
-        cert: parsed.text("cert"),
-        key: parsed.text("key"),
-        cacert: parsed.text("cacert"),
+        cert: parsed.get(flags::CERT),
+        key: parsed.get(flags::KEY),
+        cacert: parsed.get(flags::CACERT),
         insecure_transport: true,
-        insecure_skip_verify: parsed.bool("insecure-skip-tls-verify"),
+        insecure_skip_verify: parsed.get(flags::INSECURE_SKIP_TLS_VERIFY),
         ..Flags::default()
     };
-    check_anonymous(&flags.cert).map_err(Exit::error)?;
+    check_anonymous(&flags.cert)?;
     if flags.insecure_skip_verify {
         warn!(
             "--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS \
@@ -76,14 +80,18 @@ pub fn client_config(parsed: &ParsedArgs) -> Result<Option<Arc<tls::Config>>, Ex
 }
 
 /// Refuses a certificate with a common name: the cluster would treat all clients as the user of that name.
-fn check_anonymous(cert_file: &str) -> Result<(), String> {
+fn check_anonymous(cert_file: &str) -> Result<(), Exit> {
     if cert_file.is_empty() {
         return Ok(());
     }
-    let names = Names::of(&files::certificates(cert_file)?[0]);
-    match names.ok_or(format!("{cert_file}: its names cannot be read"))?.common_name.as_str() {
+    let names = Names::of(&files::certificates(cert_file).map_err(Exit::error)?[0]);
+    match names
+        .ok_or_else(|| Exit::error(format!("{cert_file}: its names cannot be read")))?
+        .common_name
+        .as_str()
+    {
         "" => Ok(()),
-        name => Err(format!("cert has non empty Common Name ({name}): {cert_file}")),
+        name => Err(Exit::error(format!("cert has non empty Common Name ({name}): {cert_file}"))),
     }
 }
 

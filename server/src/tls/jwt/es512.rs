@@ -15,6 +15,8 @@ use p521::ecdsa::signature::{Signer, Verifier};
 pub use p521::ecdsa::{SigningKey, VerifyingKey};
 use serde_json::{Value, json};
 
+use super::KeyError;
+
 pub const METHOD: &str = "ES512";
 
 pub fn encode(claims: &Value, key: &SigningKey) -> TokenResult<String> {
@@ -40,23 +42,25 @@ pub fn decode(token: &str, key: &VerifyingKey) -> TokenResult<Value> {
 }
 
 /// Reads a private key, and derives its public key.
-pub fn pair(key: &PrivateKeyDer<'static>) -> Result<(SigningKey, VerifyingKey), String> {
-    let signing_key = p521_key(key).ok_or("it is not a key of ECDSA P-521")?;
+pub fn pair(key: &PrivateKeyDer<'static>) -> Result<(SigningKey, VerifyingKey), KeyError> {
+    let signing_key = p521_key(key).ok_or(KeyError::NotP521)?;
     let verifying_key = VerifyingKey::from(&signing_key);
     Ok((signing_key, verifying_key))
 }
 
 /// Reads a public key or a certificate.
-pub fn public(pem: &[u8]) -> Result<VerifyingKey, String> {
+pub fn public(pem: &[u8]) -> Result<VerifyingKey, KeyError> {
     let key = match (SubjectPublicKeyInfoDer::from_pem_slice(pem), CertificateDer::from_pem_slice(pem)) {
         (Ok(key), _) => PublicKey::read(&key),
         (_, Ok(certificate)) => Certificate::read(&certificate).map(|it| it.key().clone()),
-        _ => return Err("it has neither a public key nor a certificate".to_owned()),
+        _ => return Err(KeyError::NoPublicKey),
     };
-    match key.map_err(|error| error.to_string())? {
+    match key.map_err(|error| KeyError::Unusable(error.to_string()))? {
         PublicKey::Ecdsa(Curve::P521, point) => {
-            VerifyingKey::from_sec1_bytes(&point).map_err(|it| it.to_string())
+            VerifyingKey::from_sec1_bytes(&point).map_err(|error| KeyError::Unusable(error.to_string()))
         }
-        other => Err(format!("it is a key of {other}, not of ECDSA P-521")),
+        other => {
+            Err(KeyError::OtherAlgorithm { found: other.to_string(), expected: "ECDSA P-521".to_owned() })
+        }
     }
 }

@@ -14,25 +14,53 @@ const EC_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1
 const P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
 const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 
+/// Why a file has no key for the chosen method.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyError {
+    /// The file cannot be parsed, or its key cannot sign.
+    #[error("{0}")]
+    Unusable(String),
+    /// ring does not report why it rejects a key.
+    #[error(
+        "this key cannot be used; supported are RSA of 2048 to 4096 bits, ECDSA P-256 and P-384, Ed25519, and P-521 \
+         with ES512"
+    )]
+    Unsupported,
+    #[error("it is a key of {found}, not of {expected}")]
+    OtherAlgorithm { found: String, expected: String },
+    #[error("it is not a key of ECDSA P-521")]
+    NotP521,
+    #[error("its public key is unknown")]
+    UnknownPublicKey,
+    #[error("it has neither a public key nor a certificate")]
+    NoPublicKey,
+    #[error("this is a private key")]
+    Private,
+    #[error(transparent)]
+    Der(#[from] pkcs8::der::Error),
+    #[error(transparent)]
+    Pem(#[from] jsonwebtoken::errors::Error),
+}
+
 /// Reads a private key, and derives its public key.
 /// Errors: the key does not match the algorithm, or is not supported.
 pub fn pair(
     algorithm: Algorithm,
     key: &PrivateKeyDer<'static>,
-) -> Result<(EncodingKey, DecodingKey), String> {
-    // ring does not report why it rejects a key.
-    let supported_keys =
-        "supported are RSA of 2048 to 4096 bits, ECDSA P-256 and P-384, Ed25519, and P-521 with ES512";
-    let loaded = any_supported_type(key).map_err(|_| format!("this key cannot be used; {supported_keys}"))?;
+) -> Result<(EncodingKey, DecodingKey), KeyError> {
+    let loaded = any_supported_type(key).map_err(|_| KeyError::Unsupported)?;
     let kind = kind(algorithm);
     if loaded.algorithm() != kind {
-        return Err(format!("it is a key of {:?}, not of {kind:?}", loaded.algorithm()));
+        return Err(KeyError::OtherAlgorithm {
+            found: format!("{:?}", loaded.algorithm()),
+            expected: format!("{kind:?}"),
+        });
     }
-    let public = loaded.public_key().ok_or("its public key is unknown")?;
-    let parse_error = |error: pkcs8::der::Error| error.to_string();
-    let public = SubjectPublicKeyInfoRef::from_der(&public).map_err(parse_error)?;
+    let public = loaded.public_key().ok_or(KeyError::UnknownPublicKey)?;
+    let public = SubjectPublicKeyInfoRef::from_der(&public)?;
     let public = public.subject_public_key.raw_bytes();
-    let private = content(algorithm, key).map_err(parse_error)?;
+    let private = content(algorithm, key)?;
     Ok(match kind {
         SignatureAlgorithm::RSA => (EncodingKey::from_rsa_der(&private), DecodingKey::from_rsa_der(public)),
         SignatureAlgorithm::ECDSA => (EncodingKey::from_ec_der(&private), DecodingKey::from_ec_der(public)),
@@ -42,16 +70,16 @@ pub fn pair(
 
 /// Reads a public key or a certificate.
 /// Errors: the file has neither, or the key does not match the algorithm.
-pub fn public(algorithm: Algorithm, pem: &[u8]) -> Result<DecodingKey, String> {
+pub fn public(algorithm: Algorithm, pem: &[u8]) -> Result<DecodingKey, KeyError> {
     if String::from_utf8_lossy(pem).contains("PRIVATE KEY-----") {
-        return Err("this is a private key".to_owned());
+        return Err(KeyError::Private);
     }
     let read = match kind(algorithm) {
         SignatureAlgorithm::RSA => DecodingKey::from_rsa_pem(pem),
         SignatureAlgorithm::ECDSA => DecodingKey::from_ec_pem(pem),
         _ => DecodingKey::from_ed_pem(pem),
     };
-    read.map_err(|error| error.to_string())
+    Ok(read?)
 }
 
 fn kind(algorithm: Algorithm) -> SignatureAlgorithm {

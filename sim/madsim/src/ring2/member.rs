@@ -105,7 +105,7 @@ impl SimMember {
             seed,
             limits,
             layout,
-            joins: config.initial_cluster_state == ClusterState::Existing,
+            joins: config.cluster.initial_cluster_state == ClusterState::Existing,
             config,
             server: Server { url: URLS[number].to_owned(), run },
             transport: PeerTransport::default(),
@@ -310,12 +310,7 @@ pub fn config(number: usize, start: &Start, own: &[String]) -> ServerConfig {
         flags.push("--initial-cluster-state=existing".to_owned());
     }
     flags.extend_from_slice(own);
-    let context = ReadContext {
-        environment: &[],
-        read_file: &|path| Err(format!("open {path}: no such file or directory")),
-        default_host: &|| None,
-    };
-    match parse(&flags, &context).expect("all flags are valid") {
+    match parse(&flags, &ReadContext::EMPTY).expect("all flags are valid") {
         StartAction::Run(config) => *config,
         StartAction::Print(text) => unreachable!("no flag prints a text: {text}"),
     }

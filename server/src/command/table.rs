@@ -1,0 +1,46 @@
+//! The server's command line as a table of commands. `holdfast completion` creates completion scripts and manual pages
+//! from it. The server does not parse its flags with it: `config` reads them as etcd does.
+
+use holdfast_ctl::cli::spec::{FlagSpec, Kind, Spec};
+use holdfast_ctl::command::completion;
+
+use crate::config::flags::FLAGS;
+use crate::config::help::description;
+use crate::config::table;
+use crate::{lab, proxy};
+
+static CHECK_CONFIG: Spec = Spec::holder(
+    "check-config [--show-settings] [flags]",
+    "Validates the configuration and reports all problems, without starting a server",
+    &[],
+);
+
+/// The table. It repeats the contents of `FLAGS`, so it is created only on request.
+pub fn root() -> &'static Spec {
+    let flags: Vec<FlagSpec> = FLAGS.iter().map(flag).collect();
+    let others = proxy::ROOT.commands.iter().chain(lab::ROOT.commands).copied();
+    let commands: Vec<&'static Spec> = [&CHECK_CONFIG, &completion::SPEC].into_iter().chain(others).collect();
+    let root = Spec::holder(
+        "holdfast [flags]",
+        "A distributed key-value store that serves the etcd v3 API",
+        commands.leak(),
+    );
+    Box::leak(Box::new(root.flags(flags.leak())))
+}
+
+fn flag(flag: &table::Flag) -> FlagSpec {
+    let (kind, values): (_, &[&str]) = match flag.kind {
+        table::Kind::Bool => (Kind::Bool, &[]),
+        table::Kind::OneOf(values) => (Kind::Text, values),
+        _ => (Kind::Text, &[]),
+    };
+    FlagSpec {
+        name: flag.name,
+        short: None,
+        kind,
+        default: flag.default,
+        if_bare: "",
+        about: description(flag).leak(),
+        values,
+    }
+}

@@ -1,0 +1,9 @@
+//! A running member: the core loop, the workers around it, and their clocks.
+
+pub mod boot;
+pub(crate) mod clients;
+pub mod clock;
+pub mod core_loop;
+pub mod passwords;
+pub mod run;
+pub mod streams;
