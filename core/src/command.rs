@@ -262,13 +262,16 @@ fn decode_action(kind: u8, d: &mut Decoder) -> Result<Action, DecodeError> {
         kind::LEASE_GRANT => Action::LeaseGrant { id: LeaseId(d.i64()?), ttl: d.i64()? },
         kind::LEASE_REVOKE => Action::LeaseRevoke { id: LeaseId(d.i64()?) },
         kind::LEASE_EXPIRE => {
-            let (id, granted) = (LeaseId(d.i64()?), LogIndex(d.u64()?));
+            let id = LeaseId(d.i64()?);
+            let granted = LogIndex(d.u64()?);
             Action::LeaseExpire { id, granted, term: Term(d.u64()?) }
         }
         kind::LEASE_CHECKPOINT => {
-            let (term, len) = (Term(d.u64()?), d.list_len()?);
+            let term = Term(d.u64()?);
+            let len = d.list_len()?;
             let mut item = || {
-                let (id, granted) = (LeaseId(d.i64()?), LogIndex(d.u64()?));
+                let id = LeaseId(d.i64()?);
+                let granted = LogIndex(d.u64()?);
                 Ok(LeaseCheckpoint { id, granted, left_s: d.i64()? })
             };
             Action::LeaseCheckpoint { term, items: (0..len).map(|_| item()).collect::<Result<_, _>>()? }

@@ -239,11 +239,13 @@ impl PeerMessage {
                 PeerMessage::Forward { commands }
             }
             kind::REQUEST => {
-                let (epoch, number) = (d.u64()?, d.u64()?);
+                let epoch = d.u64()?;
+                let number = d.u64()?;
                 PeerMessage::Request { epoch, number, request: decode_request(&mut d)? }
             }
             kind::RESPONSE => {
-                let (epoch, number) = (d.u64()?, d.u64()?);
+                let epoch = d.u64()?;
+                let number = d.u64()?;
                 PeerMessage::Response { epoch, number, response: decode_response(&mut d)? }
             }
             kind::SNAPSHOT_CHUNK => PeerMessage::SnapshotChunk(SnapshotChunk {
@@ -251,10 +253,7 @@ impl PeerMessage {
                 number: d.u64()?,
                 index: LogIndex(d.u64()?),
                 bytes: d.bytes()?,
-                last: match d.bool()? {
-                    true => Some(Box::new(decode_raft(&mut d)?)),
-                    false => None,
-                },
+                last: if d.bool()? { Some(Box::new(decode_raft(&mut d)?)) } else { None },
             }),
             kind::PING => PeerMessage::Ping,
             kind::STATE_VERSION => PeerMessage::StateVersion { state_version: d.u32()? },
@@ -319,7 +318,8 @@ fn decode_identity(d: &mut Decoder) -> Result<Option<Identity>, DecodeError> {
     if !d.bool()? {
         return Ok(None);
     }
-    let (user, auth_revision) = (d.string()?, d.u64()?);
+    let user = d.string()?;
+    let auth_revision = d.u64()?;
     Ok(Some(Identity { user, auth_revision: (auth_revision > 0).then_some(auth_revision) }))
 }
 
@@ -328,7 +328,8 @@ fn decode_request(d: &mut Decoder) -> Result<PeerRequest, DecodeError> {
         0 => PeerRequest::ReadIndex,
         1 => PeerRequest::KeepAlive { id: LeaseId(d.i64()?), identity: decode_identity(d)? },
         2 => {
-            let (id, keys) = (LeaseId(d.i64()?), d.bool()?);
+            let id = LeaseId(d.i64()?);
+            let keys = d.bool()?;
             PeerRequest::TimeToLive { id, keys, identity: decode_identity(d)? }
         }
         3 => PeerRequest::Promote { id: MemberId(d.u64()?), identity: decode_identity(d)? },
@@ -382,7 +383,9 @@ fn decode_response(d: &mut Decoder) -> Result<PeerResponse, DecodeError> {
         2 => PeerResponse::ReadIndex(LogIndex(d.u64()?)),
         3 => PeerResponse::KeepAlive { ttl: d.i64()? },
         4 => {
-            let (ttl, granted_ttl, len) = (d.i64()?, d.i64()?, d.list_len()?);
+            let ttl = d.i64()?;
+            let granted_ttl = d.i64()?;
+            let len = d.list_len()?;
             let keys = (0..len).map(|_| d.bytes()).collect::<Result<_, _>>()?;
             PeerResponse::TimeToLive { ttl, granted_ttl, keys }
         }
@@ -465,7 +468,9 @@ fn decode_raft(d: &mut Decoder) -> Result<Message, DecodeError> {
     let mut entries = Vec::new();
     for _ in 0..d.list_len()? {
         let entry_type = if d.bool()? { EntryType::EntryConfChange } else { EntryType::EntryNormal };
-        let (index, term, data) = (d.u64()?, d.u64()?, d.bytes()?);
+        let index = d.u64()?;
+        let term = d.u64()?;
+        let data = d.bytes()?;
         entries.push(Entry { entry_type, index, term, data, ..Entry::default() });
     }
     m.set_entries(entries.into());

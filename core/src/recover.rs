@@ -136,7 +136,9 @@ impl Recovered {
                 }
             };
         }
-        let (mut newest, mut state, mut skipped) = (None, State::new(), Vec::new());
+        let mut newest = None;
+        let mut state = State::new();
+        let mut skipped = Vec::new();
         for (index, file) in files.checkpoints.iter().rev() {
             match reader.checkpoint(file, version_max)? {
                 Ok((header, restored)) => {
@@ -153,11 +155,13 @@ impl Recovered {
         let mut catch_up = CatchUp::new(state, version_max, limits.log_tail_bytes_max);
         let log = reader.log(&files, &mut catch_up)?;
         files.check_strays(Some(&log), reader.source)?;
-        let (identity, state) = (log.identity, catch_up.into_state());
+        let identity = log.identity;
+        let state = catch_up.into_state();
         if let Some((path, header)) = &newest
             && header.identity != identity
         {
-            let (path, found) = (path.clone(), header.identity);
+            let path = path.clone();
+            let found = header.identity;
             return Err(RecoverError::Identity { path, expected: identity, found });
         }
         let is_log_complete = match log.entries.first() {

@@ -223,7 +223,9 @@ impl StateDecoder {
             }
             (kind::LEASES | kind::LEASES_WITHOUT_GRANT, Some(state)) => {
                 for _ in 0..d.list_len()? {
-                    let (id, ttl_s, remaining_s) = (LeaseId(d.i64()?), d.i64()?, d.i64()?);
+                    let id = LeaseId(d.i64()?);
+                    let ttl_s = d.i64()?;
+                    let remaining_s = d.i64()?;
                     let granted = LogIndex(if kind == kind::LEASES { d.u64()? } else { 0 });
                     if state.leases.exists(id) {
                         return Err(DecodeError("a lease occurs twice"));
@@ -361,7 +363,8 @@ fn decode_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordRef<'a>, DecodeError>
     let create = i64::from_le_bytes(take(bytes)?);
     let version = i64::from_le_bytes(take(bytes)?);
     let lease = LeaseId(i64::from_le_bytes(take(bytes)?));
-    let (key, value) = (take_slice(bytes)?, ValueRef::Copied(take_slice(bytes)?));
+    let key = take_slice(bytes)?;
+    let value = ValueRef::Copied(take_slice(bytes)?);
     if key.is_empty() || main < 1 || version < 0 {
         return Err(DecodeError("an invalid history record"));
     }

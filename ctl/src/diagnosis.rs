@@ -108,9 +108,10 @@ fn cause(states: &[(String, State)]) -> Option<String> {
         State::HasLeader => None,
     });
     let each = each.collect::<Vec<String>>().join(", ");
-    match is_without_leader {
-        true => Some(format!("the cluster has no leader ({each})")),
-        false => Some(each).filter(|each| !each.is_empty()),
+    if is_without_leader {
+        Some(format!("the cluster has no leader ({each})"))
+    } else {
+        Some(each).filter(|each| !each.is_empty())
     }
 }
 

@@ -232,7 +232,8 @@ impl CoreHandle {
         let reply = Reply::new(oneshot::channel().0, None);
         let credentials = self.verify_token(credentials);
         // If the core loop is gone, the request is lost.
-        let (waiter, origin) = (WaiterId(self.next_id()), self.origin);
+        let waiter = WaiterId(self.next_id());
+        let origin = self.origin;
         self.send(Inbound::Call { waiter, credentials, request, reply, origin }).ok();
     }
 

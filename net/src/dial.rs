@@ -76,7 +76,8 @@ pub async fn look_up(host: &str, port: &str) -> io::Result<Vec<SocketAddr>> {
         let why = format!("lookup {host}: no such host: a part of an IPv4 address has a leading zero");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
     }
-    let (name, service) = (host.to_owned(), port.to_owned());
+    let name = host.to_owned();
+    let service = port.to_owned();
     let found = spawn_blocking(move || {
         let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
         let found = getaddrinfo((!name.is_empty()).then_some(&*name), Some(&service), Some(hints))?;
@@ -189,12 +190,11 @@ fn connect_error(tried: &[SocketAddr], failures: &[(SocketAddr, io::Error)]) -> 
             None => format!("dial tcp {address}: i/o timeout"),
         })
         .collect();
-    match causes.is_empty() {
-        true => io::Error::new(io::ErrorKind::AddrNotAvailable, "dial tcp: no suitable address found"),
-        false => {
-            let kind = failures.first().map_or(io::ErrorKind::TimedOut, |(_, error)| error.kind());
-            io::Error::new(kind, causes.join("; "))
-        }
+    if causes.is_empty() {
+        io::Error::new(io::ErrorKind::AddrNotAvailable, "dial tcp: no suitable address found")
+    } else {
+        let kind = failures.first().map_or(io::ErrorKind::TimedOut, |(_, error)| error.kind());
+        io::Error::new(kind, causes.join("; "))
     }
 }
 

@@ -95,7 +95,9 @@ mod tests {
     fn large_request_is_refused_beyond_the_budget_unless_it_is_alone() {
         let memory = RequestMemory::default();
         memory.limit(100_000);
-        let (first, second, small) = (memory.begin(), memory.begin(), memory.begin());
+        let first = memory.begin();
+        let second = memory.begin();
+        let small = memory.begin();
         assert!(first.grow(60_000).is_ok() && second.grow(10_000).is_ok() && second.grow_to(40_000).is_ok());
         assert_eq!(memory.held_bytes(), 100_000);
         assert!(small.grow(SMALL_BYTES_MAX as usize).is_ok());

@@ -75,9 +75,10 @@ async fn call_core_holding(
     extensions: &Extensions,
     request: core::Request,
 ) -> Result<(core::Response, Option<HeldMemory>), Status> {
-    let options = match request.is_served_by_learner() {
-        true => CallOptions::check_on_learner(core_handle, metadata)?,
-        false => CallOptions::check(core_handle, metadata)?,
+    let options = if request.is_served_by_learner() {
+        CallOptions::check_on_learner(core_handle, metadata)?
+    } else {
+        CallOptions::check(core_handle, metadata)?
     };
     let refusal = refusal::for_request(&request);
     let call = core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request);

@@ -71,7 +71,8 @@ impl Known {
     ) -> Read<Vec<ScenarioStep>> {
         let mut steps: Vec<ScenarioStep> = Vec::new();
         for mut t in tables {
-            let (at, line) = (t.at, line_of(t.at));
+            let at = t.at;
+            let line = line_of(t.at);
             if let Some(item) = t.take("repeat") {
                 self.repeat(item, &mut steps)?;
                 t.finish()?;
@@ -95,7 +96,8 @@ impl Known {
     }
 
     pub(crate) fn read_step(&mut self, t: Table<'_>, line: u32) -> Read<ScenarioStep> {
-        let (at, mut step) = (t.at, ScenarioStep::new(line));
+        let at = t.at;
+        let mut step = ScenarioStep::new(line);
         let mut f = Fields::reader(t, self);
         step.fields(&mut f)?;
         f.finish()?;
@@ -137,12 +139,17 @@ impl Known {
         line: u32,
         steps: &mut Vec<ScenarioStep>,
     ) -> Read<()> {
-        let (mut when, mut f) = (When::After(0), Fields::reader(step, self));
+        let mut when = When::After(0);
+        let mut f = Fields::reader(step, self);
         when.step_fields(&mut f)?;
         f.finish()?;
-        let (mut to, mut keys, mut prefix) = (MemberRef::Leader, 0_usize, String::new());
-        let (mut length, mut lease) = (0, LeaseId(0));
-        let (at, mut f) = (item.at, Fields::reader(item.table()?, self));
+        let mut to = MemberRef::Leader;
+        let mut keys = 0_usize;
+        let mut prefix = String::new();
+        let mut length = 0;
+        let mut lease = LeaseId(0);
+        let at = item.at;
+        let mut f = Fields::reader(item.table()?, self);
         f.need("to", Member, &mut to)?;
         f.need("keys", Number(1, 10_000), &mut keys)?;
         f.field("prefix", TEXT, &mut prefix)?;
@@ -153,7 +160,8 @@ impl Known {
         let value = Bytes::from(vec![b'.'; length]);
         let puts: Vec<RequestOp> = (0..keys)
             .map(|number| {
-                let (key, value) = (format!("{prefix}{number:04}").into(), value.clone());
+                let key = format!("{prefix}{number:04}").into();
+                let value = value.clone();
                 RequestOp::Put(PutRequest { key, value, lease, ..PutRequest::default() })
             })
             .collect();
@@ -176,8 +184,10 @@ impl Known {
 
     /// Reads `repeat = { steps = 3, times = 20 }`: the last three steps are repeated twenty times.
     fn repeat(&self, item: Item<'_>, steps: &mut Vec<ScenarioStep>) -> Read<()> {
-        let (mut count, mut times) = (0_usize, 0_usize);
-        let (at, mut f) = (item.at, Fields::reader(item.table()?, self));
+        let mut count = 0_usize;
+        let mut times = 0_usize;
+        let at = item.at;
+        let mut f = Fields::reader(item.table()?, self);
         f.need("steps", COUNT, &mut count)?;
         f.need("times", COUNT, &mut times)?;
         f.finish()?;
@@ -204,7 +214,8 @@ fn op_count(step: &ScenarioStep) -> u64 {
     let Action::Call { call: StepRequest { request: Request::Txn(txn), .. }, .. } = &step.action else {
         return 0;
     };
-    let (mut count, mut open) = (0, vec![txn]);
+    let mut count = 0;
+    let mut open = vec![txn];
     while let Some(txn) = open.pop() {
         count += (txn.compare.len() + txn.success.len() + txn.failure.len()) as u64;
         let ops = txn.success.iter().chain(&txn.failure);

@@ -434,7 +434,8 @@ fn draw(rng: &mut Rng, (low, high): (u64, u64)) -> u64 {
 
 /// Parses a time: numbers, each with a unit, as in "300ms" or "1h30m".
 pub fn parse_ns(text: &str) -> Option<u64> {
-    let (mut total_ns, mut rest) = (0_u64, text);
+    let mut total_ns = 0_u64;
+    let mut rest = text;
     loop {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let unit = &rest[digits..];

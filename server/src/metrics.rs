@@ -576,7 +576,8 @@ mod tests {
 
     #[test]
     fn members_of_one_process_have_separate_metrics() {
-        let (first, second) = (metrics(), metrics());
+        let first = metrics();
+        let second = metrics();
         first.raft.leader_changes.inc();
         assert_eq!(second.raft.leader_changes.get(), 0);
     }

@@ -360,7 +360,8 @@ impl ServeContext<'_> {
         acceptor: Option<Arc<Acceptor>>,
     ) -> Result<Vec<oneshot::Receiver<()>>, ServeError> {
         let config = self.config;
-        let (core_handle, metrics) = (member.core_handle.clone(), member.metrics.clone());
+        let core_handle = member.core_handle.clone();
+        let metrics = member.metrics.clone();
         let endpoints =
             Endpoints::new(core_handle, metrics, Versions::of_cluster(), config.raft.request_timeout());
         let plain = plain_http(endpoints, surface);

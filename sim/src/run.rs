@@ -149,7 +149,8 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
         Profile::Divergence => Default::default(),
         _ => (check::check(&output.history)?, replay::check_digests(&output.history, seed)?),
     };
-    let (mut marks, coverage) = (output.marks.clone(), Coverage::of(&output.history));
+    let mut marks = output.marks.clone();
+    let coverage = Coverage::of(&output.history);
     marks.hit_if(Mark::UnansweredApplied, checked.unanswered_applied > 0);
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
     Ok(Report { counts: output.counts, marks, coverage, checked, replayed, trace_hash: output.trace.hash() })
@@ -288,7 +289,8 @@ impl SeedResults {
 
     /// The last line of the output.
     pub fn summary(&self, wall_s: f64) -> String {
-        let (counts, checked) = (&self.counts, &self.checked);
+        let counts = &self.counts;
+        let checked = &self.checked;
         format!(
             "seeds={} failed={} ops={} acked={} reads_checked={} events={} faults={} \
              simulated_s={:.0} wall_s={wall_s:.1} marks_missing={}",

@@ -48,8 +48,12 @@ fn base() -> u64 {
 
 fn runner(profile: Profile, seeds: u64, twice: bool) -> SeedResults {
     let jobs = holdfast_sim::threads::processor_count();
-    let (base, profile, members) = (base(), Some(profile), None);
-    let (failures_max, until, progress) = (3, None, None);
+    let base = base();
+    let profile = Some(profile);
+    let members = None;
+    let failures_max = 3;
+    let until = None;
+    let progress = None;
     SeedRunner { base, seeds, jobs, profile, members, twice, failures_max, until, progress }.run()
 }
 
@@ -86,7 +90,8 @@ fn seeds_of_every_profile_pass_all_checks() {
 /// Checks that each of these happened at least once. Otherwise the runs would prove nothing.
 fn check_coverage(all: &SeedResults) {
     assert_eq!(all.lack_of_acknowledgements(), None);
-    let (counts, checked) = (&all.counts, &all.checked);
+    let counts = &all.counts;
+    let checked = &all.checked;
     let covered = [
         ("kills and power losses", (counts.crashes - counts.power_losses).min(counts.power_losses)),
         ("torn tails", counts.dropped_tails),

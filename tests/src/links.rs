@@ -66,7 +66,8 @@ impl Links {
             let port = free_port();
             let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port was free");
             member.set_proxy_port(port);
-            let (sender, peer_port) = (sender.clone(), member.peer_port);
+            let sender = sender.clone();
+            let peer_port = member.peer_port;
             tokio::spawn(async move {
                 while let Ok((stream, address)) = listener.accept().await {
                     // This fails only when the runtime ends.
@@ -154,7 +155,8 @@ fn dialers(pids: &[u32]) -> BTreeMap<(u16, u16), usize> {
     let connection = |line: &str| {
         let port = |address: &str| u16::from_str_radix(address.split_once(':')?.1, 16).ok();
         let mut fields = line.split_ascii_whitespace().skip(1);
-        let (local, remote) = (fields.next()?, fields.next()?);
+        let local = fields.next()?;
+        let remote = fields.next()?;
         // Most lines are those of closed connections, and the rest of them is not worth parsing.
         fields.next().filter(|state| *state == ESTABLISHED)?;
         Some(((port(local)?, port(remote)?), *owners.get(fields.nth(5)?)?))

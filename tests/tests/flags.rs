@@ -24,7 +24,8 @@ mod tls;
 async fn server_logs_its_settings_first_and_finds_its_log_without_the_flag() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let path = |name: &str| scratch.path().join(name).to_string_lossy().into_owned();
-    let (wal, log) = (path("elsewhere/wal"), path("logs/etcd.log"));
+    let wal = path("elsewhere/wal");
+    let log = path("logs/etcd.log");
     let outputs = format!("stderr,{log}");
     let flags =
         ["--wal-dir", &wal, "--log-outputs", &outputs, "--enable-log-rotation", "--socket-reuse-port"];
@@ -120,7 +121,8 @@ peer-transport-security:
 fn a_start_warns_of_each_misspelt_key_with_its_line() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut server = Server::new(Program::holdfast(), &scratch.path().join("data"), "one");
-    let (client, peer) = (server.endpoint(), server.peer_url());
+    let client = server.endpoint();
+    let peer = server.peer_url();
     let path = scratch.path().join("c.yml");
     let urls = format!(
         "data-dir: {}\nlisten-client-urls: {client}\nadvertise-client-urls: {client}\nlisten-peer-urls: {peer}\n\

@@ -88,7 +88,8 @@ async fn member_waits_until_all_srv_records_exist() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut member = members(scratch.path(), 1).remove(0);
     let path = scratch.path().join("resolv.conf");
-    let (plain, secure) = ("_etcd-server._tcp.a.test".to_owned(), "_etcd-server-ssl._tcp.a.test".to_owned());
+    let plain = "_etcd-server._tcp.a.test".to_owned();
+    let secure = "_etcd-server-ssl._tcp.a.test".to_owned();
     let complete =
         NameServer { records: vec![(plain.clone(), member.peer_port, "localhost")], ..Default::default() };
     let mut unknown_target = complete.clone();

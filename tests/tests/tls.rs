@@ -100,7 +100,8 @@ fn one_port_serves_clients_with_and_without_tls() {
     let both = format!("{plain},{}", server.endpoint());
     let cluster = format!("one={}", server.peer_url());
     server.bootstrap(&["--initial-cluster", &cluster]);
-    let (cert, key) = (text(&pair.cert), text(&pair.key));
+    let cert = text(&pair.cert);
+    let key = text(&pair.key);
     server.set_flags(&["--listen-client-urls", &both, "--cert-file", &cert, "--key-file", &key]);
     server.spawn();
     server.wait_ready();
@@ -134,12 +135,15 @@ fn one_port_serves_clients_with_and_without_tls() {
 #[tokio::test]
 async fn client_without_valid_certificate_is_refused_with_the_reason() {
     let pki = Pki::new();
-    let (own, good) = (pki.issue("server", HERE), pki.issue("good", &["client.example"]));
+    let own = pki.issue("server", HERE);
+    let good = pki.issue("good", &["client.example"]);
     let untrusted = Authority::new("other").issue(&pki.path("untrusted"), "untrusted", &["client.example"]);
     let expired = pki.authority.issue_until(&pki.path("expired"), "expired", &["client.example"], 2001);
     let unwanted = pki.issue("unwanted", &["other.example"]);
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (cert, key, ca) = (text(&own.cert), text(&own.key), text(&pki.ca));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
+    let ca = text(&pki.ca);
     let mut flags = vec!["--cert-file", &cert, "--key-file", &key, "--client-cert-auth"];
     flags.extend(["--trusted-ca-file", &ca, "--client-cert-allowed-hostname", "client.example"]);
     let server = Server::start_as(Program::holdfast(), CLIENTS, scratch.path(), &flags);
@@ -161,10 +165,11 @@ async fn client_without_valid_certificate_is_refused_with_the_reason() {
 async fn flags_restrict_tls_versions_and_cipher_suites() {
     let pki = Pki::new();
     let own = pki.issue("server", HERE);
-    let (cert, key) = (text(&own.cert), text(&own.key));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
     let named = ["--cert-file", &cert, "--key-file", &key];
-    let (first, second) =
-        ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384");
+    let first = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    let second = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
     let client = |version: Version, suite: &str| {
         transport(Settings {
             version_min: version,
@@ -224,11 +229,15 @@ async fn plain_request_to_a_tls_port_gets_an_error() {
 #[test]
 fn invalid_certificate_files_prevent_the_start() {
     let pki = Pki::new();
-    let (own, other) = (pki.issue("server", HERE), pki.issue("other", HERE));
+    let own = pki.issue("server", HERE);
+    let other = pki.issue("other", HERE);
     let empty = pki.path("empty.pem");
     std::fs::write(&empty, "").expect("scratch is writable");
-    let (cert, key, other_key) = (text(&own.cert), text(&own.key), text(&other.key));
-    let (empty, missing) = (text(&empty), text(&pki.path("missing")));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
+    let other_key = text(&other.key);
+    let empty = text(&empty);
+    let missing = text(&pki.path("missing"));
     for (flags, why) in [
         (vec!["--cert-file", &missing, "--key-file", &key], "no such file or directory"),
         (vec!["--cert-file", &cert, "--key-file", &other_key], "tls: private key does not match public key"),
@@ -258,8 +267,11 @@ struct Load {
 
 impl Load {
     fn start(server: &Server, settings: Settings) -> Load {
-        let (end, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (endpoint, ended, counted) = (server.endpoint(), Arc::clone(&end), Arc::clone(&count));
+        let end = Arc::new(AtomicBool::new(false));
+        let count = Arc::new(AtomicU64::new(0));
+        let endpoint = server.endpoint();
+        let ended = Arc::clone(&end);
+        let counted = Arc::clone(&count);
         let task = tokio::spawn(async move {
             let transport = transport(settings);
             while !ended.load(Ordering::Relaxed) {
@@ -294,7 +306,9 @@ async fn certificates_and_authorities_change_under_load() {
     let server_ca = pki.authority.write(&pki.path("server-ca.pem"));
     let client_ca = pki.authority.write(&pki.path("client-ca.pem"));
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (cert, key, ca) = (text(&own.cert), text(&own.key), text(&server_ca));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
+    let ca = text(&server_ca);
     let flags = ["--cert-file", &cert, "--key-file", &key, "--client-cert-auth", "--trusted-ca-file", &ca];
     let server = Server::start_as(Program::holdfast(), CLIENTS, scratch.path(), &flags);
     let load = Load::start(&server, trusting(&client_ca, Some(&client)));
@@ -331,11 +345,15 @@ async fn certificates_and_authorities_change_under_load() {
 async fn revoked_certificate_is_refused_from_the_next_connection_on() {
     let pki = Pki::new();
     let own = pki.issue("server", HERE);
-    let (first, second) = (pki.issue("first", &[]), pki.issue("second", &[]));
+    let first = pki.issue("first", &[]);
+    let second = pki.issue("second", &[]);
     let list = pki.path("crl");
     pki.authority.revoke(&[], &list, false);
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let (cert, key, ca, crl) = (text(&own.cert), text(&own.key), text(&pki.ca), text(&list));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
+    let ca = text(&pki.ca);
+    let crl = text(&list);
     let mut flags = vec!["--cert-file", &cert, "--key-file", &key, "--client-cert-auth"];
     flags.extend(["--trusted-ca-file", &ca, "--client-crl-file", &crl]);
     let server = Server::start_as(Program::holdfast(), CLIENTS, scratch.path(), &flags);
@@ -433,7 +451,9 @@ async fn users_are_identified_by_their_certificates_as_in_etcd() {
         pki.authority.issue(&stem, name, &["client.example"])
     });
     let pairs: Vec<&Pair> = pairs.iter().collect();
-    let (cert, key, ca) = (text(&own.cert), text(&own.key), text(&pki.ca));
+    let cert = text(&own.cert);
+    let key = text(&own.key);
+    let ca = text(&pki.ca);
     let flags = ["--cert-file", &cert, "--key-file", &key, "--client-cert-auth", "--trusted-ca-file", &ca];
     let run = async |program: Program| {
         let scratch = tempfile::tempdir().expect("a scratch directory");

@@ -109,7 +109,8 @@ impl Checkpoints {
         match step {
             CheckpointStep::Begin { index, bytes } => {
                 let temporary = format!("{DIR}/{:016x}.tmp", index.0);
-                let (len, file) = (bytes.len() as u64, temporary.clone());
+                let len = bytes.len() as u64;
+                let file = temporary.clone();
                 self.ended = None;
                 self.writing = Some(Writing { index, temporary, offset: len });
                 vec![DiskOp::Create { file, head: bytes, len }]

@@ -81,7 +81,8 @@ impl Scrub {
         chunk_bytes: u64,
         read: impl FnOnce(&str, u64, u64) -> Result<Bytes, E>,
     ) -> Result<(), DamageCause<E>> {
-        let (offset, file_len) = (self.offset, file.len.ok_or(DamageCause::Missing)?);
+        let offset = self.offset;
+        let file_len = file.len.ok_or(DamageCause::Missing)?;
         let len = chunk_bytes.min(file_len - offset);
         let bytes = read(&checkpoint_file(file.index), offset, len)
             .map_err(|error| DamageCause::Unreadable { offset, error })?;

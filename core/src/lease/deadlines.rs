@@ -266,13 +266,15 @@ impl Deadlines {
             return Some(promotion.at);
         }
         let &(due, _) = leadership.queue.first()?;
-        let window_opens = match leadership.window_count < self.sizes.window_revokes_max {
-            true => due,
-            false => leadership.window_start.plus_ns(WINDOW_NS),
+        let window_opens = if leadership.window_count < self.sizes.window_revokes_max {
+            due
+        } else {
+            leadership.window_start.plus_ns(WINDOW_NS)
         };
-        let slot_opens = match leadership.in_flight.len() < self.sizes.pending_revokes_max as usize {
-            true => due,
-            false => leadership.in_flight.values().copied().min().unwrap_or(due),
+        let slot_opens = if leadership.in_flight.len() < self.sizes.pending_revokes_max as usize {
+            due
+        } else {
+            leadership.in_flight.values().copied().min().unwrap_or(due)
         };
         Some(due.max(window_opens).max(slot_opens))
     }
@@ -284,7 +286,8 @@ impl Deadlines {
             return Some(*deadline);
         }
         leadership.promotion.as_ref()?;
-        let (ttl_s, remaining_s) = (leases.ttl(id)?, leases.remaining_at_checkpoint(id)?);
+        let ttl_s = leases.ttl(id)?;
+        let remaining_s = leases.remaining_at_checkpoint(id)?;
         leadership.assign(id, ttl_s, remaining_s, self.ttl_min_s);
         leadership.leases.get(&id).copied()
     }

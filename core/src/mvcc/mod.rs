@@ -325,9 +325,10 @@ impl Mvcc {
         let before = position.found.then(|| self.index.changes(position).newest()).filter(|old| old.live);
         let change = Change { main: record.main, sub: record.sub, live: !record.is_tombstone() };
         self.history.push(record);
-        match position.found {
-            true => self.index.push(position, change),
-            false => self.index.insert(position, record.key, change, &self.history),
+        if position.found {
+            self.index.push(position, change)
+        } else {
+            self.index.insert(position, record.key, change, &self.history)
         }
         before.map(|before| self.record(before))
     }

@@ -180,7 +180,8 @@ impl Checkpointing {
         match &mut self.writing {
             Writing::Nothing => {}
             Writing::Own(run) => {
-                let (index, is_finished) = (run.index(), run.is_finished());
+                let index = run.index();
+                let is_finished = run.is_finished();
                 if !ok {
                     self.on_failed(turn, index);
                 } else if is_finished {

@@ -86,7 +86,8 @@ impl TestCluster {
     }
 
     fn bootstrap_of(&self, n: usize) -> Bootstrap {
-        let (token, members) = ("t".to_owned(), self.bootstrap.clone());
+        let token = "t".to_owned();
+        let members = self.bootstrap.clone();
         Bootstrap { token, members, name: format!("m{n}") }
     }
 
@@ -219,7 +220,8 @@ impl TestCluster {
     }
 
     fn put(&mut self, to: MemberId, key: &str, value: &[u8]) -> i64 {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = Bytes::copy_from_slice(value);
         match self.call(to, Request::Put(PutRequest { key, value, ..PutRequest::default() })) {
             Ok(Response::Put(put)) => put.header.revision,
             other => panic!("{other:?}"),
@@ -468,7 +470,8 @@ fn writes_are_not_forwarded_to_an_unreachable_leader() {
 fn members_count_their_connection_from_the_same_ping() {
     let mut cluster = TestCluster::new(3, Limits::default());
     let leader = cluster.leader();
-    let (one, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let one = cluster.others(leader)[0];
+    let other = cluster.others(leader)[1];
     let since = |cluster: &TestCluster, of: MemberId, member| {
         let node = &cluster.machines[&of].node;
         node.cluster.connected_since(member, cluster.now)

@@ -40,7 +40,8 @@ impl Node {
                 Ok(Some((applied, ranges))) => self.on_applied(turn, applied, ranges),
                 Ok(None) => break,
                 Err(unreadable) => {
-                    let (index, why) = (unreadable.index, unreadable.why);
+                    let index = unreadable.index;
+                    let why = unreadable.why;
                     return turn.halt(format!("log entry {index} cannot be applied: {why}"));
                 }
             }

@@ -198,7 +198,8 @@ impl Integrity {
         (round.stage, round.deadline) = (Stage::Requesting(own), turn.deadline);
         round.responses.clear();
         requests.reads.questions.take_if(is_hash_request);
-        let (epoch, revision) = (requests.epoch(), own.revision);
+        let epoch = requests.epoch();
+        let revision = own.revision;
         for member in view.state.members.iter().filter(|member| member.id != view.config.id()) {
             let number = requests.reads.questions.ask(Question::DataHash(member.id));
             let request = match round.check {
@@ -213,19 +214,22 @@ impl Integrity {
     fn catch_up(&mut self, turn: &Turn<'_>, requests: &mut Requests, own: DataHash) {
         let round = self.round.as_mut().expect("a comparison is running");
         (round.stage, round.deadline) = (Stage::CatchingUp(own), turn.deadline);
-        let (caller, query) = (self.caller(), Query::Barrier);
+        let caller = self.caller();
+        let query = Query::Barrier;
         requests.reads.linearizable(Read { caller, query, identity: None, deadline: turn.deadline });
     }
 
     fn compare(&mut self, turn: &mut Turn<'_>, view: &View<'_>, requests: &mut Requests, own: DataHash) {
         let round = self.round.as_ref().expect("a comparison is running");
-        let (check, compared_count) = (round.check, round.compared_count);
+        let check = round.check;
+        let compared_count = round.compared_count;
         let responses = &round.responses;
         let compared = responses.values().filter(|hash| hash.is_comparable(&own)).count();
         let size = view.state.members.iter().count();
         let mut differing = differing((view.config.id(), own), responses, size);
         if check == IntegrityCheck::Periodic {
-            let (revision, compacted) = (view.state.kv.revision(), view.state.kv.compact_revision());
+            let revision = view.state.kv.revision();
+            let compacted = view.state.kv.compact_revision();
             let is_ahead = |hash: &DataHash| hash.newest > revision || hash.compact_revision > compacted;
             differing.extend(responses.iter().filter(|(_, hash)| is_ahead(hash)).map(|(member, _)| *member));
         }

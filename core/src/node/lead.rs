@@ -45,7 +45,8 @@ impl Node {
             return;
         }
         let before = self.cluster.follow(&self.consensus, turn.now);
-        let (leader, term) = (self.consensus.leader(), self.consensus.term().0);
+        let leader = self.consensus.leader();
+        let term = self.consensus.term().0;
         turn.note(Note::LeaderChanged { before, leader, term });
         self.requests.on_leader_changed(turn, &self.machine.state, leader);
     }

@@ -287,8 +287,10 @@ fn fresh(start: &Start, writer: FrameWriter, life: u64) -> Result<(State, RaftBo
     let hard = wal::HardState { term, vote: MemberId(0), commit };
     let truncated = (LogIndex(0), Term(0));
     let conf = ConfState::default();
-    let (frames, hard_at) = (VecDeque::new(), Lsn(0));
-    let (start, applied) = (LogStart::Fresh, Vec::new());
+    let frames = VecDeque::new();
+    let hard_at = Lsn(0);
+    let start = LogStart::Fresh;
+    let applied = Vec::new();
     Ok((
         State::new(),
         RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life },
@@ -298,7 +300,8 @@ fn fresh(start: &Start, writer: FrameWriter, life: u64) -> Result<(State, RaftBo
 fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
     let checkpoint_index = found.checkpoint_index();
     let Found { checkpoint, mut log, .. } = found;
-    let (frames, hard_at) = (std::mem::take(&mut log.frames), log.hard_at);
+    let frames = std::mem::take(&mut log.frames);
+    let hard_at = log.hard_at;
     let state = checkpoint.map_or_else(State::new, |(state, ..)| state);
     let (index, term) = (state.applied, state.applied_term);
     let conf = conf_state(&state.members);
@@ -308,7 +311,8 @@ fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
         let found = LogIndex(base.0 + 1);
         return Err(BootError::LogStartsTooLate { needed: LogIndex(index.0 + 1), found });
     }
-    let (mut hard, writer) = (log.hard, log.writer);
+    let mut hard = log.hard;
+    let writer = log.writer;
     let is_applied = |entry: &&wal::Entry| checkpoint_index < entry.index && entry.index <= index;
     let applied = log.entries.iter().filter(is_applied).cloned().collect();
     let (entries, start) = match log.after_checkpoint(index, term) {
@@ -381,7 +385,8 @@ fn force_new_cluster(id: MemberId, state: &State, boot: &mut RaftBoot) -> Result
     let last = boot.entries.last().map_or(boot.truncated.0, |entry| entry.index);
     let term = boot.hard.term;
     for (index, data) in (last.0 + 1..).zip(changes) {
-        let (index, kind) = (LogIndex(index), wal::EntryKind::Conf);
+        let index = LogIndex(index);
+        let kind = wal::EntryKind::Conf;
         boot.entries.push(wal::Entry { index, term, kind, data });
     }
     boot.hard.commit = boot.entries.last().map_or(last, |entry| entry.index);

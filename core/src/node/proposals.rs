@@ -70,7 +70,8 @@ impl Waiting {
 
 impl Proposals {
     pub fn new(member: MemberId, epoch: u64) -> Proposals {
-        let (queued, in_flight) = (VecDeque::new(), BTreeMap::new());
+        let queued = VecDeque::new();
+        let in_flight = BTreeMap::new();
         Proposals { member, epoch, counter: 0, queued, in_flight }
     }
 
@@ -184,7 +185,8 @@ impl Proposals {
     /// Appends queued proposals to the log of this member, which is the leader, in order. A membership change stays
     /// queued while an earlier one is not applied. Returns the callers whose proposals are refused.
     pub fn log(&mut self, consensus: &mut Consensus) -> Vec<(Caller, Status)> {
-        let (term, mut refused) = (consensus.term(), Vec::new());
+        let term = consensus.term();
+        let mut refused = Vec::new();
         let mut batch = Vec::new();
         for queued in std::mem::take(&mut self.queued) {
             match &queued.proposal {
@@ -248,12 +250,14 @@ impl Proposals {
         cluster: &ClusterView,
         members: &Members,
     ) -> Vec<(Caller, Status)> {
-        let (mut unproposed, mut possibly_logged) = (Vec::new(), Vec::new());
+        let mut unproposed = Vec::new();
+        let mut possibly_logged = Vec::new();
         while let Some(expired) = self.queued.pop_front_if(|queued| queued.waiting.deadline <= now) {
             let Some(caller) = expired.waiting.caller else { continue };
-            match expired.is_repeat {
-                true => possibly_logged.push((caller, expired.waiting.since)),
-                false => unproposed.push((caller, unproposed_status(&expired.proposal))),
+            if expired.is_repeat {
+                possibly_logged.push((caller, expired.waiting.since))
+            } else {
+                unproposed.push((caller, unproposed_status(&expired.proposal)))
             }
         }
         while let Some(first) = self.in_flight.first_entry()

@@ -32,7 +32,9 @@ impl Phase {
         }
         *proposed_at = Some(turn.now);
         let Config { name, client_urls, .. } = view.config;
-        let (member, name, client_urls) = (view.config.id(), name.clone(), client_urls.clone());
+        let member = view.config.id();
+        let name = name.clone();
+        let client_urls = client_urls.clone();
         proposals.propose_own(turn, Action::Publish { member, name, client_urls });
     }
 

@@ -139,9 +139,10 @@ impl Requests {
         let is_revocation = matches!(command.action, Action::LeaseRevoke { .. });
         let extra = if is_revocation { view.config.limits.revokes_max } else { 0 };
         let bytes_max = view.config.admit.request_bytes_max;
-        let result = match view.is_overloaded(extra) {
-            true => Err(Status::TooManyRequests),
-            false => self.proposals.propose_for_client(turn, caller, command, &view.state.auth, bytes_max),
+        let result = if view.is_overloaded(extra) {
+            Err(Status::TooManyRequests)
+        } else {
+            self.proposals.propose_for_client(turn, caller, command, &view.state.auth, bytes_max)
         };
         if let Err(status) = result {
             self.reply(turn, view.state, caller, Err(status));

@@ -162,7 +162,8 @@ impl World {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> i64 {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = Bytes::copy_from_slice(value);
         match self.call(Request::Put(PutRequest { key, value, ..PutRequest::default() })) {
             Ok(Response::Put(put)) => put.header.revision,
             other => panic!("{other:?}"),
@@ -238,7 +239,8 @@ fn restarted_member_has_the_state_of_its_previous_run() {
         world.put(&format!("key-{}", i % 7), &[i; 100]);
     }
     world.call(Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(5), ttl: 60 })).expect("granted");
-    let (revision, term) = (world.node.state().kv.revision(), world.node.state().applied_term);
+    let revision = world.node.state().kv.revision();
+    let term = world.node.state().applied_term;
     let mut world = world.restart(Limits::default());
     assert_eq!(world.node.state().kv.revision(), revision);
     assert!(world.node.state().applied_term > term, "a restart begins a new term");
@@ -262,7 +264,8 @@ fn state_is_restored_from_checkpoint_and_log() {
         }
         let revision = world.node.state().kv.revision();
         world.call(Request::Compact(CompactRequest { revision, physical: true })).expect("compacted");
-        let (hash, applied) = (world.node.state().hash(), world.node.state().applied);
+        let hash = world.node.state().hash();
+        let applied = world.node.state().applied;
         // The frame of this put records that everything before it is committed.
         world.put("key-0", b"");
         let copy = world.replay(limits.clone());

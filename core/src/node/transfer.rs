@@ -279,7 +279,8 @@ mod tests {
 
     #[test]
     fn chunks_that_take_a_second_are_seldom_repeated() {
-        let (mut timer, mut repeated) = (ResendTimer::new(), 0);
+        let mut timer = ResendTimer::new();
+        let mut repeated = 0;
         for _ in 0..100 {
             repeated += (0..10).filter(|_| timer.tick()).count();
             timer.on_progress();

@@ -245,7 +245,9 @@ fn start(
     sizes: &Sizes,
     deadlines: Option<&mut Deadlines>,
 ) -> Result<Run, Progress> {
-    let (query, now, state) = (&read.query, ctx.now, ctx.state);
+    let query = &read.query;
+    let now = ctx.now;
+    let state = ctx.state;
     let header = state.header();
     let done = |response| Err(Progress::Done(Ok(response)));
     let deadlines = deadlines.filter(|deadlines| deadlines.is_leader());
@@ -307,7 +309,8 @@ fn time_to_live(
     ctx: &ReadContext<'_>,
     deadlines: &mut Deadlines,
 ) -> Result<Run, Progress> {
-    let (header, leases) = (ctx.state.header(), &ctx.state.leases);
+    let header = ctx.state.header();
+    let leases = &ctx.state.leases;
     let done = |ttl, granted_ttl| {
         Err(Progress::Done(Ok(Response::LeaseTimeToLive { header, id, ttl, granted_ttl, keys: vec![] })))
     };
@@ -330,7 +333,8 @@ fn time_to_live(
 
 /// Hashes as etcd does: the hash recorded at a compaction also covers the revisions that it removed.
 fn hash_for_client(revision: i64, ctx: &ReadContext<'_>) -> Result<Run, Progress> {
-    let (state, hashes) = (ctx.state, ctx.hashes);
+    let state = ctx.state;
+    let hashes = ctx.hashes;
     let compact_revision = state.kv.compact_revision();
     // 0 means the current revision, never a compaction at revision 0.
     if revision <= 0 {
@@ -358,7 +362,8 @@ fn check_downgrade(target: Option<ClusterVersion>, state: &State) -> Result<Resp
 }
 
 fn revision_of(requested: i64, state: &State) -> Result<i64, Progress> {
-    let (current, compacted) = (state.kv.revision(), state.kv.compact_revision());
+    let current = state.kv.revision();
+    let compacted = state.kv.compact_revision();
     read_revision(requested, current, compacted).map_err(|status| Progress::Done(Err(status)))
 }
 
@@ -393,7 +398,8 @@ impl Run {
             })),
             Run::HashKv { run, compact_revision, revision } => {
                 let hash = run.step(&state.kv, work)?;
-                let (compact_revision, hash_revision) = (*compact_revision, *revision);
+                let compact_revision = *compact_revision;
+                let hash_revision = *revision;
                 Some(Ok(Response::HashKv { header, hash, compact_revision, hash_revision }))
             }
             Run::Hash { run, .. } => Some(Ok(Response::Hash { header, hash: run.step(&state.kv, work)? })),

@@ -112,7 +112,8 @@ fn check_watermark(log: &Replayed, watermark: &Watermark, source: &mut impl Sour
     if identity != log.identity {
         return Err(Loss::OtherMember { expected: identity, found: log.identity });
     }
-    let (file, last) = (segment_file(append.segment), log.writer.last());
+    let file = segment_file(append.segment);
+    let last = log.writer.last();
     if last < append.through || log.resume.end().0 < append.segment {
         return Err(Loss::OlderLog { last, reached: append.through, file: Some(file) });
     }
@@ -120,15 +121,17 @@ fn check_watermark(log: &Replayed, watermark: &Watermark, source: &mut impl Sour
     let Some(segment_len) = log.resume.segment_len(append.segment) else { return Ok(()) };
     let is_inside = append.offset < segment_len;
     let header = is_inside.then(|| source.read(&file, append.offset, HEADER_LEN as u64).ok()).flatten();
-    match header.is_some_and(|header| RawFrame::claimed_crc(&header) == append.frame_crc) {
-        true => Ok(()),
-        false => Err(Loss::OtherHistory),
+    if header.is_some_and(|header| RawFrame::claimed_crc(&header) == append.frame_crc) {
+        Ok(())
+    } else {
+        Err(Loss::OtherHistory)
     }
 }
 
 /// Checks that the log has the boot record of the run with this epoch, unless recovery has not read that far back.
 fn check_run(log: &Replayed, epoch: u64) -> Result<(), Loss> {
-    let (boot, last) = (boot_record_of(epoch), log.writer.last());
+    let boot = boot_record_of(epoch);
+    let last = log.writer.last();
     if last < boot {
         return Err(Loss::OlderLog { last, reached: boot, file: None });
     }

@@ -95,10 +95,13 @@ impl SegmentHeader {
         if &magic != MAGIC {
             return Err(HeaderError::Foreign);
         }
-        let (format, features) = (bytes.get_u32_le(), bytes.get_u32_le());
+        let format = bytes.get_u32_le();
+        let features = bytes.get_u32_le();
         let identity =
             Identity { cluster_id: ClusterId(bytes.get_u64_le()), member_id: MemberId(bytes.get_u64_le()) };
-        let (seq, first_lsn, len) = (bytes.get_u64_le(), Lsn(bytes.get_u64_le()), bytes.get_u64_le());
+        let seq = bytes.get_u64_le();
+        let first_lsn = Lsn(bytes.get_u64_le());
+        let len = bytes.get_u64_le();
         let chain = bytes.get_u32_le();
         if bytes.remaining() < 4 || bytes.get_u32_le() != crc {
             return Err(HeaderError::Damaged);

@@ -75,10 +75,7 @@ impl WatchHub {
     ) {
         let term = Term(raft_term);
         self.open_stream(stream_id);
-        let reason = match create.start_revision < 0 {
-            true => Status::Compacted.text(),
-            false => reason_of(status),
-        };
+        let reason = if create.start_revision < 0 { Status::Compacted.text() } else { reason_of(status) };
         self.push_refusal(stream_id, reason, store, term);
     }
 
@@ -117,11 +114,10 @@ impl WatchHub {
         if next <= store.current() {
             watcher.set_state(WatcherState::Lagging(next), &mut self.lagging);
             let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
-            match stream.credit_bytes > 0 {
-                true => self.runnable.push_back(id),
-                false => {
-                    stream.blocked.insert(id);
-                }
+            if stream.credit_bytes > 0 {
+                self.runnable.push_back(id)
+            } else {
+                stream.blocked.insert(id);
             }
         } else if next == self.position.0 && self.position.1 == 0 {
             self.make_synced(id);

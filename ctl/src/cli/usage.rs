@@ -8,15 +8,17 @@ use super::spec::{FlagSpec, Group, Kind, Spec};
 /// The output of `--help`.
 pub fn help(program: &str, path: &Path) -> String {
     let help = format!("{}\n\n{}", path.spec().description(program), usage(program, path));
-    match path.root().commands.iter().any(|command| command.name() == "options") {
-        true => format!("{help}\nRun \"{program} options\" to list the global flags.\n"),
-        false => help,
+    if path.root().commands.iter().any(|command| command.name() == "options") {
+        format!("{help}\nRun \"{program} options\" to list the global flags.\n")
+    } else {
+        help
     }
 }
 
 /// The text that follows the message of a usage error.
 pub fn usage(program: &str, path: &Path) -> String {
-    let (spec, words) = (path.spec(), path.words(program));
+    let spec = path.spec();
+    let words = path.words(program);
     let mut out = String::from("Usage:\n");
     if spec.run.is_some() {
         out.push_str(&format!("  {}\n", spec.synopsis(&words)));

@@ -48,7 +48,8 @@ pub async fn request(parsed: &ParsedArgs) -> Result<pb::DeleteRangeRequest, Exit
             return Err(Exit::arguments(text));
         }
     };
-    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
+    let prefix = parsed.get(PREFIX);
+    let from_key = parsed.get(FROM_KEY);
     if prefix && from_key {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));

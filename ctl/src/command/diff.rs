@@ -44,7 +44,8 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments("diff command needs two revisions and an optional range of keys"));
     };
     let revision = |word: &Vec<u8>| parse_int(&String::from_utf8_lossy(word), 10).map_err(Exit::arguments);
-    let (from, to) = (revision(from)?, revision(to)?);
+    let from = revision(from)?;
+    let to = revision(to)?;
     let (key, range_end) = match keys {
         [] => (vec![0], vec![0]),
         [prefix] if parsed.get(PREFIX) => prefix_range(prefix.clone()),
@@ -75,7 +76,8 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
     let mut changes = Vec::with_capacity(differing.len());
     for key in differing {
         let key = Bytes::copy_from_slice(&key);
-        let (before, after) = (at(&client, &key, from).await?, at(&client, &key, to).await?);
+        let before = at(&client, &key, from).await?;
+        let after = at(&client, &key, to).await?;
         changes.push(Changed { before, after });
     }
     printer.print(&Difference { header, changes })

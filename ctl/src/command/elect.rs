@@ -38,7 +38,8 @@ leader until it is interrupted. If it is killed, its leadership ends within abou
 .flags(&[LISTEN.spec]);
 
 async fn elect(parsed: &ParsedArgs) -> CommandResult {
-    let (words, listen) = (parsed.words(), parsed.get(LISTEN));
+    let words = parsed.words();
+    let listen = parsed.get(LISTEN);
     let (name, proposal) = match words.as_slice() {
         [name] if listen => (name, None),
         [_] => return Err(Exit::arguments("no proposal argument but -l not set")),
@@ -123,7 +124,8 @@ async fn observe(client: &Client, printer: Printer, prefix: &[u8]) -> CommandRes
             Some(KeyValue(kv)) => (header, kv),
             None => first_put(client, prefix, header.revision).await?,
         };
-        let (key, revision) = (kv.key.to_vec(), header.revision);
+        let key = kv.key.to_vec();
+        let revision = header.revision;
         printer.print(&leader(header, kv))?;
         follow(client, printer, key, revision + 1).await?;
     }

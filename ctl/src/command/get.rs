@@ -81,13 +81,14 @@ async fn get(parsed: &ParsedArgs) -> CommandResult {
         request.revision = revision_at(&client, &at).await?.revision;
     }
     let revision = request.revision;
-    let response = match parsed.get(STREAM) {
-        true => client.range_stream(request).await,
-        false => client.range(request).await,
-    };
-    let response = response.map_err(|error| match error.is(Refusal::Compacted) && !at.is_empty() {
-        true => Exit::error(format!("{error} (revision {revision}, that of {at})")),
-        false => error.into(),
+    let response =
+        if parsed.get(STREAM) { client.range_stream(request).await } else { client.range(request).await };
+    let response = response.map_err(|error| {
+        if error.is(Refusal::Compacted) && !at.is_empty() {
+            Exit::error(format!("{error} (revision {revision}, that of {at})"))
+        } else {
+            error.into()
+        }
     })?;
     if parsed.get(COUNT_ONLY) && printer.format != Format::Fields {
         return Err(Exit::arguments("--count-only is only for `--write-out=fields`"));
@@ -108,7 +109,8 @@ pub fn request(parsed: &ParsedArgs) -> Result<pb::RangeRequest, Exit> {
         let text = "get command needs one argument as key and an optional argument as range_end";
         return Err(Exit::arguments(text));
     };
-    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
+    let prefix = parsed.get(PREFIX);
+    let from_key = parsed.get(FROM_KEY);
     if prefix && from_key {
         let text = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));
@@ -126,7 +128,8 @@ pub fn request(parsed: &ParsedArgs) -> Result<pb::RangeRequest, Exit> {
         let text = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
         return Err(Exit::arguments(text));
     }
-    let (order, target) = (order(parsed)?, target(parsed)?);
+    let order = order(parsed)?;
+    let target = target(parsed)?;
     let (key, range_end) = if prefix {
         prefix_range(key)
     } else if from_key {

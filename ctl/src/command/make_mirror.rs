@@ -101,7 +101,8 @@ async fn make_mirror(parsed: &ParsedArgs) -> CommandResult {
     };
     let to = Client::new(destination_config(parsed, destination)?).await?;
     let (from, _) = parsed.connect_to_stay().await?;
-    let (no_prefix, dest_prefix) = (parsed.get(NO_DEST_PREFIX), text(parsed, DEST_PREFIX));
+    let no_prefix = parsed.get(NO_DEST_PREFIX);
+    let dest_prefix = text(parsed, DEST_PREFIX);
     if no_prefix && !dest_prefix.is_empty() {
         let text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one";
         return Err(Exit::arguments(text));

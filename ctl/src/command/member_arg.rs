@@ -66,7 +66,8 @@ fn find(members: &[pb::Member], name: &str) -> Result<u64, String> {
         [member] => return Ok(member.id),
         [] => {}
         _ => {
-            let (count, ids) = (namesakes.len(), with_urls(&namesakes));
+            let count = namesakes.len();
+            let ids = with_urls(&namesakes);
             return Err(format!("{count} members have the name {name_text}; type an ID: {ids}"));
         }
     }
@@ -78,12 +79,11 @@ fn find(members: &[pb::Member], name: &str) -> Result<u64, String> {
     }
     let quote = |name: &&str| quoted(name.as_bytes());
     let near: Vec<String> = nearest(&named, name).iter().map(quote).collect();
-    Err(match near.is_empty() {
-        false => format!("no member has the name {name_text}; did you mean {}?", near.join(" or ")),
-        true => {
-            let names: Vec<String> = named.iter().map(|member| quoted(member.name.as_bytes())).collect();
-            format!("no member has the name {name_text}; the names are {}", names.join(", "))
-        }
+    Err(if near.is_empty() {
+        let names: Vec<String> = named.iter().map(|member| quoted(member.name.as_bytes())).collect();
+        format!("no member has the name {name_text}; the names are {}", names.join(", "))
+    } else {
+        format!("no member has the name {name_text}; did you mean {}?", near.join(" or "))
     })
 }
 

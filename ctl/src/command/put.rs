@@ -43,7 +43,8 @@ async fn put(parsed: &ParsedArgs) -> CommandResult {
 pub fn request(parsed: &ParsedArgs) -> Result<pb::PutRequest, Exit> {
     let mut words = parsed.words().into_iter();
     let Some(key) = words.next() else { return Err(Exit::arguments(NEEDS)) };
-    let (value, ignore_value) = (words.next(), parsed.get(IGNORE_VALUE));
+    let value = words.next();
+    let ignore_value = parsed.get(IGNORE_VALUE);
     let value = match value {
         Some(_) if ignore_value => {
             let text = "put command needs only 1 argument when 'ignore-value' is set";

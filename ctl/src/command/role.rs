@@ -88,7 +88,8 @@ async fn list(parsed: &ParsedArgs) -> CommandResult {
 }
 
 async fn grant(parsed: &ParsedArgs) -> CommandResult {
-    let (texts, words) = (parsed.texts(), parsed.words());
+    let texts = parsed.texts();
+    let words = parsed.words();
     let [role, kind, ..] = texts.as_slice() else { return Err(Exit::arguments(GRANT_NEEDS)) };
     if words.len() < 3 {
         return Err(Exit::arguments(GRANT_NEEDS));
@@ -118,7 +119,8 @@ fn permission_type(text: &str) -> Result<authpb::permission::Type, Exit> {
 }
 
 async fn revoke(parsed: &ParsedArgs) -> CommandResult {
-    let (texts, words) = (parsed.texts(), parsed.words());
+    let texts = parsed.texts();
+    let words = parsed.words();
     if words.len() < 2 {
         let text = "role revoke-permission command requires role name and key [endkey] as its argument";
         return Err(Exit::arguments(text));
@@ -136,7 +138,8 @@ async fn revoke(parsed: &ParsedArgs) -> CommandResult {
 
 /// The start and end of the range for a permission.
 fn range(parsed: &ParsedArgs, words: &[Vec<u8>]) -> Result<(Vec<u8>, Vec<u8>), Exit> {
-    let (prefix, from_key) = (parsed.get(PREFIX), parsed.get(FROM_KEY));
+    let prefix = parsed.get(PREFIX);
+    let from_key = parsed.get(FROM_KEY);
     let both = || Exit::arguments("--from-key and --prefix flags are mutually exclusive");
     let key = words[0].clone();
     if key.is_empty() {

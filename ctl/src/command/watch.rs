@@ -211,7 +211,8 @@ async fn interactive(parsed: &ParsedArgs, environment: &Environment) -> CommandR
             Some("watch") => match line_request(parsed, &words[1..], environment)? {
                 Ok((request, command)) => {
                     let watcher = Watcher::new(&client, request).requiring_leader();
-                    let (asked, failed) = (progress.subscribe(), failed.clone());
+                    let asked = progress.subscribe();
+                    let failed = failed.clone();
                     tokio::spawn(async move {
                         if let Err(exit) = show_all(watcher, printer, command, asked).await {
                             // The first error ends the program. Others are ignored.

@@ -99,7 +99,8 @@ impl RoleGot<'_> {
 }
 
 fn range_line(out: &mut Lines, permission: &authpb::Permission) {
-    let (key, end) = (&permission.key[..], &permission.range_end[..]);
+    let key = &permission.key[..];
+    let end = &permission.range_end[..];
     out.raw("\t");
     if end.is_empty() {
         out.line_of_names(key);

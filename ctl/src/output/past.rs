@@ -23,7 +23,8 @@ pub struct History {
 impl Printable for History {
     fn simple(&self, out: &mut Lines) {
         for Event { kind, kv, .. } in &self.events {
-            let (revision, key) = (kv.mod_revision, quoted(&kv.key));
+            let revision = kv.mod_revision;
+            let key = quoted(&kv.key);
             match kind {
                 EventKind::Put => out.line(format!("{revision} PUT {key} {}", quoted(&kv.value))),
                 EventKind::Delete => out.line(format!("{revision} DELETE {key}")),

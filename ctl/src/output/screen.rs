@@ -42,7 +42,8 @@ fn shortened(text: &str, width: usize) -> String {
     }
     let end = width / 2;
     let start = width.saturating_sub(end + 1);
-    let (first, last) = (text.chars().take(start), text.chars().skip(count - end));
+    let first = text.chars().take(start);
+    let last = text.chars().skip(count - end);
     first.chain(['…']).chain(last).collect()
 }
 
@@ -83,7 +84,8 @@ mod tests {
             rows: vec![row("a", "12"), row(&name, "3")],
             text_count: 2,
         };
-        let (start, end) = ("n".repeat(43), "m".repeat(43));
+        let start = "n".repeat(43);
+        let end = "m".repeat(43);
         let wide = format!("{:87}", "a");
         let head = format!("{:87}", "NAME");
         assert_eq!(

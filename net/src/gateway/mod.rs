@@ -261,12 +261,11 @@ where
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
         let caller = Caller::of(&request)?;
-        let (frames, request_error) = match method.is_client_streaming {
-            true => stream::requests(method.clone(), request.into_body(), self.bytes_max()),
-            false => {
-                let frame = self.read_request(method, request.into_body()).await?;
-                (whole_body(frame), stream::no_request_error())
-            }
+        let (frames, request_error) = if method.is_client_streaming {
+            stream::requests(method.clone(), request.into_body(), self.bytes_max())
+        } else {
+            let frame = self.read_request(method, request.into_body()).await?;
+            (whole_body(frame), stream::no_request_error())
         };
         let replies = call::call(self.services.clone(), method, caller, frames).await;
         let mut lines = stream::Lines::new(replies, request_error);
@@ -285,7 +284,9 @@ where
         let bytes_max = self.bytes_max();
         let announced_bytes = body.size_hint().lower();
         let held = self.settings.core_handle.request_memory().begin();
-        let (mut json, mut length, mut parts) = (BytesMut::new(), 0, body.into_data_stream());
+        let mut json = BytesMut::new();
+        let mut length = 0;
+        let mut parts = body.into_data_stream();
         while let Some(part) = parts.next().await {
             let part = part.map_err(|error| Status::invalid_argument(error.to_string()))?;
             length += part.len();

@@ -42,7 +42,8 @@ impl<'de> Visitor<'de> for Message<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Vec<u8>, A::Error> {
         let mut message = DynamicMessage::new(self.0.clone());
         let mut nested = Vec::new();
-        let (mut fields_read, mut oneofs_read) = (BTreeSet::new(), BTreeSet::new());
+        let mut fields_read = BTreeSet::new();
+        let mut oneofs_read = BTreeSet::new();
         while let Some(name) = fields.next_key::<Cow<str>>()? {
             let field = self.0.get_field_by_json_name(&name).or_else(|| self.0.get_field_by_name(&name));
             let Some(field) = field else {
@@ -108,7 +109,8 @@ impl<'de> Visitor<'de> for Field<'_> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Option<FieldValue>, D::Error> {
-        let (kind, number) = (self.0.kind(), self.0.number());
+        let kind = self.0.kind();
+        let number = self.0.number();
         Ok(Some(match (&kind, self.0.is_list()) {
             (Kind::Message(descriptor), true) => {
                 FieldValue::Encoded(from.deserialize_seq(Messages { descriptor, number })?)
@@ -212,9 +214,10 @@ impl Visitor<'_> for SingleValue<'_> {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Option<Value>, E> {
-        match number.fract() == 0.0 && number.abs() < WHOLE_MAX {
-            true => self.number(number as i128),
-            false => Err(E::custom(format!("invalid value for {:?}: {number}", self.0))),
+        if number.fract() == 0.0 && number.abs() < WHOLE_MAX {
+            self.number(number as i128)
+        } else {
+            Err(E::custom(format!("invalid value for {:?}: {number}", self.0)))
         }
     }
 
@@ -258,8 +261,9 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
     ];
     let is_url_safe = text.contains(['-', '_']);
     let engine = &ENGINES[usize::from(is_url_safe)][usize::from(!text.len().is_multiple_of(4))];
-    match text.contains(['\r', '\n']) {
-        false => engine.decode(text).ok(),
-        true => engine.decode(text.replace(['\r', '\n'], "")).ok(),
+    if text.contains(['\r', '\n']) {
+        engine.decode(text.replace(['\r', '\n'], "")).ok()
+    } else {
+        engine.decode(text).ok()
     }
 }

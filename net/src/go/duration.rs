@@ -101,7 +101,8 @@ fn parse_term<'a>(text: &'a str, duration: &str) -> Result<(i128, &'a str), Dura
     };
     let mut nanoseconds = i128::from(whole) * i128::from(*scale);
     // Fractions of a nanosecond are dropped, so the first 15 digits are sufficient for every unit.
-    let (mut numerator, mut denominator) = (0_i128, 1_i128);
+    let mut numerator = 0_i128;
+    let mut denominator = 1_i128;
     for digit in fraction.bytes().take(15) {
         numerator = numerator * 10 + i128::from(digit - b'0');
         denominator *= 10;

@@ -161,9 +161,10 @@ impl<S> ResponseFrames<S> {
         self.chunk.reserve(5 + if bytes <= CHUNK_BYTES { bytes } else { 0 });
         self.chunk.put_u8(0);
         self.chunk.put_u32(length);
-        match bytes <= CHUNK_BYTES {
-            true => message.encode_raw(&mut self.chunk),
-            false => message.append_to(&mut self.parts),
+        if bytes <= CHUNK_BYTES {
+            message.encode_raw(&mut self.chunk)
+        } else {
+            message.append_to(&mut self.parts)
         }
         Ok(())
     }

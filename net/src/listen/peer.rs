@@ -80,9 +80,10 @@ impl Service<http::Request<Incoming>> for PeerRouter {
     }
 
     fn call(&mut self, request: http::Request<Incoming>) -> Self::Future {
-        match is_grpc(&request) {
-            true => self.services.call(request.map(Body::new)),
-            false => Box::pin((self.plain)(request.map(drop)).map(Ok)),
+        if is_grpc(&request) {
+            self.services.call(request.map(Body::new))
+        } else {
+            Box::pin((self.plain)(request.map(drop)).map(Ok))
         }
     }
 }

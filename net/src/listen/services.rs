@@ -93,9 +93,10 @@ impl GrpcServices {
             Err(status) => return status,
         };
         let is_of_service = |path: &&str| split_path(path).is_ok_and(|(known, _)| known == service);
-        Status::unimplemented(match self.methods.keys().any(is_of_service) {
-            true => format!("unknown method {method} for service {service}"),
-            false => format!("unknown service {service}"),
+        Status::unimplemented(if self.methods.keys().any(is_of_service) {
+            format!("unknown method {method} for service {service}")
+        } else {
+            format!("unknown service {service}")
         })
     }
 
@@ -120,7 +121,8 @@ impl GrpcServices {
         Out: Message + 'static,
         Responses: Stream<Item = Result<Out, Status>> + Send + 'static,
     {
-        let (limits, service) = (self.limits, Arc::clone(service));
+        let limits = self.limits;
+        let service = Arc::clone(service);
         let call = move |request| -> BoxFuture<'static, _> {
             let method = BoundMethod::new(&service, function);
             let request = without_trailers(request);
@@ -140,7 +142,8 @@ impl GrpcServices {
         Out: Message + 'static,
         Responses: Stream<Item = Result<Out, Status>> + Send + 'static,
     {
-        let (limits, service) = (self.limits, Arc::clone(service));
+        let limits = self.limits;
+        let service = Arc::clone(service);
         let call = move |request| -> BoxFuture<'static, _> {
             let method = BoundMethod::new(&service, function);
             Box::pin(async move { limits.grpc(ProstCodec::new()).streaming(method, request).await })
@@ -152,11 +155,10 @@ impl GrpcServices {
 impl CallLimits {
     fn grpc<C: Codec>(self, codec: C) -> Grpc<C> {
         let grpc = Grpc::new(codec).max_decoding_message_size(self.message_bytes_max);
-        match self.accepts_gzip {
-            true => {
-                grpc.accept_compressed(CompressionEncoding::Gzip).send_compressed(CompressionEncoding::Gzip)
-            }
-            false => grpc,
+        if self.accepts_gzip {
+            grpc.accept_compressed(CompressionEncoding::Gzip).send_compressed(CompressionEncoding::Gzip)
+        } else {
+            grpc
         }
     }
 }
@@ -285,7 +287,8 @@ where
     }
 
     fn call(&mut self, request: Request<In>) -> Self::Future {
-        let (service, function) = (Arc::clone(&self.service), self.function);
+        let service = Arc::clone(&self.service);
+        let function = self.function;
         Box::pin(async move { function(&service, request).await })
     }
 }
@@ -330,7 +333,8 @@ impl UnaryService<Bytes> for BufferedMethod {
     type Future = Reply<'static, Bytes>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (method, held) = (Arc::clone(&self.method), Arc::clone(&self.held));
+        let method = Arc::clone(&self.method);
+        let held = Arc::clone(&self.held);
         Box::pin(async move {
             held.grow_to(request.get_ref().len())?;
             Ok(method.call(request).await?.map(EncodedMessage::without_prefix))

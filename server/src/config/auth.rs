@@ -87,7 +87,9 @@ fn parse(text: &str, warnings: &mut Vec<String>) -> Result<Option<JwtOptions>, T
         return Err(TokenError::Kind(kind.to_owned()));
     }
     let mut take = |name| options.remove(name).unwrap_or_default().to_owned();
-    let (public_key, private_key, sign_method) = (take("pub-key"), take("priv-key"), take("sign-method"));
+    let public_key = take("pub-key");
+    let private_key = take("priv-key");
+    let sign_method = take("sign-method");
     let ttl = match take("ttl").as_str() {
         "" => TTL_DEFAULT,
         text => {

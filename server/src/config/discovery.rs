@@ -68,7 +68,8 @@ pub fn read(settings: &Settings) -> Result<Discovery, DiscoveryFlagError> {
         return Err(DiscoveryFlagError::EmptyEndpoint);
     }
     if endpoints.is_empty() {
-        let (domain, suffix) = (settings.text("discovery-srv"), settings.text("discovery-srv-name"));
+        let domain = settings.text("discovery-srv");
+        let suffix = settings.text("discovery-srv-name");
         return Ok(if domain.is_empty() { Discovery::Listed } else { Discovery::Srv { domain, suffix } });
     }
     let bytes_max = |name| usize::try_from(settings.int(name)).unwrap_or(0);

@@ -231,7 +231,8 @@ pub(crate) fn check_versions(
         "TLS1.3" => Ok(Version::Tls13),
         _ => Err(TlsFlagError::UnknownVersion(text.to_owned())),
     };
-    let (min, max) = (read(oldest, Version::Tls12)?, read(newest, Version::Tls13)?);
+    let min = read(oldest, Version::Tls12)?;
+    let max = read(newest, Version::Tls13)?;
     if min > max {
         return Err(TlsFlagError::NoVersion { oldest: oldest.clone(), newest: newest.clone() });
     }

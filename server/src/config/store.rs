@@ -66,7 +66,8 @@ fn integrity_checks(settings: &Settings, report: &mut Report) -> IntegrityChecks
         let time = report.take(settings.duration(name), Duration::MAX);
         u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
     };
-    let (compaction_ns, periodic_ns) = (nanos("compact-hash-check-time"), nanos("corrupt-check-time"));
+    let compaction_ns = nanos("compact-hash-check-time");
+    let periodic_ns = nanos("corrupt-check-time");
     if compaction_ns == 0 {
         report.refuse("--compact-hash-check-time must be >0 (set to 0s)");
     }

@@ -29,7 +29,8 @@ pub enum ReadError {
 /// Returns the text of a file in UTF-8 or UTF-16, without a byte order mark.
 pub fn read(file: &Path) -> Result<String, ReadError> {
     let path = || file.display().to_string();
-    let (bytes_max, mut bytes) = (FILE_MIB_MAX << 20, Vec::new());
+    let bytes_max = FILE_MIB_MAX << 20;
+    let mut bytes = Vec::new();
     let length = File::open(file).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
     if length.map_err(|error| ReadError::Open { path: path(), error })? as u64 > bytes_max {
         return Err(ReadError::TooLong { path: path() });

@@ -88,7 +88,8 @@ impl DataDir {
         if std::mem::replace(&mut self.is_prepared, true) {
             return Ok(());
         }
-        let (link, checkpoints) = (self.dir.join(LINK), self.member.join(checkpoint::files::DIR));
+        let link = self.dir.join(LINK);
+        let checkpoints = self.member.join(checkpoint::files::DIR);
         create_private(&self.member)?;
         if self.member_lock.is_none() {
             let path = self.member.join(LOCK);
@@ -210,7 +211,8 @@ fn create_private(path: &Path) -> Result<(), Refusal> {
 
 /// Makes `member/wal` a link to `wal_dir`. If it is a directory with files, that is kept under another name.
 fn link_log(dir: &Path, wal_dir: &Path) -> io::Result<()> {
-    let (link, new_link) = (dir.join(LINK), dir.join(NEW_LINK));
+    let link = dir.join(LINK);
+    let new_link = dir.join(NEW_LINK);
     if new_link.is_symlink() {
         fs::remove_file(&new_link)?;
     }

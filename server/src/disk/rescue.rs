@@ -91,7 +91,8 @@ impl Rescued {
         let State { kv, leases, .. } = &mut state;
         let mut restore_lease = |record: RecordRef| {
             if record.lease != LeaseId(0) && !leases.exists(record.lease) {
-                let (id, ttl_s) = (record.lease, LOST_LEASE_TTL_S);
+                let id = record.lease;
+                let ttl_s = LOST_LEASE_TTL_S;
                 leases.restore(LeaseRecord { id, ttl_s, remaining_s: 0, granted: LogIndex(0) });
             }
             ControlFlow::Continue(())

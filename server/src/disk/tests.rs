@@ -32,7 +32,8 @@ const LAYOUT: LayoutConfig =
 const IDENTITY: Identity = Identity { cluster_id: ClusterId(1), member_id: MemberId(2) };
 
 fn metrics() -> Metrics {
-    let (server_version, cluster_version) = ("3.7.4", "3.7");
+    let server_version = "3.7.4";
+    let cluster_version = "3.7";
     Metrics::new(metrics::MetricLabels {
         member_id: 2,
         extensive: false,
@@ -92,7 +93,8 @@ impl Log {
     /// Sends the log writer a frame with one entry of about 9 kB. Returns the position after it.
     fn append(&mut self) -> Lsn {
         self.index += 1;
-        let (index, data) = (LogIndex(self.index), vec![7; 9000].into());
+        let index = LogIndex(self.index);
+        let data = vec![7; 9000].into();
         let entry = Entry { index, term: Term(1), kind: EntryKind::Normal, data };
         let frame = Frame { kind: FrameKind::Ready, hard: None, snapshot: None, entries: vec![entry] };
         let mut bytes = BytesMut::new();
@@ -353,7 +355,8 @@ async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
         .extend(indexes.iter().map(|index| (checkpoint_file(*index), long_checkpoint(*index))));
     let (steps, step_queue) = mpsc::unbounded_channel();
     let (event_sender, mut events) = mpsc::unbounded_channel();
-    let (checkpoints, metrics) = (Checkpoints::new(indexes, vec![]), metrics().disk);
+    let checkpoints = Checkpoints::new(indexes, vec![]);
+    let metrics = metrics().disk;
     let damaged_count = metrics.damaged_checkpoints.clone();
     let writer = CheckpointWriter {
         disk: disk.clone(),
@@ -365,7 +368,8 @@ async fn scrub_reports_damage_but_not_a_file_that_a_new_checkpoint_removes() {
     tokio::spawn(writer.run());
 
     tokio::time::sleep(FIRST_PAUSE + Duration::from_millis(10)).await;
-    let (index, bytes) = (LogIndex(3), long_checkpoint(LogIndex(3)).into());
+    let index = LogIndex(3);
+    let bytes = long_checkpoint(LogIndex(3)).into();
     for step in [CheckpointStep::Begin { index, bytes }, CheckpointStep::End { bytes: Bytes::new() }] {
         steps.send(step).expect("the writer is running");
         assert!(matches!(events.recv().await, Some(Event::Checkpointed { ok: true })));

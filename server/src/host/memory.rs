@@ -65,7 +65,8 @@ pub fn apply_limit(memory: &mut MemorySettings) {
 fn limit_bytes(group: &str, root: &Path) -> Option<u64> {
     let limits = group.lines().flat_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);
-        let (controllers, path) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
+        let controllers = fields.next().unwrap_or_default();
+        let path = fields.next().unwrap_or_default();
         let (root, file) = match controllers {
             "" => (root.to_path_buf(), "memory.max"),
             "memory" => (root.join("memory"), "memory.limit_in_bytes"),

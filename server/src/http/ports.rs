@@ -107,7 +107,8 @@ impl Port {
             .map_err(|error| refusal("bind", error))?;
         let address = listener.local_addr().map_err(|error| refusal("name", error))?;
         let is_secure = matches!(url.scheme, Scheme::Https | Scheme::Unixs);
-        let (address, bound) = (address.to_string(), Bound::Tcp(listener));
+        let address = address.to_string();
+        let bound = Bound::Tcp(listener);
         Ok(Port { address, is_plain: !is_secure, is_secure, bound, file: None })
     }
 
@@ -126,7 +127,8 @@ impl Port {
             PortRefusal { network: "unix", address: url.host.clone(), operation: "bind", why }
         })?;
         let is_secure = url.scheme == Scheme::Unixs;
-        let (address, file) = (url.host.clone(), Some(SocketFile(path)));
+        let address = url.host.clone();
+        let file = Some(SocketFile(path));
         Ok(Port { address, is_plain: !is_secure, is_secure, bound, file })
     }
 
@@ -249,7 +251,9 @@ where
     for number in 0..*threads {
         let listeners: Vec<(Bound, Security)> =
             ports.iter().map(|port| port.try_clone(acceptor)).collect::<io::Result<_>>()?;
-        let (router, closed, options) = (router(), closed.clone(), options.clone());
+        let router = router();
+        let closed = closed.clone();
+        let options = options.clone();
         let worker = worker::start_with_sockets(&format!("grpc-{number}"), move || async move {
             let mut serving = tokio::task::JoinSet::new();
             for (bound, security) in listeners {
@@ -282,7 +286,8 @@ pub fn plain_http(endpoints: Endpoints, surface: Surface) -> PlainHttp {
     Arc::new(move |request| {
         let endpoints = Arc::clone(&endpoints);
         Box::pin(async move {
-            let (method, uri) = (request.method().as_str(), request.uri());
+            let method = request.method().as_str();
+            let uri = request.uri();
             let query = uri.query().unwrap_or_default();
             let http_response = endpoints.respond(surface, method, uri.path(), query).await;
             response(http_response.encoded_for(request.headers()))

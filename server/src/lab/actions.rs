@@ -105,7 +105,8 @@ impl Lab {
     pub(super) fn pause(&self, member: &LabMember, lasts: Option<Duration>) {
         let number = member.pause(&self.surroundings);
         let Some(lasts) = lasts else { return };
-        let (pause, index) = (Arc::clone(&member.pause), member.index);
+        let pause = Arc::clone(&member.pause);
+        let index = member.index;
         let surroundings = Arc::clone(&self.surroundings);
         tokio::spawn(async move {
             sleep(lasts).await;

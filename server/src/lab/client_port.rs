@@ -94,7 +94,8 @@ fn run(
     };
     let gateway = Gateway::new((), access, served.config.clients.enable_grpc_gateway, &served.core_handle);
     // Snapshots are written to files without a name, which disappear with the process.
-    let (snapshots, journal) = (Snapshots::new(std::env::temp_dir()), Journal::default());
+    let snapshots = Snapshots::new(std::env::temp_dir());
+    let journal = Journal::default();
     let mut ready = Some(ready);
     loop {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -102,7 +102,8 @@ impl Lab {
             Err(_) => return Err(OpenError::NoLeader),
         }
         let endpoints = members.iter().map(LabMember::endpoint).collect();
-        let (surroundings, members) = (Arc::new(surroundings), Mutex::new(members));
+        let surroundings = Arc::new(surroundings);
+        let members = Mutex::new(members);
         let saved = Mutex::new([("empty".to_owned(), Saved::default())].into());
         let history = History::new(requests);
         let has_ended = watch::Sender::new(false);
@@ -200,7 +201,8 @@ impl Lab {
             _ => "running",
         };
         let each = members.iter().map(|member| {
-            let (name, endpoint) = (member.name(), member.endpoint());
+            let name = member.name();
+            let endpoint = member.endpoint();
             serde_json::json!({
                 "name": name, "endpoint": endpoint, "state": state(member), "disk": member.disk_faults.describe(),
             })

@@ -43,7 +43,8 @@ fn open(lab: Arc<Lab>, settings: LabSettings) -> io::Result<String> {
     let url = format!("http://{}", listener.local_addr()?);
     let ended = Arc::clone(&lab);
     let ended = async move { ended.ended().await };
-    let (listener, control) = (Bound::Tcp(listener).open()?, Control { lab, settings });
+    let listener = Bound::Tcp(listener).open()?;
+    let control = Control { lab, settings };
     tokio::spawn(serve(listener, Security::Plain, control, Options::default(), ended));
     Ok(url)
 }

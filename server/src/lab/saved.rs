@@ -100,9 +100,12 @@ impl Saved {
         let others = current.leases.keys().filter(|id| !self.has_lease_of(current, **id));
         // A lease that has just expired need not be revoked.
         join_all(others.map(|id| member.call_as_root(Request::LeaseRevoke { id: *id }))).await;
-        let restored = self.leases.iter().map(|(id, ttl)| match self.has_lease_of(current, *id) {
-            true => Request::LeaseKeepAlive { id: *id },
-            false => Request::LeaseGrant(LeaseGrantRequest { id: *id, ttl: *ttl }),
+        let restored = self.leases.iter().map(|(id, ttl)| {
+            if self.has_lease_of(current, *id) {
+                Request::LeaseKeepAlive { id: *id }
+            } else {
+                Request::LeaseGrant(LeaseGrantRequest { id: *id, ttl: *ttl })
+            }
         });
         try_join_all(restored.map(|request| call(member, request))).await.map(drop)
     }
@@ -134,7 +137,8 @@ impl Saved {
         // The lease of a key may have expired while the state was read.
         let is_restored = |kv: &&KeyValue| kv.lease == LeaseId(0) || self.leases.contains_key(&kv.lease);
         let put = self.keys.values().filter(is_restored).filter(is_changed).map(|kv| {
-            let (key, value) = (Bytes::copy_from_slice(&kv.key), kv.value.clone());
+            let key = Bytes::copy_from_slice(&kv.key);
+            let value = kv.value.clone();
             RequestOp::Put(PutRequest { key, value, lease: kv.lease, ..PutRequest::default() })
         });
         let requests = transactions(deleted.chain(put), ops_max);
@@ -188,7 +192,9 @@ impl Saved {
 
 /// Combines operations to requests of a limited size.
 fn transactions(ops: impl Iterator<Item = RequestOp>, ops_max: usize) -> Vec<Request> {
-    let (mut requests, mut success, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut requests = Vec::new();
+    let mut success = Vec::new();
+    let mut bytes = 0;
     for op in ops {
         if let RequestOp::Put(put) = &op {
             // A value may be as large as a request can be. It then needs one of its own.

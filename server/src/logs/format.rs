@@ -52,7 +52,9 @@ where
         let metadata = event.metadata();
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let (time, level, caller) = (time_text((self.now)()), level_name(metadata), caller_text(metadata));
+        let time = time_text((self.now)());
+        let level = level_name(metadata);
+        let caller = caller_text(metadata);
         match self.format {
             LogFormat::Json => {
                 write!(line, "{{\"level\":\"{level}\",\"ts\":\"{time}\"")?;
@@ -101,7 +103,8 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
 
 /// Formats the last folder other than `src`, the file and the line: `server/src/logs.rs` becomes `server/logs.rs:12`.
 fn caller_text(metadata: &Metadata<'_>) -> Option<String> {
-    let (file, line) = (metadata.file()?, metadata.line()?);
+    let file = metadata.file()?;
+    let line = metadata.line()?;
     let mut parts = file.rsplit(['/', '\\']).filter(|part| *part != "src");
     let name = parts.next()?;
     Some(match parts.next() {

@@ -47,9 +47,10 @@ impl RotatingFile {
         let file = append(path)?;
         let bytes = file.metadata()?.len();
         let keeps_all = rotation.age_max.is_none() && rotation.backups_max.is_none();
-        let cleaner = match keeps_all && !rotation.is_compressed {
-            true => None,
-            false => Some(start_cleaner(path.to_path_buf(), rotation.clone())?),
+        let cleaner = if keeps_all && !rotation.is_compressed {
+            None
+        } else {
+            Some(start_cleaner(path.to_path_buf(), rotation.clone())?)
         };
         let rotating =
             RotatingFile { path: path.to_path_buf(), file, bytes, rotation: rotation.clone(), cleaner };
@@ -232,7 +233,8 @@ mod tests {
     #[test]
     fn lines_are_written_after_the_file_was_removed_or_moved() {
         let temporary = tempfile::tempdir().expect("a temporary directory is created");
-        let (directory, path) = (temporary.path().join("logs"), temporary.path().join("logs/etcd.log"));
+        let directory = temporary.path().join("logs");
+        let path = temporary.path().join("logs/etcd.log");
         let rotation = Rotation { bytes_max: 10, ..Rotation::parse("{}").expect("the settings are valid") };
         let mut file = RotatingFile::open(&path, &rotation).expect("the directory is writable");
         let mut write = |line: &str| file.write_line(line.as_bytes()).expect("the file is writable");

@@ -458,9 +458,10 @@ impl<C: MemberClock> CoreLoop<C> {
     /// Updates streams and metrics after a turn. `took`: its duration.
     fn publish(&mut self, took: Duration) {
         let gauges = self.node.gauges();
-        match self.was_replaying {
-            true => self.times.skip_replay(&gauges),
-            false => self.times.record_compaction(&self.parts.metrics.work.compaction, &gauges, took),
+        if self.was_replaying {
+            self.times.skip_replay(&gauges)
+        } else {
+            self.times.record_compaction(&self.parts.metrics.work.compaction, &gauges, took)
         }
         let wall = self.parts.core_handle.identity().wall;
         self.parts.journal.record_state(self.turn_at, wall, self.node.epoch(), &gauges);

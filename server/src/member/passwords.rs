@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn equal_passwords_are_checked_once() {
-        let (hash, other_hash) = (hash_of("word"), hash_of("word"));
+        let hash = hash_of("word");
+        let other_hash = hash_of("word");
         let mut waiting = vec![
             check(2, "other", &hash),
             check(3, "word", &hash),
@@ -183,7 +184,8 @@ mod tests {
             check(6, "word", &hash),
         ];
         let results = run_job(check(1, "word", &hash), &mut waiting, 4);
-        let (mut jobs, mut tokens) = (Vec::new(), BTreeSet::new());
+        let mut jobs = Vec::new();
+        let mut tokens = BTreeSet::new();
         for event in results {
             let Event::PasswordChecked { job, fits: true, entropy } = event else { panic!("{event:?}") };
             jobs.push(job);

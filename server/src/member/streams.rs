@@ -61,7 +61,8 @@ impl Streams {
         match op {
             StreamOp::Credit { bytes } => {
                 let Some(out) = self.open.get_mut(&stream) else { return };
-                let (now, mut bytes) = (Instant::now(), *bytes);
+                let now = Instant::now();
+                let mut bytes = *bytes;
                 while bytes > 0
                     && let Some(UnreadResponse { events, credit_bytes, since }) = out.unread.pop_front()
                 {

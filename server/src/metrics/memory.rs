@@ -48,7 +48,8 @@ impl MemoryMetrics {
     }
 
     pub fn set(&self, node: &Node, requests: &RequestMemory) {
-        let (responses, events) = (node.response_memory(), node.event_memory());
+        let responses = node.response_memory();
+        let events = node.event_memory();
         let request_bytes = requests.held_bytes();
         let held_bytes = responses.held_bytes + responses.exempt_bytes + events.held_bytes + request_bytes;
         self.held_bytes.set(held_bytes as f64);

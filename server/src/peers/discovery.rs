@@ -48,7 +48,8 @@ enum Refusal {
 
 /// Registers this member, and waits until all members have registered. Returns the settings with these members.
 pub async fn join(settings: &ClusterSettings, service: &Service) -> Result<ClusterSettings, DiscoveryError> {
-    let (token, endpoints) = (&service.token, service.endpoints.join(","));
+    let token = &service.token;
+    let endpoints = service.endpoints.join(",");
     info!(
         "discovery-token" = token,
         "discovery-endpoints" = endpoints,
@@ -269,7 +270,8 @@ struct Registered {
 impl Registrations {
     fn add(&mut self, kv: &KeyValue) {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        let (key, urls) = (text(&kv.key), text(&kv.value));
+        let key = text(&kv.key);
+        let urls = text(&kv.value);
         let refusal = match () {
             () if !urls.contains('=') => Some("invalid peer info returned from discovery service"),
             () if self.members.iter().any(|member| member.key == key) => {

@@ -231,7 +231,8 @@ fn key_pair<Signing, Verifying>(
     read_private: impl FnOnce(&PrivateKeyDer<'static>) -> Result<(Signing, Verifying), KeyError>,
 ) -> Result<KeyPair<Signing, Verifying>, JwtError> {
     let key_error = |path: &str| {
-        let (path, method) = (path.to_owned(), options.sign_method.clone());
+        let path = path.to_owned();
+        let method = options.sign_method.clone();
         move |why| JwtError::Key { path, method, why }
     };
     let public = read(&options.public_key)?.map(|pem| read_public(&pem)).transpose();

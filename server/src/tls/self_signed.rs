@@ -33,7 +33,8 @@ pub enum GenerateError {
 pub fn create(directory: &Path, hosts: &[String], years: u64) -> Result<(PathBuf, PathBuf), GenerateError> {
     let file_error = |error| GenerateError::Write { directory: directory.to_owned(), error };
     let directory = std::path::absolute(directory).map_err(file_error)?;
-    let (cert_file, key_file) = (directory.join("cert.pem"), directory.join("key.pem"));
+    let cert_file = directory.join("cert.pem");
+    let key_file = directory.join("key.pem");
     if cert_file.is_file() && key_file.is_file() {
         return Ok((cert_file, key_file));
     }
@@ -93,7 +94,8 @@ mod tests {
         let (cert_file, key_file) = create(&directory, &hosts, 1).expect("the certificate is created");
         let first = fs::read(&cert_file).expect("the certificate exists");
         assert_eq!(fs::metadata(&key_file).expect("the key exists").permissions().mode() & 0o777, 0o600);
-        let (cert_text, key_text) = (cert_file.to_string_lossy(), key_file.to_string_lossy());
+        let cert_text = cert_file.to_string_lossy();
+        let key_text = key_file.to_string_lossy();
         holdfast_net::tls::files::identity(&cert_text, &key_text).expect("the files are a valid pair");
         assert_eq!(create(&directory, &hosts, 1).ok(), Some((cert_file.clone(), key_file)));
         assert_eq!(fs::read(&cert_file).expect("the certificate exists"), first);

@@ -55,7 +55,8 @@ fn check_served(history: &History, op: &Op) -> Result<(), Violation> {
     if !is_refused && took_ns <= RESPONSE_NS_MAX {
         return Ok(());
     }
-    let (request, seconds) = (describe::request(&op.request), took_ns as f64 / SECOND as f64);
+    let request = describe::request(&op.request);
+    let seconds = took_ns as f64 / SECOND as f64;
     let result = result.map_or("nothing".to_owned(), describe::response);
     let what =
         format!("there is no fault, but m{} answers {request} after {seconds:.3} s with {result}", op.member);

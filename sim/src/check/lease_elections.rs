@@ -85,7 +85,8 @@ fn check_recorded(
     let transfers = transfers.map(|op| op.call.at_ns + 2 * bounds.election_ns);
     let interruptions: Vec<u64> = elections.chain(transfers).collect();
     for (id, from, until, _) in applied_log.model.ended_leases().filter(|(id, ..)| !renewed.contains(id)) {
-        let (grant, ended) = (&history.log[from - 1], history.log[until - 1].seen);
+        let grant = &history.log[from - 1];
+        let ended = history.log[until - 1].seen;
         let earlier =
             interruptions.iter().copied().filter(|at_ns| *at_ns < ended.at_ns + 2 * bounds.election_ns);
         let since_ns =

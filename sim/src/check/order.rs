@@ -216,7 +216,8 @@ fn wrong_read(
     floor: usize,
     span: RangeInclusive<usize>,
 ) -> Violation {
-    let (request, actual) = (describe::request(&op.request), describe::response(&response.result));
+    let request = describe::request(&op.request);
+    let actual = describe::response(&response.result);
     let last = model.position().min(response.applied as usize);
     let what = if floor > last {
         format!(
@@ -224,7 +225,8 @@ fn wrong_read(
             op.member
         )
     } else if span.is_empty() {
-        let (now, at) = (model.at(floor).revision(), response.revision().unwrap_or_default());
+        let now = model.at(floor).revision();
+        let at = response.revision().unwrap_or_default();
         format!(
             "m{} answers {request} at revision {at}: {actual}; but revision {now} had been acknowledged",
             op.member
@@ -298,9 +300,10 @@ fn position_of_refusal(
     // For requests that it does not propose, and for all tokens, a member checks its own state.
     let is_own = (goes_through_log(&op.request) && !is_login) || *status == Status::InvalidAuthToken;
     let low = if is_own { floor.own } else { floor.all };
-    let high = match needs_leader(&op.request) {
-        true => model.position().min(response.committed as usize),
-        false => model.position().min(response.applied as usize),
+    let high = if needs_leader(&op.request) {
+        model.position().min(response.committed as usize)
+    } else {
+        model.position().min(response.applied as usize)
     };
     let position = auth::position_of_refusal(model, op, *status, low..=high, floor.own);
     position.ok_or_else(|| {

@@ -104,7 +104,8 @@ impl Plan {
     /// The conditions about costs that some seeds of each profile have. Like the extra conditions, each has its own
     /// random stream.
     pub(super) fn add_costs(&mut self) {
-        let (seed, profile) = (self.seed, self.profile);
+        let seed = self.seed;
+        let profile = self.profile;
         let switched_on = |name: &str, probability: f64| {
             let mut rng = Rng::named(seed, name);
             rng.chance(probability).then_some(rng)

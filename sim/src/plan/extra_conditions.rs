@@ -14,7 +14,8 @@ const BLOCK_BYTES: u64 = 4096;
 
 impl Plan {
     pub(super) fn add_extra_conditions(&mut self) {
-        let (seed, profile) = (self.seed, self.profile);
+        let seed = self.seed;
+        let profile = self.profile;
         let switched_on = |name: &str, probability: f64| {
             let mut rng = Rng::named(seed, name);
             rng.chance(probability).then_some(rng)
@@ -76,7 +77,8 @@ impl Plan {
 
     /// Adds disk faults to those that the profile draws.
     fn add_disk_conditions(&mut self) {
-        let (seed, profile) = (self.seed, self.profile);
+        let seed = self.seed;
+        let profile = self.profile;
         let is_selected = |name: &str, probability: f64| Rng::named(seed, name).chance(probability);
         let mut each_disk = |change: fn(&mut DiskFaults)| {
             self.all_members_mut().for_each(|member| change(&mut member.disk));

@@ -19,7 +19,9 @@ pub fn exact(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     if f.has("recording") || plan.recording.is_some() {
         f.section("recording", |f| recording(plan, f))?;
     }
-    let (place, count, first) = (f.place_of("member"), plan.members.len(), plan.members[0].clone());
+    let place = f.place_of("member");
+    let count = plan.members.len();
+    let first = plan.members[0].clone();
     f.sections("member", &first, &mut plan.members, member)?;
     if plan.members.len() != count {
         let what = format!("the file describes {} members, but the cluster has {count}", plan.members.len());
@@ -115,7 +117,8 @@ fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
     f.set("stall", TIMES, &mut disk.stall_ns)?;
     f.set("torn", PROBABILITY, &mut disk.torn)?;
     f.set("reorders_names", FLAG, &mut disk.reorders_names)?;
-    let (place, mut weights) = (f.place_of("loss"), disk.loss.to_vec());
+    let place = f.place_of("loss");
+    let mut weights = disk.loss.to_vec();
     f.set("loss", List(Number(0, (1 << 20) - 1)), &mut weights)?;
     disk.loss = weights.try_into().map_err(|_| FileError::new(place, "`loss` needs five weights"))?;
     f.set("spares_max", COUNT, &mut member.layout.spares_max)?;
@@ -140,7 +143,8 @@ impl JoiningMember {
 }
 
 fn joining_members(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
-    let (place, membership) = (f.place_of("joining_member"), &mut plan.membership);
+    let place = f.place_of("joining_member");
+    let membership = &mut plan.membership;
     let mut known = membership.known_members.iter();
     let joining = membership.joining.iter().map(|plan| {
         let machine = known.next();

@@ -187,7 +187,8 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
     let nothing_known = Known::default();
     let mut reader = Fields::reader(file, &nothing_known);
     let f = &mut reader;
-    let (mut metadata, mut profile) = (Metadata::default(), Profile::NoFaults);
+    let mut metadata = Metadata::default();
+    let mut profile = Profile::NoFaults;
     metadata.fields(f)?;
     f.set("profile", OneOf(Profile::NAMES), &mut profile)?;
     let mut nodes = Nodes { count: 3, count_min: 3, is_fixed: true };

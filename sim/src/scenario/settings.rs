@@ -32,14 +32,13 @@ pub struct NodesFormat;
 
 impl Format<Nodes> for NodesFormat {
     fn read(&self, item: Item<'_>, _: &Known) -> Read<Nodes> {
-        let item = match item.is_table() {
-            true => {
-                let mut t = item.table()?;
-                let voters = t.need("voters")?;
-                t.finish()?;
-                voters
-            }
-            false => item,
+        let item = if item.is_table() {
+            let mut t = item.table()?;
+            let voters = t.need("voters")?;
+            t.finish()?;
+            voters
+        } else {
+            item
         };
         let (low, high) = item.counts()?;
         let count = item.count_in(1, MEMBERS_MAX)? as usize;
@@ -92,8 +91,8 @@ const PLANTED: Plain<PlantedFault> = Plain(
 /// Lists the effects of failed flushes and power losses on the disks of all members.
 fn shared_disk(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     let mut first = plan.members[0].disk.clone();
-    let (mut patterns, names) =
-        (Vec::new(), [("everything", 0), ("nothing", 1), ("tail", 2), ("random", 3), ("head", 4)]);
+    let mut patterns = Vec::new();
+    let names = [("everything", 0), ("nothing", 1), ("tail", 2), ("random", 3), ("head", 4)];
     f.set("loses", List(OneOf(&names)), &mut patterns)?;
     if !patterns.is_empty() {
         first.loss = std::array::from_fn(|pattern| u32::from(patterns.contains(&pattern)));
@@ -131,7 +130,8 @@ pub fn limits(member: &mut MemberPlan, bounds: Number, f: &mut Fields<'_>) -> Re
 
 /// Lists limits that are the same for every member.
 fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
-    let (mut first, bounds) = (plan.members[0].clone(), Number(1, (1 << 40) - 1));
+    let mut first = plan.members[0].clone();
+    let bounds = Number(1, (1 << 40) - 1);
     limits(&mut first, bounds, f)?;
     f.option("quota_bytes", bounds, &mut first.quota_bytes)?;
     f.option("client_memory_bytes", bounds, &mut first.client_memory_bytes)?;
@@ -210,7 +210,8 @@ fn auto_compaction(compaction: &mut Option<AutoCompaction>, f: &mut Fields<'_>) 
 }
 
 fn network(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
-    let (network, place) = (&mut plan.network, f.place_of("base"));
+    let network = &mut plan.network;
+    let place = f.place_of("base");
     f.set("base", TIMES, &mut network.base_ns)?;
     if network.base_ns.0 == 0 {
         return Err(FileError::new(place, "`base` must be more than 0"));
@@ -243,7 +244,8 @@ pub fn workloads(plan: &mut Plan, f: &mut Fields<'_>, has_steps: bool) -> Read<(
         return Ok(());
     }
     (plan.clients.count, plan.clients.ops_max, plan.streams.count) = (1, 0, 0);
-    let (mut has_requests, mut has_watches) = (false, false);
+    let mut has_requests = false;
+    let mut has_watches = false;
     f.each("workload", |f| {
         let mut kinds: Vec<Requests> = Vec::new();
         f.need("kind", List(REQUESTS), &mut kinds)?;

@@ -353,8 +353,10 @@ compact_hash_check_time = "5s"
     for (current, former) in VALUES {
         with_former_names = with_former_names.replace(&format!("\"{current}\""), &format!("\"{former}\""));
     }
-    let (current, former) = (parse(text), parse(&with_former_names));
-    let (current, former) = (current.expect("the file is valid"), former.expect("the file is valid"));
+    let current = parse(text);
+    let former = parse(&with_former_names);
+    let current = current.expect("the file is valid");
+    let former = former.expect("the file is valid");
     assert_ne!(current.text(), former.text());
     assert_eq!((&current.hits, &current.detects), (&former.hits, &former.detects));
     for seed in 0..9 {

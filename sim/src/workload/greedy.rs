@@ -73,13 +73,13 @@ pub fn delete_all(rng: &mut Rng) -> Request {
 }
 
 pub fn list(rng: &mut Rng) -> RangeRequest {
-    let (key, range_end) = (Bytes::from_static(PREFIX), Bytes::from_static(PREFIX_END));
+    let key = Bytes::from_static(PREFIX);
+    let range_end = Bytes::from_static(PREFIX_END);
     let all = RangeRequest { key, range_end, serializable: rng.chance(0.5), ..RangeRequest::default() };
-    match rng.chance(0.2) {
-        true => {
-            RangeRequest { sort_order: SortOrder::Descend, sort_target: SortTarget::Value, limit: 10, ..all }
-        }
-        false => all,
+    if rng.chance(0.2) {
+        RangeRequest { sort_order: SortOrder::Descend, sort_target: SortTarget::Value, limit: 10, ..all }
+    } else {
+        all
     }
 }
 

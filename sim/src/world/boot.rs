@@ -160,7 +160,8 @@ impl World {
         if !self.env.random.rng_for("catch up", m as u64, self.machines[m].run_count).chance(0.5) {
             return self.open(m, recovered);
         }
-        let (disk, member) = (&self.machines[m].disk, self.env.plan.member(m));
+        let disk = &self.machines[m].disk;
+        let member = self.env.plan.member(m);
         let caught_up = Recovered::read_and_apply(
             &listing(disk),
             member.state_version,

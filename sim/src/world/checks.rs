@@ -263,7 +263,8 @@ impl Checks {
                 self.observe_leader(env, m, *term);
                 self.observe_completeness(env, m, *term);
                 self.check_votes(env, machines, m, *term);
-                let (at, member) = (env.moment(), machines[m].id);
+                let at = env.moment();
+                let member = machines[m].id;
                 let run = machines[m].run_number().expect("it is running");
                 env.history.leaderships.push(Leadership { at, term: *term, member, run });
                 env.counts.leaders += 1;
@@ -316,7 +317,8 @@ impl Checks {
             return;
         };
         let LogIndex(applied) = process.node.state().applied;
-        let (hash, run) = (process.node.state().hash(), process.run);
+        let hash = process.node.state().hash();
+        let run = process.run;
         let digest = Digest { run, at: env.moment(), applied, hash };
         env.history.digests.push(digest);
         self.check_configuration(env, machines, m);

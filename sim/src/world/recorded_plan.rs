@@ -68,7 +68,8 @@ pub fn recorded_plan(output: &RunOutput) -> Plan {
 fn positioned_steps(output: &RunOutput) -> Vec<(Occurrence, ScenarioStep)> {
     // Faults that have their own occurrence are prepared before everything else at their instant.
     let prepared = |at_ns, action| (Occurrence { at_ns, nth: 0 }, step_at(at_ns, None, action));
-    let (mut steps, mut others) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut others = Vec::new();
     for (m, flush_faults) in output.flush_faults.iter().enumerate() {
         for &(occurrence, fault) in flush_faults {
             let action = Action::DisturbFlush { member: MemberRef::Number(m), occurrence, fault };

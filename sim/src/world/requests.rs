@@ -35,7 +35,8 @@ impl World {
         let Op { member: m, run, .. } = self.env.history.ops[op as usize];
         if self.machines[m].run_number() == Some(run) && !self.machines.waits_in_stream(&self.env, op) {
             let sent = &self.env.history.ops[op as usize];
-            let (waiter, request) = (self.env.waiter_of(op), sent.request.clone());
+            let waiter = self.env.waiter_of(op);
+            let request = sent.request.clone();
             let credentials = sent.credentials.clone();
             if self.checks.is_deposed(m) {
                 match &request {
@@ -52,7 +53,9 @@ impl World {
 
     pub(super) fn on_request_timeout(&mut self, op: u32) {
         let op_record = &self.env.history.ops[op as usize];
-        let (client, m, run) = (op_record.client, op_record.member, op_record.run);
+        let client = op_record.client;
+        let m = op_record.member;
+        let run = op_record.run;
         if self.clients.list[client as usize].waits_for != Some(op) {
             return;
         }

@@ -163,7 +163,8 @@ impl MutationRun {
         let tree = Tree::refresh(&self.workspace, &folder, self.ring)?;
         let mut results = Results::read(folder.join(self.ring.results()))?;
         let clean = self.check_control(&tree, &folder, &mut results, print)?;
-        let (mut table, found_by) = (Table::new(), self.found_by_scenarios()?);
+        let mut table = Table::new();
+        let found_by = self.found_by_scenarios()?;
         for patch in &patches {
             let key = Key::new(&patch.name, &patch.diff, self.base);
             let reusable = results.reusable(&key, self.seeds, tree.digest);
@@ -203,9 +204,11 @@ impl MutationRun {
     /// Writes the results of this machine into the repository. Mutants that it has not tested keep their published
     /// result.
     fn publish(&self, patches: &[Patch], results: &Results) -> Result<String, MutationError> {
-        let (mut table, mut untested) = (Table::new(), Vec::new());
+        let mut table = Table::new();
+        let mut untested = Vec::new();
         let path = self.workspace.join(self.ring.published());
-        let (earlier, found_by) = (published::read(&path)?, self.found_by_scenarios()?);
+        let earlier = published::read(&path)?;
+        let found_by = self.found_by_scenarios()?;
         for patch in patches {
             let known = results.last(&Key::new(&patch.name, &patch.diff, self.base));
             match known.or_else(|| earlier.get(&patch.name)) {
@@ -282,7 +285,9 @@ impl MutationRun {
         clean: &Trial,
         mut cpu_time: Duration,
     ) -> Result<MutantResult, MutationError> {
-        let (mut seeds_run, mut run_seeds, mut killed) = (0, FIRST_RUN_SEEDS, None);
+        let mut seeds_run = 0;
+        let mut run_seeds = FIRST_RUN_SEEDS;
+        let mut killed = None;
         let mut base = self.base;
         while killed.is_none() && seeds_run < self.seeds {
             let verdict = trial.run("run", base, run_seeds.min(self.seeds - seeds_run))?;
@@ -311,7 +316,9 @@ fn with_scenario_result(mut outcome: MutantResult, check: Option<&String>) -> Mu
 }
 
 fn outcome(tree: &Tree, seeds: u64, cpu_time: Duration, killed: Option<(String, String)>) -> MutantResult {
-    let (sources, commit, day) = (tree.digest, tree.commit.clone(), tree.day.clone());
+    let sources = tree.digest;
+    let commit = tree.commit.clone();
+    let day = tree.day.clone();
     MutantResult { seeds, seconds: cpu_time.as_secs_f64(), killed, sources, commit, day }
 }
 

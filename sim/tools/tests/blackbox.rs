@@ -31,7 +31,8 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
     let Totals { ops, undecided, mut spent_ms } = totals.into_inner().expect("every history was accepted");
     let runs = spent_ms.len() as u64;
     spent_ms.sort_by(f64::total_cmp);
-    let (median_ms, all_ms) = (spent_ms[spent_ms.len() / 2], spent_ms.iter().sum::<f64>());
+    let median_ms = spent_ms[spent_ms.len() / 2];
+    let all_ms = spent_ms.iter().sum::<f64>();
     let line = format!(
         "blackbox: histories={runs} ops={ops} undecided={} median_ms={median_ms:.1} all_ms={all_ms:.0}\n",
         undecided.len()

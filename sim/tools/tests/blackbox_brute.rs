@@ -248,7 +248,8 @@ impl TinyDatabase {
             return;
         }
         let at = self.moment();
-        let (applied, committed) = (self.history.log.len() as u64, self.history.log.len() as u64);
+        let applied = self.history.log.len() as u64;
+        let committed = self.history.log.len() as u64;
         let result = result.expect("chosen for having taken effect");
         self.history.ops[op].response = Some(RecordedResponse { at, result, applied, committed });
     }

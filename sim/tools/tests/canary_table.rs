@@ -239,7 +239,8 @@ fn at(second: u64) -> Time {
 
 fn kv(value: &str, modified: i64) -> KeyValue {
     let value = Bytes::copy_from_slice(value.as_bytes());
-    let (create_revision, mod_revision) = (modified, modified);
+    let create_revision = modified;
+    let mod_revision = modified;
     KeyValue {
         key: Key::from(&b"a"[..]),
         value,

@@ -48,7 +48,8 @@ fn open(recovered: Recovered) -> (Node, Layout, Checkpoints) {
 
 /// Takes turns until the node has nothing left to do. Its writes go to `disk`.
 fn turn(node: &mut Node, layout: &mut Layout, ckpts: &mut Checkpoints, disk: &mut SimDisk, input: Input) {
-    let (mut inputs, mut effects) = (vec![input], Effects::default());
+    let mut inputs = vec![input];
+    let mut effects = Effects::default();
     while !inputs.is_empty() || effects.wake_at.is_some() {
         node.step(Instant(1), &mut inputs, &mut effects);
         for effect in effects.list.drain(..) {
@@ -168,7 +169,8 @@ fn state_of(directory: &Path) -> String {
         "the directory contains a checkpoint"
     );
     let (mut node, ..) = open(recovered);
-    let (mut inputs, mut effects) = (Vec::new(), Effects { list: Vec::new(), wake_at: Some(Instant(1)) });
+    let mut inputs = Vec::new();
+    let mut effects = Effects { list: Vec::new(), wake_at: Some(Instant(1)) };
     while effects.wake_at.is_some() {
         node.step(Instant(1), &mut inputs, &mut effects);
     }

@@ -89,8 +89,8 @@ fn every_constant_limit_of_the_core_has_a_reason() {
 fn seeds_lower_every_size() {
     let mut unchanged: BTreeSet<&str> = Sizes::default().each_mut().map(|(name, _)| name).collect();
     for seed in 0..500 {
-        let (mut sizes, mut defaults) =
-            (Plan::draw_sized(seed, Profile::of_seed(seed), 3).members[0].sizes, Sizes::default());
+        let mut sizes = Plan::draw_sized(seed, Profile::of_seed(seed), 3).members[0].sizes;
+        let mut defaults = Sizes::default();
         for ((name, size), (_, default)) in sizes.each_mut().zip(defaults.each_mut()) {
             if size < default {
                 unchanged.remove(name);

@@ -25,7 +25,9 @@ pub fn puts(count: u32) -> Figures {
         request: Request::Put(put(index)),
     };
     let mut puts = (0..count).map(input).collect::<Vec<_>>().into_iter();
-    let (mut inputs, mut effects, started) = (Vec::new(), Effects::default(), std::time::Instant::now());
+    let mut inputs = Vec::new();
+    let mut effects = Effects::default();
+    let started = std::time::Instant::now();
     while puts.len() > 0 {
         inputs.extend(puts.by_ref().take(BATCH));
         run(&mut node, &mut inputs, &mut effects);

@@ -39,7 +39,8 @@ async fn list(endpoint: String) -> bool {
         Endpoint::from_shared(endpoint).expect("a valid URL").connect().await.expect("it listens");
     std::future::poll_fn(|cx| channel.poll_ready(cx)).await.expect("it is connected");
     let Ok(response) = channel.call(request).await else { return false };
-    let (mut body, mut is_served) = (response.into_body(), false);
+    let mut body = response.into_body();
+    let mut is_served = false;
     while let Some(Ok(frame)) = body.frame().await {
         is_served = frame.trailers_ref().is_some_and(|trailers| trailers["grpc-status"] == "0");
     }
@@ -48,7 +49,8 @@ async fn list(endpoint: String) -> bool {
 
 /// 200 lists of 100 MB at once, and the latencies of a client that puts a key and renews a lease meanwhile.
 pub async fn lists(server: &Server) -> Figures {
-    let (endpoint, mut client) = (server.endpoint(), Client::new(&server.endpoint()));
+    let endpoint = server.endpoint();
+    let mut client = Client::new(&server.endpoint());
     load::fill(&endpoint, (0..LIST_KEYS).collect(), 0).await;
     let renewal = pb::LeaseKeepAliveRequest { id: client.grant(600).await.expect("served") };
     let (sender, queue) = client::requests(1);
@@ -57,9 +59,13 @@ pub async fn lists(server: &Server) -> Figures {
     renewed.next().await;
     tokio::time::sleep(SETTLE).await;
 
-    let (before_mb, started, mut added_mb) = (server.rss_mb(), Instant::now(), 0.0_f64);
+    let before_mb = server.rss_mb();
+    let started = Instant::now();
+    let mut added_mb = 0.0_f64;
     let mut lists: JoinSet<bool> = (0..LISTS).map(|_| list(endpoint.clone())).collect();
-    let (mut served, mut puts, mut renewals) = (0, Vec::new(), Vec::new());
+    let mut served = 0;
+    let mut puts = Vec::new();
+    let mut renewals = Vec::new();
     let probe = async {
         loop {
             let sent = Instant::now();
@@ -115,7 +121,8 @@ pub async fn resumed(server: &Server) -> Figures {
             events += stream.next().await.events.len();
         }
     };
-    let (before, started) = (server.cpu_s(), Instant::now());
+    let before = server.cpu_s();
+    let started = Instant::now();
     join_all((0..).step_by(each as usize).zip(clients).map(resume)).await;
     vec![("server CPU s", server.cpu_s() - before), ("wall ms", started.elapsed().as_secs_f64() * 1e3)]
 }

@@ -34,7 +34,8 @@ impl Renewals {
     /// Grants the leases, and opens the stream.
     async fn open(mut client: Client, first: i64, count: i64) -> Renewals {
         let grant = |id| {
-            let (mut lease, ttl) = (client.lease.clone(), TTL.as_secs() as i64);
+            let mut lease = client.lease.clone();
+            let ttl = TTL.as_secs() as i64;
             async move { lease.lease_grant(pb::LeaseGrantRequest { id, ttl }).await.expect("served") }
         };
         stream::iter(first..first + count).map(grant).buffer_unordered(GRANTS_AT_ONCE).count().await;
@@ -88,7 +89,9 @@ pub async fn renewals(server: &Server, length: Duration) -> Figures {
     for (index, client) in (0..).zip(load::connections(&server.endpoint())) {
         streams.push(Renewals::open(client, 1 + index * STREAM_LEASES, STREAM_LEASES).await);
     }
-    let (before, started, mut loops) = (server.cpu_s(), Instant::now(), JoinSet::new());
+    let before = server.cpu_s();
+    let started = Instant::now();
+    let mut loops = JoinSet::new();
     for mut renewals in streams {
         loops.spawn(async move {
             let mut count = 0;

@@ -233,7 +233,8 @@ fn loop_figures(measured: &Measured, cpu_s: f64) -> Figures {
 
 /// Runs the closed loop of puts, and returns the server's CPU seconds during that time.
 async fn puts(server: &Server, cli: &Cli) -> (Measured, f64) {
-    let (length, before) = (Duration::from_secs(cli.seconds), server.cpu_s());
+    let length = Duration::from_secs(cli.seconds);
+    let before = server.cpu_s();
     let call = |mut client: Client, index| async move {
         client.put(load::key(index), load::value(index)).await.map(|_| ())
     };
@@ -297,7 +298,8 @@ async fn three(program: &Program, cli: &Cli, parent: &Path) -> Figures {
 
 async fn get(server: &Server, cli: &Cli) -> Figures {
     load::fill(&server.endpoint(), (0..GET_KEYS).collect(), 0).await;
-    let (length, before) = (Duration::from_secs(cli.seconds), server.cpu_s());
+    let length = Duration::from_secs(cli.seconds);
+    let before = server.cpu_s();
     let call = |mut client: Client, index: u32| async move {
         let found = client.get(load::key(index.wrapping_mul(7919) % GET_KEYS), 0).await?;
         assert!(found.is_some(), "an existing key was not found");
@@ -309,12 +311,14 @@ async fn get(server: &Server, cli: &Cli) -> Figures {
 
 async fn range(server: &Server, cli: &Cli) -> Figures {
     load::fill(&server.endpoint(), (0..cli.keys).collect(), 0).await;
-    let (length, keys) = (Duration::from_secs(cli.seconds), cli.keys);
+    let length = Duration::from_secs(cli.seconds);
+    let keys = cli.keys;
     let read = async |is_bounded: bool| {
         let call = move |mut client: Client, index: u32| async move {
             let first = index.wrapping_mul(7919) % keys;
             let range_end = if is_bounded { load::key(first + RANGE_LIMIT) } else { load::all_keys().1 };
-            let (key, limit) = (load::key(first), RANGE_LIMIT.into());
+            let key = load::key(first);
+            let limit = RANGE_LIMIT.into();
             client
                 .kv
                 .range(pb::RangeRequest { key, range_end, limit, ..Default::default() })
@@ -325,7 +329,8 @@ async fn range(server: &Server, cli: &Cli) -> Figures {
         let measured = load::closed_loops(&server.endpoint(), RANGE_CLIENTS, length, call).await;
         (measured.per_second(), (server.cpu_s() - before) * 1e6 / measured.calls as f64)
     };
-    let (bounded, page) = (read(true).await, read(false).await);
+    let bounded = read(true).await;
+    let page = read(false).await;
     vec![
         ("1,000 keys: calls/s", bounded.0),
         ("1,000 keys: CPU us/call", bounded.1),
@@ -336,7 +341,8 @@ async fn range(server: &Server, cli: &Cli) -> Figures {
 
 async fn memory(server: &Server, cli: &Cli) -> Figures {
     let endpoint = server.endpoint();
-    let (started, before) = (Instant::now(), server.cpu_s());
+    let started = Instant::now();
+    let before = server.cpu_s();
     load::fill(&endpoint, (0..cli.keys).collect(), 0).await;
     let mut figures =
         vec![("fill s", started.elapsed().as_secs_f64()), ("fill server CPU s", server.cpu_s() - before)];
@@ -357,7 +363,9 @@ async fn memory(server: &Server, cli: &Cli) -> Figures {
 
 /// Duration of `work`, and the CPU time and the worst latencies of other clients during it and its aftermath.
 async fn measure_with_probe(server: &Server, work: impl Future<Output = ()>) -> Figures {
-    let (probe, before, started) = (Probe::start(&server.endpoint()), server.cpu_s(), Instant::now());
+    let probe = Probe::start(&server.endpoint());
+    let before = server.cpu_s();
+    let started = Instant::now();
     work.await;
     let took = started.elapsed();
     tokio::time::sleep(AFTERMATH).await;
@@ -381,7 +389,8 @@ async fn compact(server: &Server, cli: &Cli) -> Figures {
 
 /// Waits until all keys are gone, because a call that timed out may still be in progress.
 async fn wait_until_deleted(endpoint: &str) {
-    let (mut client, started) = (Client::new(endpoint), Instant::now());
+    let mut client = Client::new(endpoint);
+    let started = Instant::now();
     while load::count(&mut client).await.unwrap_or(1) > 0 {
         assert!(started.elapsed() < FINISH_WITHIN, "the keys are not deleted");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -523,7 +532,8 @@ async fn snapshot(server: &Server, cli: &Cli) -> Figures {
 /// Runs a benchmark several times on each program in turn, adds the values to `results`, and prints a line for each figure.
 async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut Results) {
     let parent = cli.directory.clone().unwrap_or_else(std::env::temp_dir);
-    let (name, mut figures) = (format!("{bench:?}").to_lowercase(), BTreeSet::new());
+    let name = format!("{bench:?}").to_lowercase();
+    let mut figures = BTreeSet::new();
     for _ in 0..cli.runs {
         for program in programs.iter().filter(|program| bench.measures(program)) {
             for (at, (figure, value)) in run_once(bench, program, cli, &parent).await.into_iter().enumerate()

@@ -42,7 +42,8 @@ impl Member {
         config.admit.quota_bytes = Some(1 << 20);
         let node = Node::open(config, Boot::Fresh(Start::New(bootstrap())), 7, Instant(0))
             .expect("a new member starts");
-        let (effects, replies) = (Effects::default(), Vec::new());
+        let effects = Effects::default();
+        let replies = Vec::new();
         let mut member = Member { node, now: Instant(0), waiter: 0, effects, replies };
         for _ in 0..20 {
             member.turn(vec![Input::Tick]);
@@ -80,7 +81,8 @@ impl Member {
     /// The response to a request; `None` if the node is waiting for something.
     pub fn call(&mut self, request: Request) -> Option<Result<Response, Status>> {
         self.waiter += 1;
-        let (waiter, credentials) = (WaiterId(self.waiter), Credentials::None);
+        let waiter = WaiterId(self.waiter);
+        let credentials = Credentials::None;
         self.turn(vec![Input::Client { waiter, credentials, request }]);
         assert!(self.replies.len() < 2, "more than one response to a request");
         self.replies.pop()
@@ -134,7 +136,8 @@ fn read(kind: u8, message: &[u8]) -> Result<FuzzRequest, &'static str> {
 
 /// Sends the messages of an input to a new node.
 pub fn run(mut input: &[u8]) -> String {
-    let (mut member, mut responses) = (Member::new(), Vec::new());
+    let mut member = Member::new();
+    let mut responses = Vec::new();
     let mut is_streaming = false;
     while let [kind, low, high, rest @ ..] = input {
         let length = usize::from(u16::from_le_bytes([*low, *high])).min(rest.len());

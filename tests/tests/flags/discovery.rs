@@ -69,7 +69,8 @@ async fn secure_service(site: &Site, tokens: &[&str]) -> (Server, String) {
     for token in tokens {
         client.put(format!("/_etcd/registry/{token}/_config/size"), "1").await.expect("it serves");
     }
-    let (name, password) = ("root".to_owned(), "secret".to_owned());
+    let name = "root".to_owned();
+    let password = "secret".to_owned();
     let user =
         pb::AuthUserAddRequest { name: name.clone(), password: password.clone(), ..Default::default() };
     client.auth.user_add(user).await.expect("there is no such user");

@@ -44,7 +44,8 @@ impl Member {
     }
 
     fn start_in(cluster: Bootstrap, flags: &[&str], limits: Limits) -> Member {
-        let (config, now) = (config(flags, limits, &cluster), Instant(0));
+        let config = config(flags, limits, &cluster);
+        let now = Instant(0);
         let node = Node::open(config, Boot::Fresh(Start::New(cluster)), 7, now).expect("the start is valid");
         let (inputs, effects, replies) = Default::default();
         let mut member = Member { node, now, inputs, effects, replies, sent_count: 0 };

@@ -28,8 +28,10 @@ async fn member_has_the_name_urls_and_directories_of_its_flags() {
     let site = Site::new();
     let [client, peer, metrics] = [(); 3].map(|()| free_port());
     let url = |port| format!("http://127.0.0.1:{port}");
-    let (public_client, public_peer) = (url(free_port()), url(free_port()));
-    let (data, wal) = (site.path("other-data"), site.path("other-wal"));
+    let public_client = url(free_port());
+    let public_peer = url(free_port());
+    let data = site.path("other-data");
+    let wal = site.path("other-wal");
     let flags = [
         "--name=chosen",
         &format!("--data-dir={}", data.display()),
@@ -99,7 +101,8 @@ async fn passwords_have_the_configured_cost_and_unused_tokens_expire() {
     let site = Site::new();
     let server = site.start("one", &["--bcrypt-cost=5", "--auth-token-ttl=1"]);
     let mut client = Client::new(&server.endpoint());
-    let (name, password) = ("root".to_owned(), "secret".to_owned());
+    let name = "root".to_owned();
+    let password = "secret".to_owned();
     let user =
         pb::AuthUserAddRequest { name: name.clone(), password: password.clone(), ..Default::default() };
     client.auth.user_add(user).await.expect("there is no such user");

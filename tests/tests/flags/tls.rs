@@ -15,7 +15,8 @@ async fn peer_port_accepts_only_the_configured_certificates() {
     let own = ["--peer-cert-file", &cert, "--peer-key-file", &key];
     let trusting = [&own[..], &["--peer-trusted-ca-file", &site.ca]].concat();
     let untrusted = Authority::new("other").issue(&site.path("untrusted"), "local", &["127.0.0.1"]);
-    let (local, other) = (site.issue("local", &["127.0.0.1"]), site.issue("other", &["127.0.0.1"]));
+    let local = site.issue("local", &["127.0.0.1"]);
+    let other = site.issue("other", &["127.0.0.1"]);
     let remote = site.issue("remote", &["192.0.2.7"]);
     let clients = [None, Some(&untrusted), Some(&local), Some(&other), Some(&remote)];
     let skip = "--peer-skip-client-san-verification";
@@ -64,7 +65,8 @@ fn members_use_a_separate_certificate_to_connect() {
 async fn config_file_sets_common_names_and_the_address_check() {
     let site = Site::new();
     let (cert, key) = paths(&site.issue("server", &["127.0.0.1"]));
-    let (remote, other) = (site.issue("remote", &["192.0.2.7"]), site.issue("other", &["127.0.0.1"]));
+    let remote = site.issue("remote", &["192.0.2.7"]);
+    let other = site.issue("other", &["127.0.0.1"]);
     for skips in [false, true] {
         let mut server = Server::new(Program::holdfast(), &site.path(&format!("skips-{skips}")), "one");
         let metrics = free_port();

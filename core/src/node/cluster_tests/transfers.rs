@@ -73,10 +73,12 @@ fn refused_entries_are_not_resent_after_each_applied_one() {
     let leader = cluster.leader();
     let slow = cluster.others(leader)[0];
     cluster.machines.get_mut(&slow).expect("a running member").node.config.limits.work_max = 1;
-    let (mut sent, mut puts) = (0, 0);
+    let mut sent = 0;
+    let mut puts = 0;
     while puts < 2_000 || cluster.state(slow).applied < cluster.state(leader).applied {
         for _ in 0..if puts < 2_000 { 10 } else { 0 } {
-            let (key, value) = (format!("k{puts}").into(), Bytes::from(vec![0; 200]));
+            let key = format!("k{puts}").into();
+            let value = Bytes::from(vec![0; 200]);
             cluster.send(leader, Request::Put(PutRequest { key, value, ..PutRequest::default() }));
             puts += 1;
         }
@@ -158,7 +160,8 @@ fn member_serves_clients_if_its_publication_arrives_in_a_snapshot() {
     let machine = cluster.open(disk, starting, Start::New(cluster.bootstrap_of(0)), 7);
     cluster.machines.insert(starting, machine);
     cluster.until("the member installs a snapshot without receiving entries", |cluster| {
-        let (key, value) = ("k".into(), Bytes::from(vec![0; 20]));
+        let key = "k".into();
+        let value = Bytes::from(vec![0; 20]);
         cluster.send(leader, Request::Put(PutRequest { key, value, ..PutRequest::default() }));
         let machine = cluster.machines.get_mut(&starting).expect("a running member");
         machine.inputs.retain(|input| match input {

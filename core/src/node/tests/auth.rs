@@ -144,7 +144,8 @@ fn tokens_end_with_their_ttl_password_user_and_process() {
     let mut world = World::with_auth();
     let root = Credentials::Certificate("root".into());
     let refused = Err(Status::InvalidAuthToken);
-    let (first, second) = (world.login("u", "pw"), world.login("u", "pw"));
+    let first = world.login("u", "pw");
+    let second = world.login("u", "pw");
     world.now = world.now.plus_ns(200_000_000_000);
     assert!(world.call_as(second.clone(), range("a")).is_ok());
     world.now = world.now.plus_ns(200_000_000_000);
@@ -229,7 +230,8 @@ fn watch_permission_is_checked_on_creation() {
     let user = world.login("u", "pw");
     let op = |op| Input::Stream { stream, op };
     let create = |key: &'static str, end: &'static str| {
-        let (key, range_end) = (Bytes::from(key), Bytes::from(end));
+        let key = Bytes::from(key);
+        let range_end = Bytes::from(end);
         StreamOp::Create(WatchCreate { key, range_end, ..WatchCreate::default() })
     };
     let anonymous = Input::Stream { stream: StreamId(2), op: create("a", "") };
@@ -293,8 +295,8 @@ fn leases_expire_without_any_permission() {
 #[test]
 fn renewal_without_permission_does_not_move_the_deadline() {
     let mut world = World::with_auth();
-    let (root, user) =
-        (token_of(world.call(login("root", "rootpw"))), token_of(world.call(login("u", "pw"))));
+    let root = token_of(world.call(login("root", "rootpw")));
+    let user = token_of(world.call(login("u", "pw")));
     let id = LeaseId(7);
     let attach = Request::Put(PutRequest { key: Bytes::from("b"), lease: id, ..PutRequest::default() });
     for request in [Request::LeaseGrant(LeaseGrantRequest { id, ttl: 60 }), attach] {

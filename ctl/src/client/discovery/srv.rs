@@ -66,10 +66,8 @@ async fn query_servers(conf: &ResolvConf, name: &Name) -> Result<Vec<SRV>, Failu
 /// Queries one server. If the response does not fit into a datagram, the query is repeated over TCP.
 async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec<SRV>, Failure> {
     let query = Query::query(name.clone(), RecordType::SRV);
-    let datagram = match conf.is_tcp_only {
-        true => None,
-        false => within_timeout(conf, query_over_udp(server, &query)).await?,
-    };
+    let datagram =
+        if conf.is_tcp_only { None } else { within_timeout(conf, query_over_udp(server, &query)).await? };
     let response = match datagram {
         Some(response) => response,
         None => within_timeout(conf, query_over_tcp(server, &query)).await?,

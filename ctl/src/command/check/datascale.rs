@@ -54,7 +54,9 @@ async fn datascale(parsed: &ParsedArgs) -> CommandResult {
     }
     check_no_keys(&clients[0], &prefix, "").await?;
     let before = memory(&config, "before").await?;
-    let (keys, bytes, count) = (size.keys, KEY_BYTES + VALUE_BYTES, size.clients);
+    let keys = size.keys;
+    let bytes = KEY_BYTES + VALUE_BYTES;
+    let count = size.clients;
     print_line(&format!(
         "Start data scale check for work load [{keys} key-value pairs, {bytes} bytes per key-value, {count} \
          concurrent clients]."

@@ -61,7 +61,8 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
         return None;
     }
     let voters = || overview.members.iter().filter(|view| !view.member.is_learner);
-    let (count, running) = (voters().count(), voters().filter(|view| view.report.is_ok()).count());
+    let count = voters().count();
+    let running = voters().filter(|view| view.report.is_ok()).count();
     let majority = count / 2 + 1;
     let advice = if running < majority {
         format!("{running} of {count} voting members respond, and {majority} must. Start the others.")
@@ -134,7 +135,8 @@ fn quota(overview: &Overview, member_id: u64, report: &Report) -> Option<String>
         return None;
     }
     let size = |bytes: i64| humanize::bytes(bytes.cast_unsigned());
-    let (used, limit) = (size(report.quota_used_bytes()), size(report.status.db_size_quota));
+    let used = size(report.quota_used_bytes());
+    let limit = size(report.status.db_size_quota);
     let defrag = if report.is_holdfast { "" } else { ", then run `defrag`" };
     Some(format!(
         "uses {percent} % of its quota ({used} of {limit}). When it is full, writes fail. Delete keys and compact old \

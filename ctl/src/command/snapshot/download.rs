@@ -63,7 +63,8 @@ async fn receive(
     chunks: impl Stream<Item = Result<pb::SnapshotResponse, CallError>>,
     mut write: impl AsyncFnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Received, Exit> {
-    let (mut version, mut size) = (String::new(), 0);
+    let mut version = String::new();
+    let mut size = 0;
     let show = terminal::shows_progress();
     let mut chunks = std::pin::pin!(chunks);
     while let Some(chunk) = chunks.next().await {
@@ -88,7 +89,8 @@ mod tests {
     use super::*;
 
     fn chunk(bytes: usize) -> Result<pb::SnapshotResponse, CallError> {
-        let (blob, version) = (vec![7; bytes].into(), "3.7.0".to_owned());
+        let blob = vec![7; bytes].into();
+        let version = "3.7.0".to_owned();
         Ok(pb::SnapshotResponse { blob, version, ..pb::SnapshotResponse::default() })
     }
 

@@ -44,7 +44,9 @@ impl PartialFile {
     /// Gives the file its name, and flushes the directory, so that the name survives a crash.
     pub fn rename(self, path: &Path) -> CommandResult {
         fs::rename(&self.path, path).map_err(|error| {
-            let (from, to, why) = (self.path.display(), path.display(), error_text(&error));
+            let from = self.path.display();
+            let to = path.display();
+            let why = error_text(&error);
             interrupted(format!("could not rename {from} to {to} (rename {from} {to}: {why})"))
         })?;
         let directory =

@@ -125,9 +125,10 @@ impl<'a> ScheduledBackups<'a> {
         let began = Utc::now();
         let (download, latest_revision) = self.connect().await?;
         let part = PartialFile::create(self.directory.path().join(PART_NAME))?;
-        let limit = match self.parsed.is_set(globals::COMMAND_TIMEOUT) {
-            true => self.parsed.get(globals::COMMAND_TIMEOUT),
-            false => DOWNLOAD_TIMEOUT,
+        let limit = if self.parsed.is_set(globals::COMMAND_TIMEOUT) {
+            self.parsed.get(globals::COMMAND_TIMEOUT)
+        } else {
+            DOWNLOAD_TIMEOUT
         };
         let received = timeout(limit, download.receive(async |bytes| part.write(bytes))).await;
         received.map_err(|_| not_written(format!("not complete within {}", duration::format(limit))))??;

@@ -41,7 +41,8 @@ fn hashkv(parsed: &ParsedArgs) -> CommandResult {
     };
     let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
         .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))?;
-    let (path, revision) = (Path::new(path), parsed.get(REV));
+    let path = Path::new(path);
+    let revision = parsed.get(REV);
     let hash = match rescue::snapshot_of(path, parsed)? {
         Some(snapshot) => history_hash(snapshot.as_slice(), path, revision)?,
         None => history_hash(&snapshot_file::open(path)?, path, revision)?,

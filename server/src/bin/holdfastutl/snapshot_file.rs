@@ -38,7 +38,8 @@ pub fn open(path: &Path) -> Result<File, Exit> {
 pub fn check(path: &Path) -> CommandResult {
     for directory in [path, &path.join("member")].into_iter().filter(|directory| directory.is_dir()) {
         if let Err(error) = fs::read_dir(directory) {
-            let (directory, error) = (directory.display(), error_text(&error));
+            let directory = directory.display();
+            let error = error_text(&error);
             return Err(Exit::error(format!(
                 "open {directory}: {error}; run this as the user of the member"
             )));
@@ -71,7 +72,8 @@ fn describe(path: &Path) -> Option<String> {
     if !metadata.is_file() {
         return Some("it is a pipe or a device; write the snapshot to a file first".to_owned());
     }
-    let (file, mut head) = (File::open(path).ok()?, Vec::new());
+    let file = File::open(path).ok()?;
+    let mut head = Vec::new();
     (&file).take(SECTOR_BYTES as u64).read_to_end(&mut head).ok()?;
     // An archive can contain the meta of a snapshot at an offset where one is valid, so signatures come first.
     let has = |offset: usize, signature| head.get(offset..).is_some_and(|rest| rest.starts_with(signature));

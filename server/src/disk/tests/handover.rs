@@ -24,7 +24,9 @@ fn append_in_turns(fails_at: Option<u64>) {
     let (mut log, writer, spares) = Log::with_workers(Interrupted);
     let workers = [spawn(writer), spawn(spares)];
     block_on(async move {
-        let (mut sent, mut persisted, mut failed) = (Lsn(0), Lsn(0), false);
+        let mut sent = Lsn(0);
+        let mut persisted = Lsn(0);
+        let mut failed = false;
         while !failed && persisted.0 < APPENDS {
             while sent.0 < APPENDS && (sent == persisted || thread_rng().gen_bool(0.5)) {
                 if fails_at == Some(sent.0 + 1) {

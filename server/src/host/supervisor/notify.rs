@@ -62,7 +62,8 @@ pub fn extend_start(progress: Progress) -> Option<mpsc::Sender<()>> {
 
 /// Runs until the other end of `ended` is dropped.
 fn report_progress(manager: &OsStr, progress: &Progress, ended: &mpsc::Receiver<()>) {
-    let (mut last_steps, mut is_waiting) = (0, false);
+    let mut last_steps = 0;
+    let mut is_waiting = false;
     while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let steps = progress.steps();
         let has_advanced = steps != last_steps;

@@ -123,7 +123,8 @@ fn explore(disk_fails: bool) {
         let _runtime = time.enter();
         let is_over = Rc::new(Cell::new(false));
         let clock = {
-            let (time, is_over) = (Rc::clone(&time), Rc::clone(&is_over));
+            let time = Rc::clone(&time);
+            let is_over = Rc::clone(&is_over);
             async move {
                 while !is_over.get() {
                     time.block_on(tokio::time::sleep(Duration::from_millis(5)));

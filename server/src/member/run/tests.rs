@@ -44,7 +44,8 @@ async fn start_serving(disk: &TestDisk) -> Member {
 }
 
 async fn put(member: &Member, key: &'static str, value: &'static str) -> Result<i64, Status> {
-    let (key, value) = (Bytes::from_static(key.as_bytes()), Bytes::from_static(value.as_bytes()));
+    let key = Bytes::from_static(key.as_bytes());
+    let value = Bytes::from_static(value.as_bytes());
     match member
         .core_handle
         .call_as_root(Request::Put(PutRequest { key, value, ..PutRequest::default() }))

@@ -44,7 +44,8 @@ async fn outcome(responses: Vec<(u64, Response<'static>)>) -> (Result<u64, Refus
 
 #[tokio::test(start_paused = true)]
 async fn list_without_the_addition_is_not_final() {
-    let (before, after) = (|| list(None, &[]), || list(Some((3, UNSTARTED)), &[]));
+    let before = || list(None, &[]);
+    let after = || list(Some((3, UNSTARTED)), &[]);
     assert_eq!(outcome(vec![(0, ("a", before())), (700, ("b", after()))]).await, (Ok(3), 700));
     let down = || Err("connection refused".to_owned());
     let later = vec![(0, ("a", before())), (0, ("b", down())), (9000, ("a", after()))];
@@ -59,7 +60,8 @@ async fn silent_member_delays_a_join_by_one_second() {
 #[tokio::test(start_paused = true)]
 async fn replaced_member_gets_the_new_id_whichever_list_is_first() {
     for old_state in [STARTED, UNSTARTED] {
-        let (old, new) = (|| list(Some((3, old_state)), &[]), || list(Some((4, UNSTARTED)), &[3]));
+        let old = || list(Some((3, old_state)), &[]);
+        let new = || list(Some((4, UNSTARTED)), &[3]);
         assert_eq!(outcome(vec![(0, ("a", old())), (700, ("b", new()))]).await, (Ok(4), 700));
         assert_eq!(outcome(vec![(0, ("a", new())), (700, ("b", old()))]).await, (Ok(4), 700));
         let in_between = vec![(0, ("a", old())), (700, ("b", list(None, &[3]))), (5000, ("b", new()))];

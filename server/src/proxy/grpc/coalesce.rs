@@ -164,7 +164,8 @@ impl Coalescer {
             0 => self.best_feed(&topic, i64::MAX).map_or(0, |(_, next)| next).max(header.revision + 1),
             start => start,
         };
-        let (with_prev_kv, with_progress) = (create.prev_kv, create.progress_notify);
+        let with_prev_kv = create.prev_kv;
+        let with_progress = create.progress_notify;
         let watcher = Watcher { topic, next, filtered_kinds, with_prev_kv, with_progress, feed: None };
         self.streams.get_mut(&stream).expect("the stream was just found").watchers.insert(id, watcher);
         let created =

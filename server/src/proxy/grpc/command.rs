@@ -53,7 +53,8 @@ static START: Spec =
     Spec::leaf("start", "Starts the gRPC proxy", |parsed| Box::pin(start(parsed))).flags(flags::FLAGS);
 
 fn check(parsed: &ParsedArgs) -> CommandResult {
-    let (prefix, ttl) = (parsed.get(flags::RESOLVER_PREFIX), parsed.get(flags::RESOLVER_TTL));
+    let prefix = parsed.get(flags::RESOLVER_PREFIX);
+    let ttl = parsed.get(flags::RESOLVER_TTL);
     if !prefix.is_empty() && ttl < 1 {
         return Err(Exit::error(format!("invalid resolver-ttl {ttl}")));
     }
@@ -207,7 +208,9 @@ async fn new_kv_service(parsed: &ParsedArgs, client: &Client, metrics: &ProxyMet
 }
 
 fn router(parsed: &ParsedArgs, kv: ProxyKvService, plain: PlainHttp) -> ProxyRouter {
-    let (client, namespace, metrics) = (kv.client.clone(), kv.namespace.clone(), kv.metrics.clone());
+    let client = kv.client.clone();
+    let namespace = kv.namespace.clone();
+    let metrics = kv.metrics.clone();
     let cluster = ProxyClusterService {
         client: client.clone(),
         namespace: namespace.clone(),

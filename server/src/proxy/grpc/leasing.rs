@@ -194,7 +194,9 @@ impl Leasing {
         request: Op,
         write_ranges: Vec<WriteRange>,
     ) -> Result<pb::TxnResponse, Status> {
-        let (mut compare, mut failure, mut leased_keys) = (Vec::new(), Vec::new(), Vec::new());
+        let mut compare = Vec::new();
+        let mut failure = Vec::new();
+        let mut leased_keys = Vec::new();
         for WriteRange { keys: (key, range_end), leasing_keys } in write_ranges {
             let own = self.owned_keys().begin_write(&key, &range_end);
             let create_revision = own
@@ -337,7 +339,8 @@ impl Leasing {
         kv: &ProxyKvService,
         granted: pb::LeaseGrantResponse,
     ) -> Result<(), CallError> {
-        let (mut key, mut range_end) = (self.prefix.clone(), Bytes::from(prefix_end(&self.prefix)));
+        let mut key = self.prefix.clone();
+        let mut range_end = Bytes::from(prefix_end(&self.prefix));
         let result = kv.namespace.add_prefix(&mut key, &mut range_end);
         result.map_err(|status| CallError::Own(status.message().to_owned()))?;
         let create = pb::WatchCreateRequest {

@@ -260,9 +260,10 @@ impl SimMember {
     /// record.
     fn end(&self, why: &str) {
         let DiskCounts { syncs_failed, refused_for_space, .. } = self.disk.lock().counts;
-        match self.stopped_by_disk_error.fetch_add(1, Ordering::Relaxed) < syncs_failed + refused_for_space {
-            true => self.kill(false),
-            false => self.fail(why.to_owned()),
+        if self.stopped_by_disk_error.fetch_add(1, Ordering::Relaxed) < syncs_failed + refused_for_space {
+            self.kill(false)
+        } else {
+            self.fail(why.to_owned())
         }
     }
 

@@ -104,7 +104,8 @@ pub fn replay_scenario(plan: Plan) -> (Result<ScenarioReport, String>, Vec<Strin
 
 /// The machine of a member, as described by the plan.
 fn parts(plan: &Plan, m: usize, start: &Start) -> Parts {
-    let (seed, member) = (derive(plan.seed, m as u64), plan.member(m));
+    let seed = derive(plan.seed, m as u64);
+    let member = plan.member(m);
     let mut config = config(m, start, &[]);
     config.heartbeat_interval = Duration::from_nanos(plan.settings.heartbeat_ns);
     config.election_timeout = config.heartbeat_interval * plan.settings.election_ticks;

@@ -230,7 +230,8 @@ impl Checks {
     pub fn count_append(&mut self, env: &mut Environment, m: usize, bytes: usize) {
         self.load.advance(env.clock.now_ns);
         self.load.done[m].written_bytes += bytes as u64;
-        let (written, limit) = (self.load.done[m].written_bytes, WRITTEN_AGAIN_MAX * self.requested_bytes());
+        let written = self.load.done[m].written_bytes;
+        let limit = WRITTEN_AGAIN_MAX * self.requested_bytes();
         if written > limit {
             env.fail("busy", format!("m{m} wrote {written} bytes of log in a second, more than {limit}"));
         }
@@ -245,7 +246,8 @@ impl Checks {
         let requests = self.load.requests.iter().sum();
         let times = &mut self.load.done[m].times[work as usize];
         *times += 1;
-        let (times, others) = (*times, machines.announced_count as u64 - 1);
+        let times = *times;
+        let others = machines.announced_count as u64 - 1;
         let includes_resends = matches!(work, Work::Append | Work::Turn);
         let mut limit = work.limit(others, requests, self.load.keys)
             * if includes_resends { resend_factor(env) } else { 1 };

@@ -228,7 +228,8 @@ impl MemberLog {
         let to = self.last().min(other.last());
         let mut must_agree = false;
         for index in (from..=to).rev() {
-            let (one, two) = (self.at(index)?, other.at(index)?);
+            let one = self.at(index)?;
+            let two = other.at(index)?;
             must_agree |= one.term == two.term;
             if must_agree && (one.term != two.term || one.data != two.data) {
                 return Some(format!("entry {index} differs, terms {} and {}", one.term, two.term));
@@ -264,7 +265,9 @@ impl MemberLog {
             .iter()
             .filter(|entry| entry.index.0 > checkpoint.0 && !is_older)
             .map(|entry| {
-                let (term, kind, data) = (entry.term.0, entry.kind, entry.data.clone());
+                let term = entry.term.0;
+                let kind = entry.kind;
+                let data = entry.data.clone();
                 let known =
                     self.at(entry.index.0).filter(|record| record.term == term && record.data == data);
                 // Entries that were read again are durable at the latest with the boot record.

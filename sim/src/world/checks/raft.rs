@@ -160,7 +160,8 @@ impl Checks {
         {
             return env.fail("raft", format!("m{m} went back from {before:?} to {status:?}"));
         }
-        let (version, known) = (process.node.state().version, env.plan.member(m).state_version);
+        let version = process.node.state().version;
+        let known = env.plan.member(m).state_version;
         if version > known {
             return env.fail(
                 "version",
@@ -346,7 +347,8 @@ impl Checks {
             );
         }
         let is_pre = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
-        let (hard, term) = (self.logs[m].durable_hard(), self.logs[m].term_on_disk());
+        let hard = self.logs[m].durable_hard();
+        let term = self.logs[m].term_on_disk();
         if !is_pre && raft_message.term > term {
             let what = format!(
                 "m{m} sends in term {}, but {hard:?} is on its disk: {raft_message:?}",
@@ -423,7 +425,8 @@ impl Checks {
     /// since logs with an equal entry are equal before it.
     pub fn observe_completeness(&self, env: &mut Environment, m: usize, term: u64) {
         let Some(last) = env.history.log.last().filter(|last| last.term < term) else { return };
-        let (index, expected_term) = (env.history.log.len() as u64, last.term);
+        let index = env.history.log.len() as u64;
+        let expected_term = last.term;
         let log = &self.logs[m];
         if index > log.base().0 && log.term_of(index) != Some(expected_term) {
             let what = format!(

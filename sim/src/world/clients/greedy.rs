@@ -120,7 +120,8 @@ impl Clients {
         self.greedy.stream_count += 1;
         let oldest = self.workload.compacted().max(1);
         let mut create = || StreamOp::Create(greedy::watch(oldest, &mut self.greedy.rng));
-        let (first, others) = (create(), (1..count).map(|_| create()).collect::<Vec<_>>());
+        let first = create();
+        let others = (1..count).map(|_| create()).collect::<Vec<_>>();
         let slot = self
             .open_scripted(env, machines, None, m, (Credentials::None, first), reads)
             .expect("the member is running");

@@ -362,7 +362,8 @@ impl Clients {
 
     /// Checks that nothing is delivered without credit, so that the memory used for a slow watcher is bounded.
     pub fn check_credit(&mut self, env: &mut Environment, slot: usize, response: &WatchResponse) {
-        let (bytes, credit) = (response.credit_bytes() as i64, self.slots[slot].credit_bytes);
+        let bytes = response.credit_bytes() as i64;
+        let credit = self.slots[slot].credit_bytes;
         self.slots[slot].credit_bytes -= bytes;
         if bytes > 0 && credit <= 0 {
             let what = format!("{bytes} bytes are delivered on a watch stream whose credit is {credit}");

@@ -99,7 +99,8 @@ impl Environment {
         if !on {
             return record.end_span(at, SpanKind::Cut, &text);
         }
-        let (members, links) = (clients.to_vec(), links.to_vec());
+        let members = clients.to_vec();
+        let links = links.to_vec();
         let span = Span { kind: SpanKind::Cut, members, links, text, from_ns: at.at_ns, until_ns: None };
         record.begin(at, span);
     }

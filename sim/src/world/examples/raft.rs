@@ -149,7 +149,8 @@ fn applied() -> Vec<WorldExample> {
 /// A member sends a message of this kind, with a change.
 fn send(w: &mut World, m: usize, kind: MessageType, change: impl FnOnce(&mut Message)) {
     let log = &w.checks.logs[m];
-    let (term, index) = (log.term_on_disk(), log.last());
+    let term = log.term_on_disk();
+    let index = log.last();
     let mut message = Message {
         from: w.machines[m].id.0,
         to: w.machines[(m + 1) % 3].id.0,

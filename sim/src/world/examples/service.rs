@@ -78,7 +78,8 @@ fn commands() -> Vec<WorldExample> {
         }),
         valid("the log has a command of a follower twice", |w| {
             let (leader, other) = w.pair();
-            let (term, member) = (w.checks.statuses[leader].term, w.machines[other].id);
+            let term = w.checks.statuses[leader].term;
+            let member = w.machines[other].id;
             for _ in 0..2 {
                 w.checks.check_proposal(
                     &mut w.env,
@@ -90,7 +91,8 @@ fn commands() -> Vec<WorldExample> {
         }),
         refused("busy", "the log has a command of the leader twice", |w| {
             let (leader, _) = w.pair();
-            let (term, member) = (w.checks.statuses[leader].term, w.machines[leader].id);
+            let term = w.checks.statuses[leader].term;
+            let member = w.machines[leader].id;
             for _ in 0..2 {
                 w.checks.check_proposal(
                     &mut w.env,

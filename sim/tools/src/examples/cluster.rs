@@ -121,7 +121,9 @@ impl ModelCluster {
     /// A member becomes leader of the current term.
     pub fn elect(&mut self, member: usize) {
         let run = self.history.runs.iter().rposition(|run| run.member == member).unwrap_or(0);
-        let (at, term, member) = (self.moment(), self.term, self.history.ids[member]);
+        let at = self.moment();
+        let term = self.term;
+        let member = self.history.ids[member];
         self.history.leaderships.push(Leadership { at, term, member, run });
     }
 
@@ -161,8 +163,10 @@ impl ModelCluster {
 
     /// A client sends a request, and its member receives it.
     pub fn send(&mut self, request: Request) -> usize {
-        let (call, arrived) = (self.moment(), Some(self.moment()));
-        let (run, credentials) = (self.run, self.credentials.clone());
+        let call = self.moment();
+        let arrived = Some(self.moment());
+        let run = self.run;
+        let credentials = self.credentials.clone();
         let member = self.history.runs[run].member;
         self.history.ops.push(Op {
             client: 0,
@@ -249,7 +253,8 @@ impl ModelCluster {
     }
 
     pub fn respond_with(&mut self, op: usize, result: Result<Response, Status>) {
-        let (at, applied) = (self.moment(), self.history.log.len() as u64);
+        let at = self.moment();
+        let applied = self.history.log.len() as u64;
         self.history.ops[op].response = Some(RecordedResponse { at, result, applied, committed: applied });
     }
 
@@ -321,9 +326,10 @@ impl ModelCluster {
             }
             Credentials::None => String::new(),
         };
-        match accounts.is_enabled && !user.is_empty() {
-            true => EntryUser { user, auth_revision: accounts.revision },
-            false => EntryUser::default(),
+        if accounts.is_enabled && !user.is_empty() {
+            EntryUser { user, auth_revision: accounts.revision }
+        } else {
+            EntryUser::default()
         }
     }
 
@@ -363,7 +369,8 @@ impl ModelCluster {
             Request::LeaseTimeToLive { id, keys } => {
                 let granted = view.lease(*id);
                 let keys = if *keys { view.keys_of_lease(*id) } else { Vec::new() };
-                let (ttl, granted_ttl) = (granted.unwrap_or(-1), granted.unwrap_or(0));
+                let ttl = granted.unwrap_or(-1);
+                let granted_ttl = granted.unwrap_or(0);
                 Response::LeaseTimeToLive { header, id: *id, ttl, granted_ttl, keys }
             }
             Request::LeaseLeases => Response::LeaseLeases { header, ids: view.leases() },
@@ -466,7 +473,8 @@ impl ModelCluster {
     }
 
     pub fn deliver(&mut self, stream: usize, response: WatchResponse) {
-        let (at, applied) = (self.moment(), self.history.log.len() as u64);
+        let at = self.moment();
+        let applied = self.history.log.len() as u64;
         self.history.streams[stream].messages.push((at, StreamMessage::Delivered(response, applied)));
     }
 

@@ -221,7 +221,8 @@ fn logins() -> Vec<Steps> {
             c.commit(op);
         }),
         valid("a user without a password is refused when the entry of the login is applied", |c| {
-            let (name, password) = ("bob".to_owned(), Secret::default());
+            let name = "bob".to_owned();
+            let password = Secret::default();
             c.call(auth(AuthRequest::UserAdd { name, password, no_password: true }));
             c.answer(login("bob", "bob"), Err(Status::NoPasswordUser));
             c.answer(login("bob", "bob"), Err(Status::AuthFailed));
@@ -256,7 +257,8 @@ fn entries() -> Vec<Steps> {
             c.respond_with(op, c.predicted(entry));
         }),
         refused("identity", "the entry has an auth revision that does not exist yet", |c| {
-            let (first, second) = (c.send(put("a", "1")), c.send(put("a", "1")));
+            let first = c.send(put("a", "1"));
+            let second = c.send(put("a", "1"));
             c.commit(first);
             let entry = put_by(c, "root", 99);
             c.respond(first);
@@ -315,14 +317,16 @@ fn shared_entries() -> Vec<Steps> {
             c.respond_with(op, c.predicted(entry));
         }),
         refused("identity", "an equal request was accepted, but this one refused", |c| {
-            let (first, second) = (c.send(put("a", "1")), c.send(put("a", "1")));
+            let first = c.send(put("a", "1"));
+            let second = c.send(put("a", "1"));
             c.commit(first);
             let entry = put_by(c, "root", 1);
             c.respond(first);
             c.respond_with(second, c.predicted(entry));
         }),
         refused("identity", "only a different request was refused for the change of roles", |c| {
-            let (first, second) = (c.send(put("b", "1")), c.send(put("a", "1")));
+            let first = c.send(put("b", "1"));
+            let second = c.send(put("a", "1"));
             c.call(permit("keys", "x", "z"));
             let by = EntryUser { user: "root".to_owned(), auth_revision: 8 };
             let other = c.append(ModelCommand::Request(put("b", "1")), by, 0);

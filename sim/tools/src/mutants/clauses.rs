@@ -130,7 +130,8 @@ fn plant(
     workspace: &Path,
     clauses: &[Clause],
 ) -> Result<(BTreeMap<String, String>, Positions), MutationError> {
-    let (mut texts, mut positions) = (BTreeMap::new(), Positions::new());
+    let mut texts = BTreeMap::new();
+    let mut positions = Positions::new();
     for file in FILES {
         let of_file = clauses.iter().enumerate().filter(|(_, clause)| clause.file == file);
         let (text, planted) = find::plant(&source(workspace, file)?, &of_file.collect::<Vec<_>>());
@@ -199,7 +200,8 @@ fn run_tests(
         let parts: Vec<_> = (0..jobs)
             .map(|job| {
                 let part = clauses.len() * job / jobs..clauses.len() * (job + 1) / jobs;
-                let (output, results) = (folder.join(format!("output-{job}.txt")), results.clone());
+                let output = folder.join(format!("output-{job}.txt"));
+                let results = results.clone();
                 scope.spawn(move || run_part(tool, &output, clauses, part, &results))
             })
             .collect();

@@ -115,7 +115,8 @@ fn parse(line: &str) -> Option<(Key, MutantResult)> {
     let key =
         Key { name: name.to_owned(), diff: u64::from_str_radix(diff, 16).ok()?, base: base.parse().ok()? };
     let killed = (check != "-").then(|| (check.to_owned(), message.to_owned()));
-    let (seeds, seconds) = (seeds.parse().ok()?, seconds.parse().ok()?);
+    let seeds = seeds.parse().ok()?;
+    let seconds = seconds.parse().ok()?;
     let sources = u64::from_str_radix(sources, 16).ok()?;
     Some((
         key,
@@ -168,7 +169,8 @@ mod tests {
 
     fn outcome(killed: bool) -> MutantResult {
         let killed = killed.then(|| ("safety/write".to_owned(), "Put\twas lost".to_owned()));
-        let (commit, day) = ("0123abc".to_owned(), "2026-11-25".to_owned());
+        let commit = "0123abc".to_owned();
+        let day = "2026-11-25".to_owned();
         MutantResult { seeds: 17, seconds: 0.5, killed, sources: 7, commit, day }
     }
 

@@ -57,8 +57,10 @@ pub fn simpler(plan: &Plan) -> Vec<Plan> {
 
 /// Keeps only some of the initial and of the joining members, and removes the steps that refer to the others.
 fn try_fewer_members(plan: &mut Plan, first: usize, joining_members: usize) {
-    let (before, joining_before) = (plan.members.len(), plan.membership.known_members.len());
-    let (first, joining_members) = (first.min(before), joining_members.min(joining_before));
+    let before = plan.members.len();
+    let joining_before = plan.membership.known_members.len();
+    let first = first.min(before);
+    let joining_members = joining_members.min(joining_before);
     if (first, joining_members) == (before, joining_before) {
         return;
     }
