@@ -74,6 +74,8 @@ async fn stop(mut member: Member) {
         .await
         .expect("the loop does not panic")
         .expect("the member stops without an error");
+    // The log writer may still have an append, and ends before this worker.
+    (&mut member.watermark.ended).await.expect("the worker does not panic");
 }
 
 #[tokio::test]
