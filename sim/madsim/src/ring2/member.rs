@@ -10,8 +10,9 @@ use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::listen::listen_madsim;
 use holdfast_net::peer::{Block, PeerTransport};
 use holdfast_server::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
+use holdfast_server::host::Progress;
 use holdfast_server::journal::JournalWriter;
-use holdfast_server::member::boot::{Progress, StartError};
+use holdfast_server::member::boot::StartError;
 use holdfast_server::member::clock::HostClock;
 use holdfast_server::member::core_loop::ExitReason;
 use holdfast_server::member::run::{Host, Member, start};
@@ -229,7 +230,7 @@ impl SimMember {
         let Member { core_handle, metrics, mut core, published, .. } = match started {
             Ok(member) => member,
             // Faults may hide all members that have applied the addition for longer than a joining member waits.
-            Err(StartError::Bootstrap(_)) if self.joins && began.elapsed() >= JOIN_TIMEOUT => {
+            Err(StartError::Join(_)) if self.joins && began.elapsed() >= JOIN_TIMEOUT => {
                 return self.kill(false);
             }
             Err(_) if self.is_wiped() => return self.kill(false),

@@ -107,10 +107,10 @@ fn parts(plan: &Plan, m: usize, start: &Start) -> Parts {
     let seed = derive(plan.seed, m as u64);
     let member = plan.member(m);
     let mut config = config(m, start, &[]);
-    config.heartbeat_interval = Duration::from_nanos(plan.settings.heartbeat_ns);
-    config.election_timeout = config.heartbeat_interval * plan.settings.election_ticks;
-    config.lease_checkpoint_interval = plan.settings.lease_checkpoint_ns.map(Duration::from_nanos);
-    config.watch_progress_notify_interval = Duration::from_nanos(plan.settings.watch_progress_ns);
+    config.raft.heartbeat_interval = Duration::from_nanos(plan.settings.heartbeat_ns);
+    config.raft.election_timeout = config.raft.heartbeat_interval * plan.settings.election_ticks;
+    config.store.lease_checkpoint_interval = plan.settings.lease_checkpoint_ns.map(Duration::from_nanos);
+    config.clients.watch_progress_notify_interval = Duration::from_nanos(plan.settings.watch_progress_ns);
     Parts {
         number: m,
         seed,
