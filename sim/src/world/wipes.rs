@@ -83,12 +83,11 @@ impl World {
                 return false;
             }
             MessageType::MsgHeartbeat
-                if raft_message.to == self.machines[m].id.0 && raft_message.commit > 0 =>
+                if raft_message.to == self.machines[m].id.0
+                    && raft_message.term >= self.checks.statuses[m].term =>
             {
-                if raft_message.term >= self.checks.statuses[m].term {
-                    let required_index = &mut self.checks.runs[m].required_index;
-                    *required_index = raft_message.commit.max(*required_index);
-                }
+                let required_index = &mut self.checks.runs[m].required_index;
+                *required_index = raft_message.commit.max(*required_index);
             }
             _ => {}
         }
