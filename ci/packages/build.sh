@@ -15,10 +15,13 @@ install_tools() {
 # the machine has no influence. Neither have its paths and its clock, which would otherwise be in the programs. Cargo has a folder of its
 # own, because it would fill target/dist, which is named like the profile.
 build_programs() {
-    local crates=${CARGO_HOME:-$HOME/.cargo}/registry/src path places=()
+    local crates=${CARGO_HOME:-$HOME/.cargo}/registry/src package path places=()
     for path in "$crates=/crates" "$PWD=/holdfast" "$work/build=/holdfast/target"; do places+=("--remap-path-prefix=$path"); done
-    RUSTFLAGS=${places[*]} CFLAGS="${places[*]/#--remap-path-prefix/-ffile-prefix-map} -Wno-builtin-macro-redefined -D__DATE__=\"\" -D__TIME__=\"\"" \
-        cargo-zigbuild zigbuild --locked --profile dist -p holdfast --target "$rust.2.28" --target-dir "$work/build"
+    # In one build, the simulator would add features to the dependencies of the server.
+    for package in holdfast holdfast-sim-tools; do
+        RUSTFLAGS=${places[*]} CFLAGS="${places[*]/#--remap-path-prefix/-ffile-prefix-map} -Wno-builtin-macro-redefined -D__DATE__=\"\" -D__TIME__=\"\"" \
+            cargo-zigbuild zigbuild --locked --profile dist -p "$package" --target "$rust.2.28" --target-dir "$work/build"
+    done
 }
 
 # stage FOLDER: lays out the tarball in $tree, with the programs in FOLDER. The layout is that of /usr/local.
@@ -26,9 +29,11 @@ stage() {
     local program link called share=$tree/share
     rm -rf "$tree" "$tree-debug"
     mkdir -p "$tree"/bin "$tree-debug" "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/holdfast}
-    for program in holdfast holdfastctl holdfastutl; do
+    for program in holdfast holdfastctl holdfastutl holdfast-sim; do
         "$gnu"-objcopy --only-keep-debug --compress-debug-sections "$1/$program" "$tree-debug/$program.debug"
         "$gnu"-objcopy --strip-all "$1/$program" "$tree/bin/$program"
+    done
+    for program in holdfast holdfastctl holdfastutl; do
         $emulator "$tree/bin/$program" completion man "$share/man/man1"
         link=etcd${program#holdfast}
         ln -s "$program" "$tree/bin/$link"
@@ -44,18 +49,22 @@ stage() {
 
 # write_notices: writes the licences of all packages in the programs, and their list (SBOM).
 write_notices() {
-    local notices=$work/$architecture/notices licences
+    local notices=$work/$architecture/notices folder licences
     licences=$work/licences-$(cat Cargo.lock deny.toml ci/packages/licences.* | sha256sum | cut -c 1-16)
     mkdir -p "$notices"
     # cargo-about reads the packages of all systems, and a build downloads only those of its own.
     cargo fetch --quiet --locked
     sed -n '/^allow = \[/,/^\]/{s/^allow/accepted/;p}' deny.toml | cat - ci/packages/licences.toml > "$work/about.toml"
-    [ -s "$licences" ] || cargo-about generate --offline --locked --fail --config "$work/about.toml" \
-        --manifest-path server/Cargo.toml --output-file "$licences" ci/packages/licences.hbs
-    cp "$licences" "$notices/LICENSES-OF-DEPENDENCIES"
+    for folder in server sim/tools; do
+        [ -s "$licences-${folder%/*}" ] || cargo-about generate --offline --locked --fail --config "$work/about.toml" \
+            --manifest-path "$folder/Cargo.toml" --output-file "$licences-${folder%/*}" ci/packages/licences.hbs
+    done
+    cp "$licences-server" "$notices/LICENSES-OF-DEPENDENCIES"
+    cp "$licences-sim" "$notices/LICENSES-OF-DEPENDENCIES-sim"
     cargo-cyclonedx cyclonedx -q --manifest-path server/Cargo.toml --format json --spec-version 1.5 --no-build-deps \
         --target "$rust" --override-filename sbom.cdx
     sed "s#file://$PWD/#file:///#g" server/sbom.cdx.json > "$notices/sbom.cdx.json"
+    sed "s#file://$PWD/#file:///#g" sim/tools/sbom.cdx.json > "$notices/sbom-sim.cdx.json"
     # The tool writes one file into each package of the workspace.
     find . -path ./target -prune -o -name sbom.cdx.json -exec rm {} +
 }

@@ -30,21 +30,22 @@ impl Rule {
 /// The package that the tests of all others may use.
 const REPORT: &str = "report";
 
-const RULES: [Rule; 11] = [
+const RULES: [Rule; 12] = [
     Rule { folder: "core", may: &[], may_under_madsim: &[] },
+    Rule { folder: "incident", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "scenarios", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "net", may: &["core"], may_under_madsim: &[] },
-    Rule { folder: "server", may: &["ctl", "net", "scenarios", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim", may: &["scenarios", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim/tools", may: &["sim", "scenarios", "core"], may_under_madsim: &[] },
+    Rule { folder: "server", may: &["ctl", "net", "scenarios", "incident", "core"], may_under_madsim: &[] },
+    Rule { folder: "sim", may: &["scenarios", "incident", "core"], may_under_madsim: &[] },
+    Rule { folder: "sim/tools", may: &["sim", "scenarios", "incident", "core"], may_under_madsim: &[] },
     Rule { folder: "sim/madsim", may: &["sim", "scenarios", "core", "net"], may_under_madsim: &["server"] },
     Rule {
         folder: "tests",
-        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "core", REPORT],
+        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT],
         may_under_madsim: &[],
     },
     Rule { folder: "tests/report", may: &[], may_under_madsim: &[] },
-    Rule { folder: "ctl", may: &["net", "core"], may_under_madsim: &[] },
+    Rule { folder: "ctl", may: &["net", "incident", "core"], may_under_madsim: &[] },
     Rule { folder: "ci", may: &[], may_under_madsim: &[] },
 ];
 

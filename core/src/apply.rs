@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 
 use crate::auth::{AuthEvent, Principal};
 use crate::base::{LeaseId, LogIndex, MemberId, Term};
+use crate::boundary::EndedLease;
 use crate::cluster_version::ClusterVersion;
 use crate::codec::DecodeError;
 use crate::command::{Action, AuthChange, Command, CommandHeader, LeaseCheckpoint, RequestId};
@@ -96,6 +97,9 @@ pub struct Applier {
     needed_bytes: u64,
     /// The ranges that the response to the last write lacks. `None`: responses are complete.
     unread: Option<Ranges>,
+    /// Whether `take_ended_lease` returns anything.
+    pub(crate) describes_leases: bool,
+    ended_lease: Option<Box<EndedLease>>,
 }
 
 struct Current {
@@ -114,7 +118,14 @@ enum Run {
 impl Applier {
     /// `version_max`: the newest supported state version.
     pub fn new(version_max: u32) -> Applier {
-        Applier { version_max, current: None, needed_bytes: 0, unread: None }
+        Applier {
+            version_max,
+            current: None,
+            needed_bytes: 0,
+            unread: None,
+            describes_leases: false,
+            ended_lease: None,
+        }
     }
 
     /// Like `new`, but responses lack the keys of ranges and the previous keys of deletions. To read them can take any
@@ -182,6 +193,27 @@ impl Applier {
         Ok(Some(finish(state, Applied { index, term, id, result: Some(result), change })))
     }
 
+    /// Takes the description of the lease that the last entry has ended, if `describes_leases` is set.
+    pub(crate) fn take_ended_lease(&mut self) -> Option<Box<EndedLease>> {
+        self.ended_lease.take()
+    }
+
+    /// Describes a lease while it still has its keys.
+    fn describe_end(&mut self, state: &State, id: LeaseId, index: LogIndex, has_expired: bool) {
+        self.ended_lease = self.describes_leases.then(|| {
+            let key_count = state.leases.keys(id).take(EndedLease::KEY_COUNT_MAX).count() as u64;
+            Box::new(EndedLease {
+                id,
+                ttl_s: state.leases.ttl(id).expect("the caller has found the lease"),
+                has_expired,
+                index,
+                revision: (key_count > 0).then(|| state.kv.current().next()),
+                keys: state.leases.keys(id).take(EndedLease::KEYS_MAX).cloned().collect(),
+                key_count,
+            })
+        });
+    }
+
     /// Applies a small entry, or prepares one that may take several turns.
     fn start(&mut self, state: &mut State, entry: Committed) -> Result<Option<Applied>, Unreadable> {
         let Committed { index, term, payload } = entry;
@@ -220,6 +252,7 @@ impl Applier {
             Action::DeleteRange(delete) => Run::Write(TxnRun::delete_range(delete)),
             Action::Txn(txn) => Run::Write(TxnRun::txn(txn)),
             Action::LeaseRevoke { id: lease } if state.leases.exists(lease) => {
+                self.describe_end(state, lease, index, false);
                 Run::Revoke(lease, RevokeRun::new(lease))
             }
             // If the terms differ, a new leader has already reset the deadlines. No correct member proposes such an
@@ -227,6 +260,7 @@ impl Applier {
             Action::LeaseExpire { id: lease, granted, term: leader_term }
                 if leader_term == term && state.leases.granted(lease) == Some(granted) =>
             {
+                self.describe_end(state, lease, index, true);
                 Run::Revoke(lease, RevokeRun::new(lease))
             }
             Action::LeaseCheckpoint { term: leader_term, items } => {

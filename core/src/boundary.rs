@@ -30,7 +30,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::base::{Instant, KeyValue, LogIndex, Lsn, MemberId, StreamId, WaiterId, WatchId};
+use crate::base::{
+    Instant, Key, KeyValue, LeaseId, LogIndex, Lsn, MemberId, Revision, StreamId, WaiterId, WatchId,
+};
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::node::PastSize;
@@ -134,6 +136,8 @@ pub enum FurtherInput {
     /// it is used, a stream receives the next events only after it has returned all credit. A revision with many events
     /// waits until it fits, or until no other one exceeds the budget.
     EventBudget(u64),
+    /// Before the first turn: asks for [`FurtherOutput::LeaseEnded`].
+    ReportEndedLeases,
 }
 
 /// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before the
@@ -144,6 +148,36 @@ pub enum FurtherOutput {
     /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
     /// [`Input::Abandon`] for it.
     ResponseHeld(WaiterId),
+    /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and neither
+    /// are leases that a snapshot lacks.
+    LeaseEnded(Box<EndedLease>),
+}
+
+/// A lease that has expired, or that a client has revoked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EndedLease {
+    /// The id of the lease.
+    pub id: LeaseId,
+    /// The TTL with which it was granted.
+    pub ttl_s: i64,
+    /// False if a client has revoked it.
+    pub has_expired: bool,
+    /// The log entry that has ended it.
+    pub index: LogIndex,
+    /// The revision at which its keys were deleted; `None` if it had none.
+    pub revision: Option<Revision>,
+    /// Its first keys, at most [`EndedLease::KEYS_MAX`].
+    pub keys: Vec<Key>,
+    /// The number of its keys, counted up to [`EndedLease::KEY_COUNT_MAX`].
+    pub key_count: u64,
+}
+
+impl EndedLease {
+    /// Limit for `keys`.
+    pub const KEYS_MAX: usize = 4;
+    /// Limit for `key_count`, so that counting is quick.
+    pub const KEY_COUNT_MAX: usize = 1000;
 }
 
 /// An operation of a client on its watch stream.

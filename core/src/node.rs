@@ -9,7 +9,7 @@ use crate::base::{Instant, MemberId};
 use crate::boundary::{Effect, Effects, FurtherOutput, Input};
 use crate::peer::PeerMessage;
 use crate::raft::Consensus;
-use crate::request::Secret;
+use crate::request::{Credentials, Secret};
 use crate::sizes::Sizes;
 use crate::state::State;
 use crate::watch::WatchHub;
@@ -393,6 +393,15 @@ impl Node {
     /// The user of a simple token, for audit records.
     pub fn user_of_token(&self, token: &Secret) -> Option<&str> {
         self.requests.authentication.user_of_token(token)
+    }
+
+    /// The name of the user that credentials belong to, for audit records; empty if there is none.
+    pub fn user_of<'a>(&'a self, credentials: &'a Credentials) -> &'a str {
+        match credentials {
+            Credentials::None => "",
+            Credentials::Certificate(user) | Credentials::Signed { user, .. } => user,
+            Credentials::Token(token) => self.user_of_token(token).unwrap_or_default(),
+        }
     }
 
     /// The id of this member.

@@ -170,6 +170,17 @@ impl Client {
         &self.config
     }
 
+    /// Makes one attempt of a call on a connection of the caller's choice, as this client's user.
+    pub async fn unary_on<T: Message + Default>(
+        &self,
+        channel: Channel,
+        path: &'static str,
+        request: &impl Message,
+    ) -> Result<T, CallError> {
+        let request = self.request(Bytes::from(request.encode_to_vec()));
+        decode(send(channel, path, request, self.receive_bytes_max()).await?.into_inner())
+    }
+
     /// Logs in with the password, or uses the given token. If authentication is disabled, there is no token.
     async fn authenticate(&self) -> Result<(), CallError> {
         let token = match &self.caller.identity {

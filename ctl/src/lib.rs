@@ -15,6 +15,7 @@ pub mod log;
 pub mod output;
 mod probe;
 pub mod signals;
+mod survey;
 pub mod terminal;
 
 use std::ffi::OsString;

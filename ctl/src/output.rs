@@ -17,6 +17,7 @@ pub mod table;
 mod tests;
 mod top;
 mod watch;
+mod why;
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -27,7 +28,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 pub use self::auth::{HeaderOnly, PermissionRevoked, RoleGot, UserGot};
 pub use self::cluster::{MemberChange, MemberChanged};
 pub use self::endpoint::{Health, Located};
-pub use self::journal::MemberJournal;
+pub use self::journal::{Journals, MemberJournal};
 pub use self::lease::{Renewed, Revoked};
 pub use self::maintenance::{Downgraded, LeaderMoved};
 pub use self::past::{Changed, Difference, History};

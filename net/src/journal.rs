@@ -1,11 +1,11 @@
-//! Queries to the member's journal, which records when each revision was current, slow requests, and operators'
-//! actions.
+//! Queries to the member's journal, which records when each revision was current, slow requests, operators'
+//! actions, and the member's timeline.
 
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::proto::holdfast::v1::{Event, Gap};
+use crate::proto::holdfast::v1::{Event, Gap, TimelineRequest, TimelineResponse};
 
 /// The revision of the member's state at a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub enum JournalRequest {
     MomentAt { unix_ms: i64, asked_ms: i64, reply: oneshot::Sender<Result<Moment, String>> },
     /// Requests the events since a point in time, and which of them are missing.
     Events { since_unix_ms: i64, reply: oneshot::Sender<(Vec<Event>, Vec<Gap>)> },
+    /// Requests the timeline. The response lacks its header and its clock readings.
+    Timeline { request: TimelineRequest, reply: oneshot::Sender<TimelineResponse> },
 }
 
 /// The member that writes the journal.

@@ -214,6 +214,9 @@ fn check_data(config: &ServerConfig, report: &mut Report) {
     if let Err(why) = wal_dir_check {
         report.refuse(format!("--wal-dir: {why}"));
     }
+    if let Some(Err(why)) = config.storage.recording.as_ref().map(|it| check_directory(&it.directory)) {
+        report.refuse(format!("--recording-dir: {why}"));
+    }
     let is_discovered = config.cluster.discovery != Discovery::Listed;
     if has_started || is_discovered {
         return;

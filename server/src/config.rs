@@ -57,7 +57,7 @@ pub use monitoring::Monitoring;
 pub use raft::RaftSettings;
 pub use security::Security;
 pub use server::{Remarks, ServerConfig};
-pub use storage::StorageSettings;
+pub use storage::{RecordingSettings, StorageSettings};
 pub use store::StoreSettings;
 
 use report::Report;

@@ -1,5 +1,5 @@
-//! The journal of a member, in `DIR/member/journal`: the times of its revisions, slow requests, and actions of
-//! operators.
+//! The journal of a member, in `DIR/member/journal`: the times of its revisions, slow requests, actions of
+//! operators, and its timeline.
 //!
 //! No acknowledged data depends on it, because sled's `flush` is not durable on Linux. If the journal is deleted or
 //! damaged, a new one is created, and only history is lost. The core loop never waits for the journal. Periodic
@@ -11,13 +11,15 @@ mod clocks;
 mod events;
 mod request;
 #[cfg(not(madsim))]
-mod served;
-#[cfg(not(madsim))]
 mod size;
+#[cfg(not(madsim))]
+mod stopped;
 #[cfg(not(madsim))]
 mod store;
 #[cfg(not(madsim))]
 mod thread;
+#[cfg(not(madsim))]
+mod timeline;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +27,7 @@ use std::time::Duration;
 use holdfast_core::base::Instant;
 use holdfast_core::node::{Gauges, PastSize};
 use holdfast_core::status::Status;
+use holdfast_incident::Entry;
 use holdfast_net::clock::WallClock;
 use holdfast_net::journal::Moment;
 use holdfast_net::proto::holdfast::v1::{Event, EventKind};
@@ -32,10 +35,10 @@ use tokio::sync::mpsc;
 
 pub use request::PendingRequest;
 #[cfg(not(madsim))]
-pub use thread::start;
+pub use {stopped::read_timeline, thread::start};
 
 #[cfg(not(madsim))]
-pub(crate) use {served::find_revisions, size::read as read_size};
+pub(crate) use {size::read as read_size, stopped::find_revisions};
 
 use crate::event;
 
@@ -66,6 +69,11 @@ pub enum JournalEntry {
     Gap {
         kind: EventKind,
         until_unix_ms: i64,
+    },
+    /// Entries of the timeline. `stored` is dropped when they are stored.
+    Timeline {
+        entries: Vec<Entry>,
+        stored: Option<std::sync::mpsc::Sender<()>>,
     },
     /// Requests the revisions at these ages. The result is sent to the core loop.
     Recall {
@@ -126,6 +134,11 @@ impl JournalWriter {
         if !ages_ns.is_empty() {
             self.write(|| JournalEntry::Recall { ages_ns, events });
         }
+    }
+
+    /// The queue of the journal, if there is one.
+    pub fn queue(&self) -> Option<mpsc::Sender<JournalEntry>> {
+        self.entries.clone()
     }
 
     /// Starts the recording of revisions.

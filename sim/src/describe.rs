@@ -1,4 +1,4 @@
-//! Requests, responses and watch messages as one line of text.
+//! Requests, responses, watch messages and the expectations of steps as one line of text.
 
 use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchResponse};
@@ -7,6 +7,7 @@ use holdfast_core::request::{
     Response, ResponseOp, TxnRequest,
 };
 use holdfast_core::status::Status;
+use holdfast_scenarios::{Condition, Expect, ExpectedResponse, MemberGroup, MemberRef, RequestOutcome};
 
 use crate::history::StreamMessage;
 use crate::oracle::model::ModelCommand;
@@ -187,6 +188,70 @@ fn response_op(response: &ResponseOp) -> String {
         ResponseOp::Put(_) => "put".to_owned(),
         ResponseOp::DeleteRange(delete) => format!("{} deleted", delete.deleted),
         ResponseOp::Txn(txn) => format!("txn {}", if txn.succeeded { "then" } else { "else" }),
+    }
+}
+
+/// What has happened to a request, as the rest of a sentence about it.
+pub fn outcome(outcome: &RequestOutcome) -> String {
+    match outcome {
+        RequestOutcome::Responded(Err(status)) => format!("fails with \"{}\"", status.text()),
+        RequestOutcome::Responded(result) => {
+            let header = result.iter().find_map(Response::header);
+            let revision = header.map_or(String::new(), |header| format!(" at revision {}", header.revision));
+            format!("returns `{}`{revision}", response(result))
+        }
+        RequestOutcome::Unknown(_) | RequestOutcome::NoConnection => format!("has {outcome}"),
+    }
+}
+
+pub fn expectation(expect: &Expect) -> String {
+    match expect {
+        Expect::Anything => "any result".to_owned(),
+        Expect::Unknown => "that its result stays unknown".to_owned(),
+        Expect::NoConnection => "that the client cannot connect".to_owned(),
+        Expect::Refused(status) => format!("the error \"{}\"", status.text()),
+        Expect::Ok(ExpectedResponse { value, count, revision, succeeded, ttl }) => {
+            let parts = [
+                value.as_ref().map(|value| format!("the value {}", bytes(value))),
+                count.map(|count| format!("the count {count}")),
+                revision.map(|revision| format!("revision {revision}")),
+                succeeded
+                    .map(|succeeded| format!("the branch `{}`", if succeeded { "then" } else { "else" })),
+                ttl.map(|ttl| format!("the TTL {ttl}")),
+            ];
+            let parts: Vec<String> = parts.into_iter().flatten().collect();
+            if parts.is_empty() { "a success".to_owned() } else { parts.join(" and ") }
+        }
+    }
+}
+
+pub fn condition(condition: &Condition) -> String {
+    match condition {
+        Condition::Leader => "a member leads".to_owned(),
+        Condition::NoLeader => "no member leads".to_owned(),
+        Condition::Leads(leader) => format!("{} leads", member(leader)),
+        Condition::LeaderOtherThan(members) => format!("another member than {} leads", group(members)),
+        Condition::CaughtUp(members) => format!("all committed entries are applied by {}", group(members)),
+        Condition::Answered(name) => format!("the request `{name}` has a response"),
+        Condition::SnapshotAt(follower) => format!("{} installs a snapshot", member(follower)),
+        Condition::Messages { name, count } => format!("the filter `{name}` has {count} messages"),
+    }
+}
+
+pub fn member(member: &MemberRef) -> String {
+    match member {
+        MemberRef::Number(m) => format!("m{m}"),
+        MemberRef::Leader => "the leader".to_owned(),
+        MemberRef::OldLeader => "the old leader".to_owned(),
+        MemberRef::Follower => "a follower".to_owned(),
+        MemberRef::Named(name) => format!("`{name}`"),
+    }
+}
+
+fn group(group: &MemberGroup) -> String {
+    match group {
+        MemberGroup::Of(members) => members.iter().map(member).collect::<Vec<_>>().join(" and "),
+        MemberGroup::Rest | MemberGroup::All => "all members".to_owned(),
     }
 }
 

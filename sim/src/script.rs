@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use holdfast_scenarios::{Action, Cluster, Expect, RequestOutcome, ScenarioStep, When};
 
+use crate::describe;
+
 /// A script in progress. `N` is what a name in the script refers to.
 #[derive(Debug)]
 pub struct Script<N> {
@@ -139,8 +141,14 @@ pub trait Stage: Cluster + Sized {
             WaitingFor::Time => self.perform_next_step(),
             WaitingFor::Condition => {
                 let step = &self.script().steps[number as usize];
-                let (line, when, states) = (step.line, &step.when, self.member_states());
-                let what = format!("line {line}: not in time: {when:?}; members {states}");
+                let When::Once { condition, within_ns } = &step.when else { return };
+                let what = format!(
+                    "line {}: the step has waited {} s in vain until {}; {}",
+                    step.line,
+                    *within_ns as f64 / 1e9,
+                    describe::condition(condition),
+                    self.member_states()
+                );
                 self.fail("no_progress", what);
             }
             WaitingFor::Result(_) | WaitingFor::Nothing => {}
@@ -204,9 +212,12 @@ pub trait Stage: Cluster + Sized {
         let ScenarioStep { line, action, .. } = &self.script().steps[step];
         let Action::Call { call, .. } = action else { return };
         if !call.expect.is_met_by(outcome) {
-            let expected = &call.expect;
-            let what =
-                format!("line {line}: {:?} has the result {outcome}, expected {expected:?}", call.request);
+            let what = format!(
+                "line {line}: `{}` {}, but the step expects {}",
+                describe::request(&call.request),
+                describe::outcome(outcome),
+                describe::expectation(&call.expect)
+            );
             self.fail("expect", what);
         }
     }

@@ -29,6 +29,7 @@ mod script;
 mod turn;
 mod wipes;
 
+use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
 
 use crate::check::Violation;
@@ -73,6 +74,8 @@ pub struct RunOutput {
     pub failed: Option<Violation>,
     pub trace: Trace,
     pub record: Option<Box<Record>>,
+    /// The timelines at the end of the fault phase, if members keep them.
+    pub incident: Option<Incident>,
     pub marks: Marks,
     pub counts: Counts,
     /// The original plan.
@@ -106,6 +109,12 @@ impl World {
     /// Turns on the record.
     pub fn with_record(mut self) -> World {
         self.env.record = Some(Box::new(Record::new(self.machines.ids())));
+        self
+    }
+
+    /// Lets members keep timelines.
+    pub fn with_timelines(mut self) -> World {
+        self.env.has_timelines = true;
         self
     }
 
@@ -197,6 +206,7 @@ impl World {
             failed,
             trace,
             record,
+            incident: self.ending.incident,
             marks,
             counts,
             performed,

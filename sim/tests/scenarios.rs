@@ -53,7 +53,10 @@ fn unexpected_response_fails_the_run() {
     let message = failure_of(
         "about = \"x\"\n[[step]]\nwhen = \"leader\"\n[[step]]\nget = { to = 0, key = \"k\" }\nexpect = { count = 1 }\n",
     );
-    assert!(message.starts_with("expect: line 4: Range(") && message.contains("count: 0"), "{message}");
+    assert_eq!(
+        message,
+        "expect: line 4: `get k` returns `0 keys` at revision 1, but the step expects the count 1"
+    );
 }
 
 #[test]
@@ -61,7 +64,9 @@ fn condition_that_is_not_met_in_time_fails_the_run() {
     let message = failure_of(
         "about = \"x\"\n[[step]]\ncut = { between = \"all\", and = \"all\" }\n[[step]]\nwhen = \"leader\"\nwithin = \"9s\"\n",
     );
-    assert!(message.starts_with("no_progress: line 4: not in time: Once { condition: Leader"), "{message}");
+    let sentence =
+        "no_progress: line 4: the step has waited 9 s in vain until a member leads; m0 does not lead";
+    assert!(message.starts_with(sentence), "{message}");
 }
 
 #[test]

@@ -63,6 +63,11 @@ pub fn built(binary: &str) -> PathBuf {
     build("holdfast", "--bin", binary)
 }
 
+/// The path of `holdfast-sim`. Builds it first.
+pub fn built_simulator() -> PathBuf {
+    build("holdfast-sim-tools", "--bin", "holdfast-sim")
+}
+
 /// The path of an example of `holdfast-ctl`. Builds it first.
 pub fn built_example(name: &str) -> PathBuf {
     build("holdfast-ctl", "--example", name)

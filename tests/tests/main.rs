@@ -23,6 +23,7 @@ mod gateway_websocket;
 mod greedy_clients;
 mod grpc_proxy;
 mod holdfastctl;
+mod incidents;
 mod journal;
 mod jwt;
 mod kill9;

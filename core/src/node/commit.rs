@@ -4,7 +4,7 @@
 use super::{Node, Turn};
 use crate::apply::{Applied, Change};
 use crate::base::{Instant, LogIndex};
-use crate::boundary::Note;
+use crate::boundary::{FurtherOutput, Note};
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::txn::Ranges;
 
@@ -57,7 +57,10 @@ impl Node {
             leadership.on_lease_change(&change, id.counter, turn.now);
         }
         match change {
-            Change::None | Change::Granted { .. } | Change::Revoked { .. } | Change::Checkpointed { .. } => {}
+            Change::None | Change::Granted { .. } | Change::Checkpointed { .. } => {}
+            Change::Revoked { .. } => {
+                self.outputs.extend(self.machine.take_ended_lease().map(FurtherOutput::LeaseEnded))
+            }
             Change::TermStarted => self.on_term_started(turn.now),
             Change::Conf(command) => self.on_conf_applied(turn, index, &command),
             Change::Published { member } if member == self.config.id() => {

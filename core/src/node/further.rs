@@ -18,6 +18,7 @@ impl Node {
                 self.requests.reads.jobs.limit_memory(bytes, self.config.request_timeout_ns());
             }
             FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
+            FurtherInput::ReportEndedLeases => self.machine.describe_ended_leases(),
         }
     }
 

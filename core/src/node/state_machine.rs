@@ -7,7 +7,7 @@ use super::replay::Replay;
 use super::{Config, Proposals, Turn};
 use crate::apply::{Applied, Applier, Change, Unreadable};
 use crate::base::{Instant, Revision};
-use crate::boundary::Note;
+use crate::boundary::{EndedLease, Note};
 use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
@@ -57,6 +57,15 @@ impl StateMachine {
             );
         }
         Ok(Some((applied, self.applier.take_ranges())))
+    }
+
+    pub fn describe_ended_leases(&mut self) {
+        self.applier.describes_leases = true;
+    }
+
+    /// Takes the description of the lease that the last entry has ended, unless that entry is of an earlier run.
+    pub fn take_ended_lease(&mut self) -> Option<Box<EndedLease>> {
+        self.applier.take_ended_lease().filter(|_| !self.replay.is_applying())
     }
 
     /// Whether an entry is partly applied.

@@ -4,8 +4,8 @@ use super::globals;
 use super::spec::{Group, Spec};
 use crate::command::{
     alarm, auth, check, cluster, compaction, completion, defrag, del, diff, downgrade, elect, endpoint, get,
-    history, journal, lease, lock, make_mirror, member, move_leader, put, role, snapshot, top, txn, user,
-    version, watch,
+    history, incident, journal, lease, lock, make_mirror, member, move_leader, put, role, snapshot, top, txn,
+    user, version, watch, why,
 };
 
 pub static ROOT: Spec = Spec {
@@ -47,6 +47,8 @@ const COMMANDS: &[&Spec] = &[
     &journal::SPEC,
     &cluster::SPEC,
     &top::SPEC,
+    &why::SPEC,
+    &incident::SPEC,
     &OPTIONS,
     &HELP,
 ];

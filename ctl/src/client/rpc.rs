@@ -6,7 +6,7 @@ use holdfast_net::proto::etcdserverpb::{
     self as pb, kv_client::KvClient, maintenance_client::MaintenanceClient,
 };
 use holdfast_net::proto::holdfast::v1::{
-    EventsRequest, EventsResponse, RevisionAtRequest, RevisionAtResponse,
+    EventsRequest, EventsResponse, RevisionAtRequest, RevisionAtResponse, TimelineRequest, TimelineResponse,
 };
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -83,6 +83,11 @@ impl Client {
     /// Only supported by Holdfast.
     pub async fn events(&self, request: EventsRequest) -> Result<EventsResponse, CallError> {
         self.unary(Repeat::Safe, "/holdfast.v1.Journal/Events", &request).await
+    }
+
+    /// Only supported by Holdfast.
+    pub async fn timeline(&self, request: &TimelineRequest) -> Result<TimelineResponse, CallError> {
+        self.unary(Repeat::Safe, "/holdfast.v1.Journal/Timeline", request).await
     }
 
     /// Opens a stream with a snapshot of the database.

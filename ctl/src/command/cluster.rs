@@ -3,6 +3,7 @@
 
 pub mod overview;
 pub mod problem;
+mod split;
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -35,7 +36,8 @@ pub static SPEC: Spec =
         "Shows the status of all members, and any problems.
 
 The command reads the member list from the endpoints, and queries each member. A member that does not
-respond within --dial-timeout is reported as a problem. The exit code is 1 if there is a problem.",
+respond within --dial-timeout is reported as a problem, and so are endpoints that disagree on their cluster, its members,
+its leader or its data. The exit code is 1 if there is a problem.",
     )
     .group(Group::ClusterMaintenance)
     .flags(&[WATCH.spec]);
@@ -53,6 +55,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     let printer = parsed.printer()?;
     let client = Client::new(config.clone()).await?;
     let mut observer = Observer::new(parsed, config, client);
+    observer.compares_data = true;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {
         return watch(parsed, &mut observer, printer, interval).await;
@@ -100,6 +103,8 @@ pub struct Observer {
     probe_timeout: Duration,
     /// Kept between two checks, so that a user does not log in each time.
     client: Option<Client>,
+    /// Whether the next check compares the hashes of the data, which is too much work for each refresh.
+    compares_data: bool,
 }
 
 impl Observer {
@@ -110,7 +115,7 @@ impl Observer {
             dial_timeout => dial_timeout,
         };
         let given = config.endpoints.clone();
-        Observer { config, given, call_timeout, probe_timeout, client: Some(client) }
+        Observer { config, given, call_timeout, probe_timeout, client: Some(client), compares_data: false }
     }
 
     /// Errors: no endpoint responds, or the user may not see the state.
@@ -124,6 +129,11 @@ impl Observer {
         let endpoints: BTreeSet<String> = self.given.iter().cloned().chain(advertised).collect();
         let probes = endpoints.iter().map(|endpoint| probe(&client, endpoint.clone(), self.probe_timeout));
         let probes: Vec<Probe> = join_all(probes).await;
+        let mut overview = Overview::new(Utc::now().timestamp_millis(), &list, &probes);
+        let compares_data = std::mem::take(&mut self.compares_data);
+        let opinions =
+            split::ask(&client, overview.cluster_id, &probes, self.probe_timeout, compares_data).await;
+        overview.problems.splice(..0, split::problems(&overview, &probes, &opinions));
         let responding = probes.iter().filter(|probe| probe.status.is_ok()).map(|probe| &probe.endpoint);
         let new: Vec<String> =
             responding.filter(|endpoint| !self.config.endpoints.contains(endpoint)).cloned().collect();
@@ -133,7 +143,7 @@ impl Observer {
             // The next client can use any of them, if the given endpoints fail.
             self.config.endpoints.extend(new);
         }
-        Ok(Overview::new(Utc::now().timestamp_millis(), &list, &probes))
+        Ok(overview)
     }
 
     /// The members on which a majority agrees or, without one, those that a single member knows.

@@ -3,6 +3,8 @@
 //!
 //! The values at the compacted revision are read with a range, the later changes with a watch.
 
+mod deletions;
+
 use std::time::Duration;
 
 use holdfast_core::boundary::{Event, EventKind};
@@ -22,6 +24,8 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 
 const PREFIX: Flag<bool> = Flag::bool("prefix", "list the changes to all keys that start with <key>");
 const LIMIT: Flag<i64> = Flag::int("limit", "0", "print only this many of the latest changes (0: no limit)");
+const WHY: Flag<bool> =
+    Flag::bool("why", "explain each of the latest 1000 deletions on standard error (only Holdfast)");
 
 pub static SPEC: Spec = Spec::leaf(
     "history <key> [range_end]",
@@ -33,10 +37,11 @@ pub static SPEC: Spec = Spec::leaf(
     "Lists the changes to a key or a range since the last compaction.
 
 Each put and delete is printed with its revision, oldest first.
-With range_end, the range is from key up to, but not including, range_end.",
+With range_end, the range is from key up to, but not including, range_end.
+If the expiry of a lease has deleted a key, Holdfast tells root so on standard error.",
 )
 .group(Group::KeyValue)
-.flags(&[PREFIX.spec, LIMIT.spec]);
+.flags(&[PREFIX.spec, LIMIT.spec, WHY.spec]);
 
 async fn history(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.words();
@@ -53,6 +58,7 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
     let (client, printer) = parsed.connect_bounded().await?;
     let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
     let mut found = client.bounded(read(&client, range)).await??;
+    let mut deletions = deletions::find(&found.events);
     let limit = usize::try_from(parsed.get(LIMIT)).unwrap_or(0);
     if limit > 0 {
         found.events.drain(..found.events.len().saturating_sub(limit));
@@ -60,11 +66,20 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
     if found.compact_revision > 0 {
         print_error_line(&format!("what came before revision {} is compacted", found.compact_revision));
     }
-    printer.print(&found)
+    printer.print(&found)?;
+    let first = found.events.first().map_or(0, |event| event.kv.mod_revision);
+    deletions.retain(|deletion| deletion.revision >= first && (parsed.get(WHY) || deletion.lease != Some(0)));
+    match deletions::explain(&client, &deletions, parsed.get(WHY)).await {
+        Ok(lines) => lines.iter().for_each(|line| print_error_line(line)),
+        Err(error) if parsed.get(WHY) => return Err(super::journal::explained(error)),
+        // etcd has no timeline, and only root may read that of Holdfast.
+        Err(_) => {}
+    }
+    Ok(())
 }
 
 /// Reads all changes of a range that the cluster still has.
-async fn read(client: &Client, range: pb::RangeRequest) -> Result<History, CallError> {
+pub async fn read(client: &Client, range: pb::RangeRequest) -> Result<History, CallError> {
     let header = client.range(pb::RangeRequest { count_only: true, ..range.clone() }).await?.header;
     let newest = header.map_or(0, |header| header.revision);
     let mut compact_revision = 0;

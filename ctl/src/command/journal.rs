@@ -1,39 +1,67 @@
-//! `journal`: shows what one member records in addition to its data. Only Holdfast supports it.
+//! `journal`: shows what the members record in addition to their data. Only Holdfast supports it.
 
 use chrono::{DateTime, Utc};
+use holdfast_incident::{Missing, why, words};
 use holdfast_net::go::duration;
-use holdfast_net::proto::holdfast::v1::{EventsRequest, RevisionAtRequest, RevisionAtResponse};
+use holdfast_net::proto::holdfast::v1::{
+    EventsRequest, RevisionAtRequest, RevisionAtResponse, TimelineRequest,
+};
 use tonic::Code;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
-use crate::output::{MemberJournal, print_error_line};
+use crate::output::{Journals, MemberJournal, print_error_line};
+use crate::survey::Survey;
 
 const SINCE: Flag<String> = Flag::text("since", "-24h", "start time, in RFC 3339 or relative as in -10m");
+const TIMELINE: Flag<bool> =
+    Flag::bool("timeline", "show elections, faults and expired leases instead of requests");
 
 pub static SPEC: Spec =
-    Spec::leaf("journal", "Shows a member's record of administrative and slow requests", |parsed| {
+    Spec::leaf("journal", "Shows the members' records of administrative and slow requests", |parsed| {
         Box::pin(journal(parsed))
     })
     .extension()
     .long(
-        "Shows a member's record of administrative and slow requests.
+        "Shows the members' records of administrative and slow requests.
 
-Each entry has the time, method, duration, result, user and client address. A member records only the
-requests that it received, so query each member separately. Only Holdfast servers have a journal.",
+Each entry has the time, method, duration, result, user and client address. A member records only the requests that
+it received, so the records of all members that respond are merged. Only Holdfast servers have a journal.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[SINCE.spec]);
+    .flags(&[SINCE.spec, TIMELINE.spec]);
 
 async fn journal(parsed: &ParsedArgs) -> CommandResult {
     let since_unix_ms = parse_time(&parsed.get(SINCE), Utc::now()).map_err(Exit::arguments)?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let response = client.events(EventsRequest { since_unix_ms }).await.map_err(explained)?;
-    let journal = MemberJournal(response);
-    printer.print(&journal)?;
-    journal.warnings().for_each(|warning| print_error_line(&warning));
+    if parsed.get(TIMELINE) {
+        let request = TimelineRequest {
+            expired_since_unix_ms: since_unix_ms,
+            expired_until_unix_ms: i64::MAX,
+            ..Default::default()
+        };
+        let mut incident = Survey::new(parsed, &client).await?.incident(&request).await?;
+        incident.cut(since_unix_ms, i64::MAX);
+        printer.print(&incident)?;
+        why::gaps(&incident, 0, true).iter().for_each(|gap| print_error_line(&format!("Warning: {gap}")));
+        return Ok(());
+    }
+    let request = EventsRequest { since_unix_ms };
+    let asked = client.events(request).await.map_err(explained)?;
+    let asked_member = asked.header.map_or(0, |header| header.member_id);
+    let survey = Survey::new(parsed, &client).await?;
+    let (replies, missing) = survey.ask("/holdfast.v1.Journal/Events", &request).await?;
+    let others = replies.into_iter().filter(|reply| reply.member != asked_member).map(|reply| reply.response);
+    let journals = Journals([asked].into_iter().chain(others).map(MemberJournal).collect());
+    printer.print(&journals)?;
+    journals.0.iter().flat_map(MemberJournal::warnings).for_each(|warning| print_error_line(&warning));
+    for Missing { name, why, .. } in missing.iter().filter(|missing| missing.member != asked_member) {
+        print_error_line(&words::printable(&format!(
+            "Warning: the requests to {name} are missing, because it {why}"
+        )));
+    }
     Ok(())
 }
 
@@ -46,7 +74,7 @@ pub async fn revision_at(client: &Client, text: &str) -> Result<RevisionAtRespon
 }
 
 /// Explains the errors of a server that has no journal, or whose journal does not contain the time.
-fn explained(error: CallError) -> Exit {
+pub fn explained(error: CallError) -> Exit {
     match &error {
         CallError::Status { code: Code::Unimplemented, .. } => Exit::error(
             "this server does not remember when its revisions were: only holdfast does, and not with \
@@ -61,7 +89,7 @@ fn explained(error: CallError) -> Exit {
 }
 
 /// Parses a time: RFC 3339, or a duration before `now`. Returns milliseconds since 1970.
-fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, String> {
+pub fn parse_time(text: &str, now: DateTime<Utc>) -> Result<i64, String> {
     if let Some(ago) = text.strip_prefix('-') {
         let ago = duration::parse(ago).map_err(|error| error.to_string())?;
         return Ok(now.timestamp_millis().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));

@@ -1,4 +1,4 @@
-//! The journal of a member: slow requests and administrative changes, with their senders.
+//! The journals of members: slow requests and administrative changes, with their senders.
 
 use holdfast_net::proto::holdfast::v1::{Event, EventKind, EventsResponse, Gap};
 
@@ -6,6 +6,8 @@ use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
 use crate::command::journal::time_text;
 use crate::go::json::{Object, string};
+
+const COLUMNS: &[&str] = &["member", "time", "request", "took", "result", "sender", "address"];
 
 /// The events that one member has recorded.
 pub struct MemberJournal(pub EventsResponse);
@@ -53,6 +55,34 @@ impl MemberJournal {
         })
     }
 
+    fn object(&self) -> Object {
+        let events = self.0.events.iter().map(|event| {
+            Object::new()
+                .text("time", &time_text(event.unix_ms))
+                .text("request", &event.request)
+                .raw("took_ms", event.took_ms)
+                .text("error", &event.error)
+                .text("user", &event.user)
+                .text("certificate", &event.certificate)
+                .text("address", &event.address)
+        });
+        let response = headed(self.0.header.as_ref())
+            .text("member_name", &self.0.member_name)
+            .list("client_urls", self.0.client_urls.iter().map(|url| string(url)));
+        let gap = |gap: &Gap| {
+            Object::new().text("kind", &kind_name(gap)).text("until", &time_text(gap.until_unix_ms))
+        };
+        response.list("events", events).list("gaps", self.0.gaps.iter().map(gap))
+    }
+
+    fn rows(&self) -> Vec<Vec<String>> {
+        self.0
+            .events
+            .iter()
+            .map(|event| [vec![self.0.member_name.clone()], row(event).to_vec()].concat())
+            .collect()
+    }
+
     /// The member in the form `member m1 (8e9e05c52164694d)`.
     fn member(&self) -> String {
         let EventsResponse { header, member_name, .. } = &self.0;
@@ -91,30 +121,56 @@ impl Printable for MemberJournal {
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
-        let events = self.0.events.iter().map(|event| {
-            Object::new()
-                .text("time", &time_text(event.unix_ms))
-                .text("request", &event.request)
-                .raw("took_ms", event.took_ms)
-                .text("error", &event.error)
-                .text("user", &event.user)
-                .text("certificate", &event.certificate)
-                .text("address", &event.address)
-        });
-        let response = headed(self.0.header.as_ref())
-            .text("member_name", &self.0.member_name)
-            .list("client_urls", self.0.client_urls.iter().map(|url| string(url)));
-        let gap = |gap: &Gap| {
-            Object::new().text("kind", &kind_name(gap)).text("until", &time_text(gap.until_unix_ms))
-        };
-        Ok(response.list("events", events).list("gaps", self.0.gaps.iter().map(gap)).to_string())
+        Ok(self.object().to_string())
     }
 
     fn table(&self) -> Result<Table, Unsupported> {
-        let name = &self.0.member_name;
-        let rows = self.0.events.iter().map(|event| [vec![name.clone()], row(event).to_vec()].concat());
-        let header = &["member", "time", "request", "took", "result", "sender", "address"];
-        Ok(Table { header, rows: rows.collect() })
+        Ok(Table { header: COLUMNS, rows: self.rows() })
+    }
+}
+
+/// The events that all members have recorded. The lines of `simple` and `table` are merged by time. The other formats
+/// describe one member after the other.
+pub struct Journals(pub Vec<MemberJournal>);
+
+impl Journals {
+    /// A journal for each event, oldest first.
+    fn merged(&self) -> Vec<MemberJournal> {
+        let each = self.0.iter().flat_map(|MemberJournal(journal)| {
+            let EventsResponse { header, member_name, .. } = journal;
+            journal.events.iter().map(|event| EventsResponse {
+                header: *header,
+                member_name: member_name.clone(),
+                events: vec![event.clone()],
+                ..EventsResponse::default()
+            })
+        });
+        let mut each: Vec<MemberJournal> = each.map(MemberJournal).collect();
+        each.sort_by_key(|journal| journal.0.events[0].unix_ms);
+        each
+    }
+}
+
+impl Printable for Journals {
+    fn simple(&self, out: &mut Lines) {
+        self.merged().iter().for_each(|journal| journal.simple(out));
+    }
+
+    fn fields(&self, out: &mut Lines) -> Result<(), Unsupported> {
+        self.0.iter().try_for_each(|journal| journal.fields(out))
+    }
+
+    /// One object, as for a single member, that contains the others.
+    fn json(&self, style: Style) -> Result<String, Unsupported> {
+        let [first, others @ ..] = &self.0[..] else { return Ok(Object::new().to_string()) };
+        let others: Result<Vec<String>, Unsupported> =
+            others.iter().map(|journal| journal.json(style)).collect();
+        Ok(first.object().list("other_members", others?).to_string())
+    }
+
+    fn table(&self) -> Result<Table, Unsupported> {
+        let rows = self.merged().iter().flat_map(MemberJournal::rows).collect();
+        Ok(Table { header: COLUMNS, rows })
     }
 }
 

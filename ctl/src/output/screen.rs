@@ -53,22 +53,29 @@ pub fn plain(bytes: &[u8]) -> String {
     quoted[1..quoted.len() - 1].to_owned()
 }
 
-/// Breaks a paragraph of a list into lines. A word that is longer than a line remains whole.
+/// Breaks a paragraph of a list into lines.
 pub fn list_item(text: &str) -> String {
-    let mut out = String::from("-");
-    let mut column = 1;
+    wrap(&format!("- {text}"), "  ") + "\n"
+}
+
+/// Breaks a paragraph into lines.
+pub fn paragraph(text: &str) -> String {
+    wrap(text, "")
+}
+
+/// Each line but the first begins with `indent`. A word that is longer than a line remains whole.
+fn wrap(text: &str, indent: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
-        let length = word.chars().count();
-        if column > 2 && column + 1 + length > WIDTH {
-            out.push_str("\n ");
-            column = 1;
+        match lines.last_mut() {
+            Some(line) if line == "-" || line.chars().count() + 1 + word.chars().count() <= WIDTH => {
+                *line += &format!(" {word}")
+            }
+            Some(_) => lines.push(format!("{indent}{word}")),
+            None => lines.push(word.to_owned()),
         }
-        out.push(' ');
-        out.push_str(word);
-        column += 1 + length;
     }
-    out.push('\n');
-    out
+    lines.join("\n")
 }
 
 #[cfg(test)]

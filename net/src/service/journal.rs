@@ -7,6 +7,9 @@ use crate::core_handle::CoreHandle;
 use crate::journal::{JournalOwner, JournalRequest};
 use crate::proto::holdfast::v1 as pb;
 
+/// Limit for the leases, and for the revisions, that a request for the timeline names.
+const SELECTED_MAX: usize = 1000;
+
 /// Implements the gRPC service `holdfast.v1.Journal`.
 #[derive(Clone, Debug)]
 pub struct JournalService {
@@ -58,5 +61,28 @@ impl pb::journal_server::Journal for JournalService {
             .ok_or_else(no_journal)?;
         let JournalOwner { name: member_name, client_urls } = self.journal.owner().clone();
         Ok(Response::new(pb::EventsResponse { header, events, member_name, client_urls, gaps }))
+    }
+
+    async fn timeline(
+        &self,
+        request: Request<pb::TimelineRequest>,
+    ) -> Result<Response<pb::TimelineResponse>, Status> {
+        let wall = self.core_handle.identity().wall;
+        let received_unix_ms = wall.unix_ms();
+        let (metadata, extensions, request) = request.into_parts();
+        let header = Some(check_root(&self.core_handle, &metadata, &extensions).await?);
+        if request.leases.len().max(request.revisions.len()) > SELECTED_MAX {
+            return Err(Status::invalid_argument(format!(
+                "holdfast: more than {SELECTED_MAX} leases or revisions"
+            )));
+        }
+        let response = self.journal.request(|reply| JournalRequest::Timeline { request, reply }).await;
+        let response = response.ok_or_else(no_journal)?;
+        Ok(Response::new(pb::TimelineResponse {
+            header,
+            received_unix_ms,
+            sent_unix_ms: wall.unix_ms(),
+            ..response
+        }))
     }
 }

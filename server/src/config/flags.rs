@@ -333,8 +333,13 @@ pub const FLAGS: &[Flag] = flags! {
         "downgrade-check-time" Duration, "5s", Supported;
             "Time between two checks whether a downgrade has finished. 0 disables them."
         "local-journal" Bool, "true", Supported;
-            "Keep a journal of the times of revisions, slow requests and administrative actions, which `holdfastctl` \
-             can query. etcd does not have this flag."
+            "Keep a journal of the times of revisions, slow requests, administrative actions, elections and expired \
+             leases, which `holdfastctl` can query. etcd does not have this flag."
+        "recording-dir" Text, "", Supported;
+            "Directory in which to record the member's data and all its inputs, including passwords, so that \
+             holdfast-sim can repeat the run exactly. The last three runs are kept. etcd does not have this flag."
+        "recording-bytes" UnsignedBytes, "1073741824", Supported;
+            "Size at which the recording of a run ends, in bytes or with a unit. etcd does not have this flag."
     }
     Unsafe: {
         "force-new-cluster" Bool, "false", Supported;

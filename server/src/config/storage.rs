@@ -19,15 +19,30 @@ pub struct StorageSettings {
     pub local_journal: bool,
     /// `--bootstrap-defrag-threshold-megabytes`, in bytes. It has no effect, and is only logged unless it is 0.
     pub bootstrap_defrag_bytes: u64,
+    /// `None`: no run is recorded.
+    pub recording: Option<RecordingSettings>,
+}
+
+/// `--recording-dir` and `--recording-bytes`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordingSettings {
+    pub directory: PathBuf,
+    pub bytes_max: u64,
 }
 
 impl StorageSettings {
     pub(super) fn read(settings: &Settings, report: &mut Report) -> StorageSettings {
         let wal_dir = settings.text("wal-dir");
+        let recording_dir = settings.text("recording-dir");
         StorageSettings {
             data_dir: check_data_dir(settings, &settings.text("name"), &mut report.warnings),
             wal_dir: (!wal_dir.is_empty()).then(|| PathBuf::from(wal_dir)),
             unsafe_no_fsync: settings.bool("unsafe-no-fsync"),
+            recording: (!recording_dir.is_empty()).then(|| RecordingSettings {
+                directory: recording_dir.into(),
+                bytes_max: settings.uint("recording-bytes"),
+            }),
             local_journal: settings.bool("local-journal"),
             bootstrap_defrag_bytes: settings
                 .uint("bootstrap-defrag-threshold-megabytes")

@@ -47,9 +47,14 @@ impl PendingRequest {
     /// request may invalidate the token.
     pub fn identify(&mut self, node: &Node) {
         if self.user.is_empty() {
-            self.user = shortened(users::name(node, &self.credentials));
+            self.user = shortened(node.user_of(&self.credentials));
         }
         self.is_root |= users::check_root(node, &self.credentials).is_ok();
+    }
+
+    /// The IP address of the sender, if it has one.
+    pub fn address(&self) -> Option<std::net::IpAddr> {
+        if let Origin::Tcp(address) = self.origin { Some(address.ip().to_canonical()) } else { None }
     }
 
     pub fn is_operator_action(&self) -> bool {

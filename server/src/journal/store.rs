@@ -1,5 +1,5 @@
-//! The database of the journal. It contains past revisions with their times ("moments"), and events. The number of both
-//! is limited.
+//! The database of the journal. It contains past revisions with their times ("moments"), events, and the timeline.
+//! The size of each is limited.
 //!
 //! Shape: the key of a moment is its time (ms, big endian). Its value is the revision, whether a run begins with the
 //! moment, and the fields of `Measured`, which earlier releases ignore. Time and revision increase together
@@ -14,6 +14,7 @@ use holdfast_net::journal::Moment;
 use sled::{IVec, Tree};
 
 use super::events::Events;
+use super::timeline::Timeline;
 
 const MINUTE_MS: i64 = 60_000;
 const MS_NS: u64 = 1_000_000;
@@ -39,6 +40,7 @@ const FLUSH_MS: u64 = 1000;
 pub struct Store {
     past: Past<MomentTree>,
     pub events: Events,
+    pub timeline: Timeline,
     /// For each age in `RETENTION`, the time up to which moments have been removed.
     removed_until: [i64; RETENTION.len()],
     cleaned_at_ms: i64,
@@ -53,7 +55,13 @@ impl Store {
         let db = config.open()?;
         let events = Events::open(&db)?;
         let past = Past::open(MomentTree(db.open_tree("moments")?), now)?;
-        Ok(Store { past, events, removed_until: [i64::MIN; 2], cleaned_at_ms: 0 })
+        Ok(Store {
+            past,
+            events,
+            timeline: Timeline::open(&db)?,
+            removed_until: [i64::MIN; 2],
+            cleaned_at_ms: 0,
+        })
     }
 
     pub fn record_revision(&mut self, now: Clocks, revision: i64, begins: bool) -> sled::Result<()> {
@@ -115,6 +123,22 @@ impl Store {
             Ok(Noted { unix_ms, revision, .. }) => Ok(Moment { unix_ms, revision }),
             Err(why) => Err(UnknownMoment::NotRecorded { unix_ms, why }),
         })
+    }
+
+    /// The time of the first moment with this revision or a later one; `None` if the member may have reached the revision
+    /// long before, because it was not running or had no journal.
+    pub fn time_of(&self, revision: i64) -> sled::Result<Option<i64>> {
+        // Time and revision increase together, so the time is found by bisection.
+        let mut low_ms = -1;
+        let mut high_ms = i64::MAX >> 16;
+        while high_ms - low_ms > 1 {
+            let middle_ms = low_ms + (high_ms - low_ms) / 2;
+            let is_reached =
+                self.past.moments.before(middle_ms + 1)?.is_some_and(|it| it.revision >= revision);
+            *(if is_reached { &mut high_ms } else { &mut low_ms }) = middle_ms;
+        }
+        let is_first = self.past.moments.before(high_ms)?.is_none();
+        Ok(self.past.moments.after(low_ms)?.filter(|it| !it.begins && !is_first).map(|it| it.unix_ms))
     }
 
     /// Returns the revisions at these ages, which must be ascending. The result begins with the oldest revision.
@@ -264,6 +288,8 @@ mod tests {
             (at(&store, START), at(&store, START + 99), at(&store, START + 5000)),
             (Ok(5), Ok(5), Ok(9))
         );
+        let time_of = |revision| store.time_of(revision).expect("the database is not damaged");
+        assert_eq!([5, 6, 9, 10].map(time_of), [None, Some(START + 100), Some(START + 100), None]);
         let early = at(&store, START - 1).expect_err("the time is before the first moment");
         assert!(early.ends_with("it begins at 2027-01-15T08:00:00.000Z"), "{early}");
         let future = store

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use holdfast_core::past::Clocks;
 use holdfast_net::journal::{Journal, JournalOwner, JournalRequest, Moment};
+use holdfast_net::proto::holdfast::v1::TimelineResponse;
 use tokio::sync::mpsc;
 use tracing::warn;
 
@@ -115,6 +116,16 @@ fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
             let moments = store.recall(&ages_ns, now)?;
             // If the core loop has ended, the result is not needed.
             events.send(event::Event::Recalled(moments)).ok();
+        }
+        Work::Entry(JournalEntry::Timeline { entries, stored }) => {
+            store.timeline.add(&entries)?;
+            drop(stored);
+        }
+        Work::Request(JournalRequest::Timeline { request, reply }) => {
+            let times = request.revisions.iter().map(|revision| Ok(store.time_of(*revision)?.unwrap_or(0)));
+            let revision_unix_ms = times.collect::<sled::Result<_>>()?;
+            let entries = store.timeline.read(&request)?;
+            reply.send(TimelineResponse { entries, revision_unix_ms, ..TimelineResponse::default() }).ok();
         }
         Work::Request(JournalRequest::MomentAt { unix_ms, asked_ms, reply }) => {
             // The caller may have cancelled the request. The same applies to `Events`.

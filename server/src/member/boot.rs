@@ -9,18 +9,18 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use holdfast_core::base::Instant;
-use holdfast_core::boundary::{FurtherInput, Limits};
+use holdfast_core::boundary::Limits;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::lease::ttl_min_s;
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, BootError, Config, Node, PastSize, Start};
+use holdfast_core::node::{BootError, Config, Node, PastSize, Start};
 use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
 use holdfast_core::request::Member;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Identity, Layout, watermark};
+use holdfast_incident::recording::Opening;
 use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
 use tracing::{info, warn};
@@ -55,6 +55,8 @@ pub enum StartError {
     Srv(#[from] srv::SrvError),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    #[error(transparent)]
+    Recording(#[from] super::recording::RecordingError),
     #[error(transparent)]
     Boot(#[from] BootError),
 }
@@ -96,7 +98,9 @@ impl StartError {
 
 /// A member that is ready for its first turn.
 pub struct Opened {
+    /// It has not received any input yet.
     pub node: Node,
+    pub opening: Opening,
     pub identity: Identity,
     pub layout: Layout,
     pub checkpoints: Checkpoints,
@@ -187,14 +191,9 @@ fn open_node<D, C>(
     FirstStart { identity, start, known }: FirstStart,
 ) -> Result<Opened, StartError> {
     let layout = recover::layout(identity, host.layout, found.as_ref());
-    let boot = match found {
-        Some(found) if config.cluster.force_new_cluster => Boot::ForceNewCluster(Box::new(found)),
-        Some(found) => Boot::Existing(Box::new(found), start),
-        None => Boot::Fresh(start),
-    };
-    let mut node = Node::open(node_config(config, limits.clone(), identity), boot, host.seed, Instant(0))?;
-    node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
-    node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));
+    let settings = node_config(config, limits.clone(), identity);
+    let opening = Opening::new(settings, limits.clone(), start, config.cluster.force_new_cluster, host.seed);
+    let node = opening.open(found)?;
     if config.storage.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).
@@ -205,7 +204,7 @@ fn open_node<D, C>(
             "Skipping defragmentation"
         );
     }
-    Ok(Opened { node, identity, layout, checkpoints, known })
+    Ok(Opened { node, opening, identity, layout, checkpoints, known })
 }
 
 /// The first start of a member.

@@ -15,7 +15,6 @@ use holdfast_net::core_handle::Origin;
 use holdfast_net::proto::holdfast::v1::{Client, ClientsResponse, WatchedRange};
 
 use crate::member::streams::Streams;
-use crate::users;
 
 /// Duration of a window. A report covers the current window and the one before.
 const WINDOW_NS: u64 = 3_600_000_000_000;
@@ -153,7 +152,7 @@ impl Clients {
         }
         let client = |(address, activity): (Address, Activity)| Client {
             address: address.text(),
-            user: users::name(node, &activity.credentials).to_owned(),
+            user: node.user_of(&activity.credentials).to_owned(),
             writes: activity.writes,
             written_bytes: activity.written_bytes,
             reads: activity.reads,

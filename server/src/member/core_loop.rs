@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_core::base::{Instant, LogIndex, WaiterId};
 use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
-use holdfast_core::node::{AutoCompaction, Node, PastSize};
+use holdfast_core::node::{AutoCompaction, PastSize};
 use holdfast_core::status::Status;
 use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, Reply, ReplyBatch};
 use holdfast_net::peer::{PeerEvent, REMOVED};
@@ -22,6 +22,7 @@ use crate::journal::{JournalWriter, PendingRequest};
 use crate::logs::event_log;
 use crate::member::clients::Clients;
 use crate::member::clock::MemberClock;
+use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
 use crate::member::streams::Streams;
 use crate::metrics::requests;
@@ -89,7 +90,7 @@ struct Waiter {
 
 /// The node, its queues, and the callers that are waiting.
 pub struct CoreLoop<C> {
-    node: Node,
+    node: ObservedNode,
     parts: CoreLoopParts<C>,
     waiters: HashMap<WaiterId, Waiter>,
     responses: ReplyBatch,
@@ -122,7 +123,7 @@ pub struct CoreLoop<C> {
 }
 
 impl<C: MemberClock> CoreLoop<C> {
-    pub fn new(node: Node, parts: CoreLoopParts<C>) -> CoreLoop<C> {
+    pub(super) fn new(node: ObservedNode, parts: CoreLoopParts<C>) -> CoreLoop<C> {
         let next_tick = Instant(parts.clock.ticking_now().0 + parts.tick_ns);
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
@@ -155,6 +156,14 @@ impl<C: MemberClock> CoreLoop<C> {
     /// Runs until `Event::Stop`. Callers that are still waiting then receive `Status::Stopped`.
     /// Errors: the node halted or the disk failed. Nothing was acknowledged after that.
     pub async fn run(mut self) -> Result<(), ExitReason> {
+        let ended = self.take_turns().await;
+        if let (Err(reason), Some(timeline)) = (&ended, &mut self.node.timeline) {
+            timeline.fail(reason.to_string());
+        }
+        ended
+    }
+
+    async fn take_turns(&mut self) -> Result<(), ExitReason> {
         loop {
             self.wait().await;
             if self.collect()? {
@@ -269,7 +278,10 @@ impl<C: MemberClock> CoreLoop<C> {
                     self.parts.unreachable_reporter.report(from, &failure);
                     self.parts.peers.on_unreachable_from(from);
                 }
-                PeerEvent::Note(note) => event_log::write_peer(&note, self.parts.core_handle.identity()),
+                PeerEvent::Note(note) => {
+                    event_log::write_peer(&note, self.parts.core_handle.identity());
+                    self.node.timeline.iter_mut().for_each(|timeline| timeline.on_peer_note(&note));
+                }
                 PeerEvent::Removed => {
                     self.removal_reported_at.get_or_insert(self.parts.clock.ticking_now());
                 }
@@ -338,7 +350,8 @@ impl<C: MemberClock> CoreLoop<C> {
         let started_at = Clock::now();
         self.turn_at = self.parts.clock.now();
         self.was_replaying = self.node.is_replaying();
-        self.node.step(self.turn_at, &mut self.inputs, &mut self.effects);
+        let address_of = |waiter| self.waiters.get(&waiter).and_then(|waiter| waiter.pending.address());
+        self.node.step(self.turn_at, &mut self.inputs, &mut self.effects, address_of);
         self.damaged_checkpoints
             .drain(..)
             .for_each(|index| self.node.pass(FurtherInput::DamagedCheckpoint(index)));
@@ -357,9 +370,9 @@ impl<C: MemberClock> CoreLoop<C> {
         self.publish(took);
         let mut effects = std::mem::take(&mut self.effects.list);
         let mut held = BTreeSet::new();
-        while let Some(output) = self.node.next_output() {
+        for output in self.node.outputs() {
             if let FurtherOutput::ResponseHeld(waiter) = output {
-                held.insert(waiter);
+                held.insert(*waiter);
             }
         }
         let result = effects.drain(..).try_for_each(|effect| self.perform(effect, &held));

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use holdfast_core::boundary::{FurtherInput, Limits};
 use holdfast_core::disk::DiskOp;
-use holdfast_core::node::AutoCompaction;
+use holdfast_core::node::{AutoCompaction, Node};
 use holdfast_core::request;
 use holdfast_core::wal::Identity;
 use holdfast_core::wal::LayoutConfig;
+use holdfast_incident::event::Run;
+use holdfast_incident::recording::Opening;
 use holdfast_net::clock::WallClock;
 use holdfast_net::core_handle::{self, CoreHandle};
 use holdfast_net::peer::{Dial, PeerEvent, PeerIdentity, PeerService, Roster, Shared};
@@ -29,7 +31,10 @@ use crate::journal::JournalWriter;
 use crate::member::boot::{Opened, StartError, Stored, open, read};
 use crate::member::clock::{HostClock, MemberClock};
 use crate::member::core_loop::{CoreLoop, CoreLoopParts, ExitReason};
+use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
+use crate::member::recording::RecordingWriter;
+use crate::member::timeline::TimelineWriter;
 use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
 use crate::peers::unreachable_reporter::UnreachableReporter;
@@ -134,12 +139,10 @@ async fn assemble<D: Disk, C: MemberClock>(
     host: Host<D, C>,
     stored: Stored,
 ) -> Result<Assembled<D, C>, StartError> {
-    let Opened { mut node, identity, layout, checkpoints, known } =
+    let Opened { node, opening, identity, layout, checkpoints, known } =
         open(config, &host, limits, stored, &host.peer_listener.transport()).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
-    if let Some(size) = journal.past_size() {
-        node.pass(FurtherInput::PastSize(size));
-    }
+    let node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     core_handle.request_memory().limit(config.memory.request_bytes());
     let metrics = new_metrics(config, identity);
@@ -195,6 +198,28 @@ async fn assemble<D: Disk, C: MemberClock>(
     let core = CoreLoop::new(node, parts);
     let writers = Writers { log, spares, watermark, checkpoints };
     Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, links })
+}
+
+/// Starts the timeline and the recording of a node, and passes it what it needs before its first turn.
+fn observe(
+    config: &ServerConfig,
+    node: Node,
+    opening: &Opening,
+    disk: &impl Disk,
+    journal: &JournalWriter,
+    wall: WallClock,
+) -> Result<ObservedNode, StartError> {
+    let recording =
+        config.storage.recording.as_ref().map(|settings| RecordingWriter::start(settings, opening, disk));
+    let recording = recording.transpose()?;
+    let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::of(&opening.config), wall, queue));
+    let mut node = ObservedNode::new(node, timeline, recording);
+    node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
+    node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));
+    if let Some(size) = journal.past_size() {
+        node.pass(FurtherInput::PastSize(size));
+    }
+    Ok(node)
 }
 
 fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> core_handle::ServerInfo {

@@ -144,6 +144,8 @@ impl ClusterSettings {
 /// How long a run lasts.
 #[derive(Clone, Debug)]
 pub struct DurationPlan {
+    /// The time of the run that is the time 0 of an incident.
+    pub lead_in_ns: u64,
     /// Longest fault phase. It ends earlier when the clients have sent all requests.
     pub fault_phase_ns: u64,
     /// Shortest recovery phase.
@@ -267,6 +269,7 @@ impl Plan {
             auth: draw_auth(&mut Rng::named(seed, "auth"), profile),
             digest_turns: rng.log_between(200, 5000),
             duration: DurationPlan {
+                lead_in_ns: 0,
                 fault_phase_ns: 120 * SECOND,
                 recovery_ns_min: 0,
                 ttl_ns_max: 8 * SECOND,

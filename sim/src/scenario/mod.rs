@@ -6,6 +6,7 @@
 
 mod exact;
 mod faults;
+pub mod incident;
 #[cfg(not(madsim))]
 pub mod runner;
 mod settings;
@@ -24,6 +25,7 @@ use holdfast_scenarios::{Joining, Known};
 use crate::check;
 use crate::marks::Mark;
 use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
+use incident::{IncidentTable, Variation};
 use settings::{Nodes, NodesFormat};
 
 /// Longer files are refused. They are a mistake, such as the path of a device.
@@ -46,6 +48,9 @@ pub struct Scenario {
     pub failed_check: Option<&'static str>,
     /// Planted bugs that it detects.
     pub detects: Vec<DetectedFault>,
+    /// Set if it replays an incident.
+    pub incident: Option<IncidentTable>,
+    variation: Variation,
 }
 
 /// A planted bug that a scenario declares to detect.
@@ -86,6 +91,7 @@ struct Metadata {
     failed_check: Option<&'static str>,
     /// Names of planted bugs, each with its byte offset in the file.
     detects: Vec<(String, usize)>,
+    incident: Option<IncidentTable>,
 }
 
 /// The name of a mark: the one in the sources, or the same name in snake case.
@@ -132,11 +138,32 @@ impl Scenario {
 
     /// Parses the text of a scenario file; `path` is used in messages.
     pub fn parse(path: &Path, text: String) -> Result<Scenario, ScenarioError> {
-        match fill(&text, 0, false) {
-            Ok((_, Metadata { about, seed, commit, hits, failed_check, detects })) => {
+        Scenario::parse_with(path, text, Variation::default())
+    }
+
+    /// The same incident with other settings. Errors: they do not fit its steps.
+    pub fn with(self, variation: Variation) -> Result<Scenario, ScenarioError> {
+        Scenario::parse_with(&self.path, self.text, variation)
+    }
+
+    fn parse_with(path: &Path, text: String, variation: Variation) -> Result<Scenario, ScenarioError> {
+        match fill(&text, 0, false, variation) {
+            Ok((_, Metadata { about, seed, commit, hits, failed_check, detects, incident })) => {
                 let with_line = |(mutant, at)| DetectedFault { mutant, line: line_of(&text, at) };
                 let detects = detects.into_iter().map(with_line).collect();
-                Ok(Scenario { path: path.to_owned(), text, about, seed, commit, hits, failed_check, detects })
+                let path = path.to_owned();
+                Ok(Scenario {
+                    path,
+                    text,
+                    about,
+                    seed,
+                    commit,
+                    hits,
+                    failed_check,
+                    detects,
+                    incident,
+                    variation,
+                })
             }
             Err(error) => Err(ScenarioError {
                 path: path.to_owned(),
@@ -164,7 +191,7 @@ impl Scenario {
     }
 
     fn fill(&self, seed: u64, is_fixed: bool) -> Plan {
-        let filled = fill(&self.text, seed, is_fixed);
+        let filled = fill(&self.text, seed, is_fixed, self.variation);
         let (plan, _) = filled.expect("a file that was valid for one seed is valid for all");
         Plan { scenario: Some(self.path.display().to_string()), ..plan }
     }
@@ -181,7 +208,7 @@ fn line_of(text: &str, at: usize) -> u32 {
 }
 
 /// Parses a file, and draws from `seed` what it leaves open.
-fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
+fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Plan, Metadata)> {
     let mut file = Table::parse(text, seed)?;
     let steps = file.take("step").map_or(Ok(Vec::new()), Item::tables)?;
     let nothing_known = Known::default();
@@ -193,11 +220,15 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
     f.set("profile", OneOf(Profile::NAMES), &mut profile)?;
     let mut nodes = Nodes { count: 3, count_min: 3, is_fixed: true };
     f.set("nodes", NodesFormat, &mut nodes)?;
+    if let Some(count) = variation.members {
+        nodes = Nodes { count, count_min: count, is_fixed: true };
+    }
+    let is_scripted = !steps.is_empty() || f.has("incident");
     let mut plan = Plan::draw_for_scenario(seed, profile, nodes.count);
     if !profile.changes_members() {
         plan.membership = MembershipPlan::none();
     }
-    if is_fixed {
+    if is_fixed || f.has("incident") {
         plan.use_fixed_values();
     }
     if f.has("recording") {
@@ -206,11 +237,12 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
         (plan.greed, plan.timing.work_unit_ns) = (None, 0);
     }
     settings::settings(&mut plan, f)?;
-    if !steps.is_empty() {
+    metadata.incident = IncidentTable::read(f, &mut plan, variation)?;
+    if is_scripted {
         // A script determines the faults, so a response that it expects must not be lost at random.
         plan.clients.reply_lost = 0.0;
     }
-    settings::workloads(&mut plan, f, !steps.is_empty())?;
+    settings::workloads(&mut plan, f, is_scripted)?;
     f.each("fault", |f| faults::fault(&mut plan, f))?;
     let is_recorded = f.has("exact");
     exact::exact(&mut plan, f)?;
@@ -231,6 +263,9 @@ fn fill(text: &str, seed: u64, is_fixed: bool) -> Read<(Plan, Metadata)> {
         let membership = &mut plan.membership;
         membership.joining.insert(membership.known_members.len(), plan.members[0].clone());
         membership.known_members.push(MemberMachine { id, takes_address_of: None });
+    }
+    if let Some(incident) = &metadata.incident {
+        incident.complete(&mut plan)?;
     }
     if !is_recorded {
         plan.allow_for_script();

@@ -193,7 +193,7 @@ impl World {
         let seed = derive(derive(self.env.plan.seed, m as u64), self.machines[m].run_count);
         self.machines[m].run_count += 1;
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
-        let mut node = match Node::open(config, boot, seed, Instant(clock_offset_ns)) {
+        let mut node = match Node::open(config.clone(), boot, seed, Instant(clock_offset_ns)) {
             Ok(node) => node,
             Err(BootError::Removed { .. }) if self.checks.configs.is_removed(self.machines[m].id) => {
                 self.env.marks.hit(Mark::RemovedMemberRefused);
@@ -215,6 +215,9 @@ impl World {
         );
         let storage = Storage::new(layout, recovered.checkpoints);
         self.machines[m].process = Some(Process::new(node, release, run, clock, storage));
+        if self.env.has_timelines {
+            self.machines[m].begin_timeline(&self.env, &config);
+        }
         self.checks.observe_release(&mut self.env, m);
         self.checks.observe_first_state(&mut self.env, &self.machines, m, checkpoint_index, applied);
         self.follow_member_changes();

@@ -35,6 +35,8 @@ pub struct Environment {
     pub trace: Trace,
     /// `None`, unless the run is to be displayed.
     pub record: Option<Box<Record>>,
+    /// Whether members keep timelines.
+    pub has_timelines: bool,
     /// Everything that was done to the world.
     pub performed: PerformedActions,
     pub marks: Marks,
@@ -65,6 +67,7 @@ impl Environment {
             history: History::new(bounds_of(&plan)),
             trace: Trace::new(keeps_lines),
             record: None,
+            has_timelines: false,
             performed: PerformedActions::default(),
             marks: Marks::default(),
             counts: Counts::default(),

@@ -11,6 +11,7 @@ pub mod process;
 mod responses;
 pub mod scrubs;
 pub mod storage;
+mod timeline;
 
 use std::ops::{Deref, DerefMut};
 

@@ -3,6 +3,7 @@
 //! This phase is long enough for every lease to expire. Then all members lose power once more and restart. Each must
 //! answer a lease grant, a write, a linearizable read and a watch, and return all data.
 
+use holdfast_incident::Incident;
 use holdfast_scenarios::Action;
 
 use super::World;
@@ -37,12 +38,14 @@ const SUSPENSIONS_MAX: u64 = 20;
 pub struct Ending {
     /// Whether the fault phase would have ended without the script.
     pub faults_are_over: bool,
+    /// The timelines at the end of the fault phase, if members keep them.
+    pub incident: Option<Incident>,
     postponements_left: u32,
 }
 
 impl Default for Ending {
     fn default() -> Ending {
-        Ending { faults_are_over: false, postponements_left: POSTPONEMENTS_MAX }
+        Ending { faults_are_over: false, incident: None, postponements_left: POSTPONEMENTS_MAX }
     }
 }
 
@@ -99,6 +102,7 @@ impl World {
             return;
         }
         self.env.record_action(None, Action::Wait);
+        self.ending.incident = self.env.has_timelines.then(|| self.machines.incident(&self.env));
         self.env.phase = Phase::Recovery;
         for machine in self.machines.iter_mut() {
             let DiskFaults { ignores_flush, ignores_directory_flush, .. } = machine.disk.faults;

@@ -118,7 +118,15 @@ impl Stage for World {
     }
 
     fn member_states(&self) -> String {
-        format!("{:?}", self.checks.statuses)
+        let states =
+            self.machines.iter().zip(&self.checks.statuses).enumerate().map(|(m, (machine, status))| {
+                let role = if status.leads { "leads" } else { "does not lead" };
+                match machine.process {
+                    Some(_) => format!("m{m} {role} and has applied entry {}", status.applied),
+                    None => format!("m{m} is down"),
+                }
+            });
+        states.collect::<Vec<_>>().join(", ")
     }
 
     fn fail(&mut self, check: &'static str, what: String) {

@@ -6,5 +6,7 @@ pub mod demo;
 pub mod every_effect;
 pub mod examples;
 pub mod explain;
+pub mod incident;
 pub mod mutants;
 pub mod shrink;
+pub mod story;

@@ -1,14 +1,12 @@
 //! The page of `explain` loads nothing, matches the run, and works in a real browser if one is installed.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
 use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
 use holdfast_sim::run::{Failure, arguments, run_plan, run_world};
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::explain::{Page, Subject, Window};
 use serde_json::Value;
+
+use crate::browser::{chromium, loaded};
 
 /// A plan whose planted fault is detected after some partitions and elections.
 fn broken_plan() -> Plan {
@@ -117,35 +115,10 @@ fn run_without_failure_has_a_page() {
     assert!(events > 1000, "{events} of {of}");
     assert!(run_of(&html)["failure"].is_null());
     assert!(html.contains("all checks passed"));
+    assert!(
+        html.contains("m0 leads in term 2") && html.contains("requests during the faults have succeeded")
+    );
     assert!(html.len() < 4 << 20, "{} bytes", html.len());
-}
-
-/// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
-fn chromium() -> Result<PathBuf, &'static str> {
-    let names = ["chromium", "chromium-browser", "google-chrome"];
-    std::env::var_os("HOLDFAST_CHROMIUM")
-        .map(PathBuf::from)
-        .or_else(|| names.into_iter().find_map(|name| holdfast_report::on_path(name).ok()))
-        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path")
-}
-
-/// The document of a page after a browser has loaded it.
-fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
-    let file = folder.join("page.html");
-    std::fs::write(&file, html).expect("the folder was created by the test");
-    // The file belongs to the user that runs the test. Chromium refuses to start its sandbox as root.
-    let is_root = file.metadata().expect("it was just written").uid() == 0;
-    let output = Command::new(chromium)
-        .args(is_root.then_some("--no-sandbox"))
-        .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
-        .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
-        .arg(format!("--user-data-dir={}", folder.join("profile").display()))
-        .args(["--virtual-time-budget=2000", "--dump-dom"])
-        .arg(format!("file://{}", file.display()))
-        .output()
-        .expect("the browser starts");
-    assert!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod blackbox;
 mod blackbox_brute;
+mod browser;
 mod canary;
 mod canary_table;
 mod checkers;
@@ -14,6 +15,7 @@ mod explain;
 mod far_apart;
 mod golden;
 mod hostile;
+mod incidents;
 mod member_checkers;
 mod mutants;
 mod planted;

@@ -23,7 +23,7 @@ const GRANTS_AT_ONCE: usize = 2_500;
 const STREAM_LEASES: i64 = 1_000;
 
 /// A stream that renews the leases with the ids from `first` on.
-struct Renewals {
+pub(super) struct Renewals {
     requests: mpsc::Sender<pb::LeaseKeepAliveRequest>,
     responses: Streaming<pb::LeaseKeepAliveResponse>,
     first: i64,
@@ -32,7 +32,7 @@ struct Renewals {
 
 impl Renewals {
     /// Grants the leases, and opens the stream.
-    async fn open(mut client: Client, first: i64, count: i64) -> Renewals {
+    pub(super) async fn open(mut client: Client, first: i64, count: i64) -> Renewals {
         let grant = |id| {
             let mut lease = client.lease.clone();
             let ttl = TTL.as_secs() as i64;
@@ -48,7 +48,7 @@ impl Renewals {
     }
 
     /// Renews all leases at once, as etcd's client does. Stops to wait for their responses after `timeout`.
-    async fn renew_all(&mut self, timeout: Duration) {
+    pub(super) async fn renew_all(&mut self, timeout: Duration) {
         let send = async {
             for id in self.first..self.first + self.count {
                 self.requests.send(pb::LeaseKeepAliveRequest { id }).await.expect("the stream stays open");

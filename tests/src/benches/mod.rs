@@ -15,6 +15,7 @@ pub mod kubernetes;
 pub mod large;
 pub mod leases;
 pub mod outage;
+pub mod records;
 pub mod report;
 pub mod restart;
 pub mod secure;

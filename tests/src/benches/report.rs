@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::path::Path;
 
 mod page;
 mod plot;
@@ -76,6 +77,19 @@ impl Results {
             writeln!(text, "{bench}\t{COMMIT}\t{commit}").expect("a string");
         }
         text
+    }
+
+    /// Adds these results to the stored ones, and writes all files of the report.
+    pub fn write_report(self, commit: Option<&str>) {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+        let stored = std::fs::read_to_string(docs.join(Results::FILE)).unwrap_or_default();
+        let mut results =
+            Results::parse(&stored).unwrap_or_else(|error| panic!("{}: {error}", Results::FILE));
+        results.update(self, commit);
+        for (path, text) in results.files() {
+            let path = docs.join(path);
+            std::fs::write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        }
     }
 
     /// Adds the value of a run as the file stores it, so that the page is the same after the file was read again.

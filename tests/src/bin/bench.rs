@@ -15,7 +15,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::benches::report::Results;
 use holdfast_tests::benches::{
     FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, greedy, joining, kubernetes,
-    large, leases, outage, restart, secure, small,
+    large, leases, outage, records, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -143,6 +143,8 @@ enum Bench {
     Resumed,
     /// 200 lists of 100 MB at once, and the latency of other requests meanwhile.
     Lists,
+    /// The CPU time that the journal and an exact recording add. docs/incidents.md has the results.
+    Records,
 }
 
 impl Bench {
@@ -150,7 +152,7 @@ impl Bench {
     fn measures(self, program: &Program) -> bool {
         match program {
             Program::Holdfast(_) => true,
-            Program::Etcd(_) => !matches!(self, Bench::Core),
+            Program::Etcd(_) => !matches!(self, Bench::Core | Bench::Records),
             Program::Empty(_) => {
                 use Bench::{Clients, Connection, Get, Kubernetes, Others, Put, Range};
                 matches!(self, Put | Clients | Get | Connection | Others | Range | Kubernetes)
@@ -191,6 +193,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Lists => greedy::lists(server).await,
         Bench::Core
         | Bench::Leases
+        | Bench::Records
         | Bench::Three
         | Bench::Killed
         | Bench::Stopped
@@ -212,6 +215,7 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Stopped => outage::stopped(program, parent).await,
         Bench::Far => distance::far(program, parent, length).await,
         Bench::Leases => leases::distant(program, parent).await,
+        Bench::Records => records::costs(program, parent, length).await,
         Bench::Joined => joining::joined(program, parent, cli.keys, &[QUOTA]).await,
         Bench::Tls => secure::over_tls(program, parent, length).await,
         _ => {
@@ -556,18 +560,6 @@ fn current_commit() -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Replaces the results of the same benchmarks in `docs`, and writes the page and its plots.
-fn write_report(newer: Results, commit: Option<&str>) {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let stored = std::fs::read_to_string(docs.join(Results::FILE)).unwrap_or_default();
-    let mut results = Results::parse(&stored).unwrap_or_else(|error| panic!("{}: {error}", Results::FILE));
-    results.update(newer, commit);
-    for (path, text) in results.files() {
-        let path = docs.join(path);
-        std::fs::write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    }
-}
-
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     let mut cli = Cli::parse();
@@ -592,8 +584,8 @@ async fn main() {
     for &bench in &cli.benches {
         let mut results = Results::default();
         run_bench(bench, &programs, &cli, &mut results).await;
-        if cli.write {
-            write_report(results, commit.as_deref());
+        if cli.write && !matches!(bench, Bench::Records) {
+            results.write_report(commit.as_deref());
         }
     }
 }

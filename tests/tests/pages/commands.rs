@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_report::{on_path, or_skip};
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::foreign::run;
-use holdfast_tests::process::{built, clear_settings, free_port};
+use holdfast_tests::process::{built, built_simulator, clear_settings, free_port};
 
 use super::example::{Example, Numbers, examples};
 use super::text_of;
@@ -101,6 +101,7 @@ impl Page {
         let found: Vec<_> = used.map(|name| Some((name, or_skip(on_path(name))?))).collect();
         let mut programs = found.into_iter().collect::<Option<Vec<_>>>()?;
         programs.extend(["holdfast", "holdfastctl", "holdfastutl"].map(|name| (name, built(name))));
+        programs.push(("holdfast-sim", built_simulator()));
         programs.push(("etcdctl", built("holdfastctl")));
         programs.extend(self.etcd.clone().map(|path| ("etcd", path)));
         Some(programs)
@@ -227,6 +228,21 @@ fn monitoring_prints_what_it_shows() {
 #[test]
 fn troubleshooting_prints_what_it_shows() {
     Page::new("troubleshooting.md").check();
+}
+
+#[test]
+fn why_leader_prints_what_it_shows() {
+    Page::new("why-leader.md").after("clustering.md", 1).check();
+}
+
+#[test]
+fn why_lease_prints_what_it_shows() {
+    Page::new("why-lease.md").after("clustering.md", 1).check();
+}
+
+#[test]
+fn incidents_prints_what_it_shows() {
+    Page::new("incidents.md").check();
 }
 
 #[test]

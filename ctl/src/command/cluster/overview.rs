@@ -49,7 +49,10 @@ pub struct Report {
 impl Overview {
     /// `list`: the members of the cluster. `probes`: the endpoints that the user has given, and those of the members.
     pub fn new(at_unix_ms: i64, list: &pb::MemberListResponse, probes: &[Probe]) -> Overview {
-        let statuses = || probes.iter().filter_map(|probe| probe.status.as_ref().ok());
+        let cluster_id = list.header.map_or(0, |header| header.cluster_id);
+        let is_own =
+            |status: &&pb::StatusResponse| status.header.is_none_or(|header| header.cluster_id == cluster_id);
+        let statuses = || probes.iter().filter_map(|probe| probe.status.as_ref().ok()).filter(is_own);
         let newest = statuses().map(|status| status.raft_index).max().unwrap_or(0);
         // A member that is cut off may still believe in an earlier leader.
         let leading = statuses().filter(|status| status.leader != 0).max_by_key(|status| status.raft_term);
@@ -70,7 +73,7 @@ impl Overview {
         let header = |status: &pb::StatusResponse| status.header.map_or(0, |header| header.revision);
         let mut overview = Overview {
             at_unix_ms,
-            cluster_id: list.header.map_or(0, |header| header.cluster_id),
+            cluster_id,
             leader: leading.map_or(0, |status| status.leader),
             revision: statuses().map(header).max().unwrap_or(0),
             members,

@@ -8,6 +8,8 @@ mod directory;
 #[cfg(not(madsim))]
 mod hashkv;
 #[cfg(not(madsim))]
+mod incident;
+#[cfg(not(madsim))]
 mod rescue;
 #[cfg(not(madsim))]
 mod snapshot;

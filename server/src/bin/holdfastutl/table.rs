@@ -7,7 +7,7 @@ use holdfast_ctl::cli::table::{HELP, OPTIONS};
 use holdfast_ctl::command::completion;
 use holdfast_ctl::output::print;
 
-use crate::{directory, hashkv, snapshot};
+use crate::{directory, hashkv, incident, snapshot};
 
 /// The output of `version`, which is that of etcdutl, because scripts read it.
 const VERSION_LINES: &[u8] = b"etcdutl version: 3.7.4\nAPI version: 3.7\n";
@@ -31,6 +31,7 @@ const COMMANDS: &[&Spec] = &[
     &snapshot::SPEC,
     &hashkv::SPEC,
     &directory::MIGRATE,
+    &incident::SPEC,
     &VERSION,
     &completion::SPEC,
     &OPTIONS,

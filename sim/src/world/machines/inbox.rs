@@ -5,6 +5,7 @@ use holdfast_core::peer::PeerMessage;
 use holdfast_core::work::BYTES_PER_UNIT;
 
 use super::Machines;
+use super::machine::Machine;
 use crate::plan::PlantedFault;
 use crate::world::checks::load::{message_bytes, request_bytes};
 use crate::world::environment::Environment;
@@ -125,19 +126,24 @@ impl Machines {
     /// Lets the node take a turn, which takes time in proportion to its work.
     pub fn step_node(&mut self, env: &mut Environment, m: usize, mut inputs: Vec<Input>) -> Effects {
         let input_units = units_of_inputs(&inputs);
-        let process = self[m].process.as_mut().expect("it is running");
+        let wall_ms = self[m].wall_ms(env);
+        let Machine { process, timeline, .. } = &mut self[m];
+        let process = process.as_mut().expect("it is running");
         let clock = process.clock.at(env.clock.now_ns);
         let turn = env.counts.turns;
         env.trace.fold(clock.0 ^ (m as u64) << 60);
         env.trace.fold(inputs.len() as u64);
         env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe_inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
+        timeline.before_turn(&process.node, clock, wall_ms, &inputs);
         process.node.step(clock, &mut inputs, &mut effects);
         process.node.assert_invariants();
         process.inbox.spare = inputs;
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
-        process.inbox.busy_until_ns = env.clock.now_ns + units * env.plan.timing.work_unit_ns;
+        let work_ns = units * env.plan.timing.work_unit_ns;
+        process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
+        timeline.after_turn(&mut process.node, &effects.list, work_ns);
         if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {
             self.schedule_turn(env, m, at_ns.max(env.clock.now_ns + TURN_NS.max(env.plan.timing.turn_ns.0)));
         }

@@ -9,6 +9,7 @@ use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 use super::journal::Journal;
 use super::process::Process;
 use super::scrubs::DamagedFile;
+use super::timeline::Timeline;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
 
@@ -48,6 +49,7 @@ pub struct Machine {
     pub space_at_ns: Option<u64>,
     /// Its clocks, and the revisions that the member recorded with them.
     pub journal: Journal,
+    pub timeline: Timeline,
 }
 
 impl Machine {
@@ -72,6 +74,7 @@ impl Machine {
             client_cuts: 0,
             space_at_ns: None,
             journal: Journal::default(),
+            timeline: Timeline::default(),
         }
     }
 

@@ -1,12 +1,11 @@
 //! The demonstration: a split brain described line by line, and a planted bug that a search over seeds finds.
 
-mod events;
 mod transcript;
 
 use std::path::Path;
 
 use crate::explain::{Page, Subject, Window, picture};
-pub use events::describe_run;
+use crate::story::describe_run;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, Report, arguments, run_plan, run_world};

@@ -4,8 +4,8 @@
 
 use holdfast_scenarios::{Action, FilterAction, MemberGroup, MemberRef, MessageFilter};
 
-use super::events::EventWriter;
 use crate::explain::events::{Event, merge};
+use crate::story::EventWriter;
 use holdfast_sim::describe;
 use holdfast_sim::history::StreamMessage;
 use holdfast_sim::record::{Class, DeliveryResult, MessageRecord, What};
@@ -207,17 +207,10 @@ fn describe(filter: &MessageFilter) -> String {
     let MessageFilter { kind, from, to, .. } = filter;
     let side = |preposition: &str, group: &Option<MemberGroup>| match group {
         Some(MemberGroup::Of(members)) => {
-            let members: Vec<String> = members.iter().map(name).collect();
+            let members: Vec<String> = members.iter().map(describe::member).collect();
             format!(" {preposition} {}", members.join(" "))
         }
         _ => String::new(),
     };
     format!("{} messages{}{}", kind.unwrap_or("all"), side("from", from), side("to", to))
-}
-
-fn name(member: &MemberRef) -> String {
-    match member {
-        MemberRef::Number(m) => format!("m{m}"),
-        other => format!("{other:?}"),
-    }
 }

@@ -1,4 +1,4 @@
-//! A run as one HTML page: a space-time diagram, the state of each member, and every event, step by step.
+//! A run as one HTML page: its story, a space-time diagram, the state of each member, and every event, step by step.
 //!
 //! The page is a single file that loads nothing: it contains its styles, scripts and the run. A run has about 100,000
 //! events; the page has those around the failure (`Window`), and its scripts draw only the visible ones.
@@ -11,6 +11,7 @@ pub use events::{Bound, Window};
 pub use picture::picture;
 use tables::Tables;
 
+use crate::story::describe_run;
 use holdfast_sim::run::Failure;
 use holdfast_sim::world::RunOutput;
 
@@ -69,6 +70,7 @@ impl Subject<'_> {
             .replace("{{title}}", &escape(&self.about))
             .replace("{{state}}", if self.failure.is_some() { "failed" } else { "passed" })
             .replace("{{failure}}", &escape(&failure))
+            .replace("{{story}}", &escape(&describe_run(self.output).join("\n")))
             .replace("{{style}}", STYLE)
             .replace("{{script}}", &SCRIPTS.concat())
             // The run is inserted last, so that no placeholder in it is replaced. Without `<` it cannot close its
@@ -79,5 +81,9 @@ impl Subject<'_> {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
+        .replace("{{", "{&#123;")
 }

@@ -89,12 +89,14 @@ impl Stage for ScenarioRun {
 
     fn member_states(&self) -> String {
         let cluster = lock(&self.cluster);
-        let states = cluster.members.iter().map(|member| match member.is_leader() {
-            true => "leads",
-            false if member.serves() => "serves",
-            false => "is down",
+        let states = cluster.members.iter().enumerate().map(|(m, member)| {
+            match (member.is_leader(), member.serves()) {
+                (true, _) => format!("m{m} leads"),
+                (false, true) => format!("m{m} serves"),
+                (false, false) => format!("m{m} is down"),
+            }
         });
-        format!("{:?}", states.collect::<Vec<_>>())
+        states.collect::<Vec<_>>().join(", ")
     }
 
     fn fail(&mut self, check: &'static str, what: String) {

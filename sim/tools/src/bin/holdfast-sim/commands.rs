@@ -9,12 +9,15 @@ mod explain;
 mod failures;
 mod force_clauses;
 mod history;
+mod incident;
 mod mutants;
+mod recording;
 mod replay;
 mod run;
 mod scenarios;
 mod shrink;
 mod stats;
+mod story;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -26,7 +29,7 @@ use holdfast_sim::scenario::Scenario;
 
 /// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/simulator.md.
 #[derive(Parser)]
-#[command(name = "holdfast-sim")]
+#[command(name = "holdfast-sim", version)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -36,6 +39,12 @@ struct Cli {
 enum Command {
     /// Show a network partition step by step, then find, replay and shrink a planted bug.
     Demo(demo::Demo),
+    /// Replay an incident of a real cluster, as it was or with other settings.
+    Incident(incident::IncidentArgs),
+    /// Run a real member again with its recorded inputs, and compare each turn.
+    Recording(recording::Recording),
+    /// Run one seed and tell what happens in a few lines.
+    Story(story::Story),
     /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
@@ -66,8 +75,12 @@ enum Command {
 }
 
 pub fn main() -> ExitCode {
+    end_quietly_on_a_closed_pipe();
     match Cli::parse().command {
         Command::Demo(demo) => demo.run(),
+        Command::Incident(incident) => incident.run(),
+        Command::Recording(recording) => recording.run(),
+        Command::Story(story) => story.run(),
         Command::Run(many) => many.run(),
         Command::CheckDeterminism(check) => check.run(),
         Command::Traces(many) => check_determinism::print_traces(&many),
@@ -81,6 +94,21 @@ pub fn main() -> ExitCode {
         Command::CrashStates(states) => states.run(),
         Command::CrashAtEveryEffect(effects) => effects.run(),
     }
+}
+
+/// `println` panics if its reader, such as `head`, has left. Other programs end by SIGPIPE then.
+fn end_quietly_on_a_closed_pipe() {
+    const ENDED_BY_SIGPIPE: i32 = 141;
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if panic
+            .payload_as_str()
+            .is_some_and(|text| text.starts_with("failed printing to stdout: Broken pipe"))
+        {
+            std::process::exit(ENDED_BY_SIGPIPE);
+        }
+        report(panic);
+    }));
 }
 
 /// Identifies a run of ring 1.
@@ -105,11 +133,16 @@ struct Seed {
 impl Seed {
     /// Errors: the scenario file is invalid, or there is no seed.
     fn plan(&self) -> Result<Plan, String> {
+        self.plan_or(None)
+    }
+
+    /// `default`: the seed if neither the command line nor the file has one.
+    fn plan_or(&self, default: Option<u64>) -> Result<Plan, String> {
         let scenario = self.scenario.as_deref().map(Scenario::read).transpose();
         let scenario = scenario.map_err(|error| error.to_string())?;
         scenario.iter().for_each(failures::warn_about_commit);
         let own = scenario.as_ref().and_then(|scenario| scenario.seed);
-        let seed = self.seed.or(own).ok_or("--seed is required")?;
+        let seed = self.seed.or(own).or(default).ok_or("--seed is required")?;
         let plan = match scenario {
             Some(scenario) => scenario.plan(seed),
             None => {

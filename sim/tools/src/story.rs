@@ -1,27 +1,67 @@
-//! Describes a scripted run in a few lines: leaders, partitions, responses to clients, and the final state.
+//! Describes a run in a few lines: leaders, faults, responses to clients, and the final state.
 
-use holdfast_scenarios::is_unknown;
-
+use holdfast_scenarios::{FlushFault, is_unknown};
 use raft::StateRole;
 
 use crate::explain::events::{Event, merge};
 use holdfast_sim::describe;
 use holdfast_sim::history::{History, Op};
+use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::record::{Class, MemberState, Record, SpanKind, What};
 use holdfast_sim::world::RunOutput;
 
 /// A request that takes longer has two lines: one when it is sent, one when its response arrives.
 const LONG_NS: u64 = 500_000_000;
 
-/// Describes a recorded run.
+/// If clients send more requests during the faults, the story only counts them.
+const REQUESTS_MAX: usize = 100;
+
+/// Describes a recorded run. That of an incident begins at its time 0.
 pub fn describe_run(output: &RunOutput) -> Vec<String> {
     let Some(record) = &output.record else { return Vec::new() };
     let mut writer = EventWriter::new(record, &output.history);
+    let requests: Vec<&Op> = output.history.ops.iter().filter(|op| writer.is_shown(op)).collect();
+    let has_few_requests = requests.len() <= REQUESTS_MAX;
+    writer.zero_ns = output.plan.duration.lead_in_ns;
+    let mut stalls = long_stalls(output).into_iter().peekable();
     for timed in merge(output, None) {
-        writer.take(timed.at.at_ns, timed.event);
+        while let Some((at_ns, text)) = stalls.next_if(|(at_ns, _)| *at_ns <= timed.at.at_ns) {
+            writer.add_line(at_ns, &text);
+        }
+        let what =
+            if let Event::Frame(number) = timed.event { Some(&record.frames[number].what) } else { None };
+        if let Some(what) = what.filter(|_| timed.at < output.history.recovery_since) {
+            writer.consequence(timed.at.at_ns, what, has_few_requests);
+        }
+        if has_few_requests || what.is_some_and(|what| !matches!(what, What::ClientTimeout(_))) {
+            writer.take(timed.at.at_ns, timed.event);
+        }
     }
-    writer.end();
+    if !has_few_requests {
+        let successes = requests.iter().filter(|op| op.response.as_ref().is_some_and(|it| it.result.is_ok()));
+        let text =
+            format!("{} of {} requests during the faults have succeeded", successes.count(), requests.len());
+        writer.add_line(output.history.end.at_ns, &text);
+    }
+    if output.failed.is_none() {
+        writer.end();
+    }
     writer.lines
+}
+
+/// The lines about flushes that have taken long, by their times.
+fn long_stalls(output: &RunOutput) -> Vec<(u64, String)> {
+    let faults =
+        output.flush_faults.iter().enumerate().flat_map(|(m, faults)| faults.iter().map(move |it| (m, it)));
+    let stalls = faults.filter_map(|(m, (occurrence, fault))| match fault {
+        FlushFault::Stall(lasts_ns @ LONG_NS..) => {
+            Some((occurrence.at_ns, format!("the disk of m{m} stalls for {:.3} s", *lasts_ns as f64 / 1e9)))
+        }
+        _ => None,
+    });
+    let mut stalls: Vec<(u64, String)> = stalls.collect();
+    stalls.sort();
+    stalls
 }
 
 pub struct EventWriter<'a> {
@@ -30,13 +70,15 @@ pub struct EventWriter<'a> {
     states: Vec<Option<&'a MemberState>>,
     /// Requests whose clients have timed out.
     timed_out_ops: Vec<u32>,
+    /// The time of the run from which the times of the lines count. Earlier events have no lines.
+    zero_ns: u64,
     pub lines: Vec<String>,
 }
 
 impl<'a> EventWriter<'a> {
     pub fn new(record: &'a Record, history: &'a History) -> EventWriter<'a> {
         let states = vec![None; record.members.len()];
-        EventWriter { record, history, states, timed_out_ops: Vec::new(), lines: Vec::new() }
+        EventWriter { record, history, states, timed_out_ops: Vec::new(), zero_ns: 0, lines: Vec::new() }
     }
 
     /// The last recorded state of a member, if it is running.
@@ -45,7 +87,35 @@ impl<'a> EventWriter<'a> {
     }
 
     fn add_line(&mut self, at_ns: u64, text: &str) {
-        self.lines.push(format!("{:>9.3} s  {text}", at_ns as f64 / 1e9));
+        if at_ns >= self.zero_ns {
+            self.lines.push(self.line(at_ns, text));
+        }
+    }
+
+    fn line(&self, at_ns: u64, text: &str) -> String {
+        format!("{:>9.3} s  {text}", at_ns.saturating_sub(self.zero_ns) as f64 / 1e9)
+    }
+
+    /// Adds the line for a restart, a fault of a disk, or an expiry.
+    fn consequence(&mut self, at_ns: u64, what: &What, shows_leases: bool) {
+        match what {
+            What::Note(note) if note.class == Class::Disk => self.add_line(at_ns, &note.text),
+            What::Note(note) if note.class == Class::Start && at_ns > 0 => {
+                self.add_line(
+                    at_ns,
+                    &note
+                        .text
+                        .split_once(" process run ")
+                        .map_or(note.text.clone(), |(starts, _)| starts.to_owned()),
+                );
+            }
+            What::Committed { index, .. } if shows_leases => {
+                if let ModelCommand::Expire { id, .. } = self.history.log[*index as usize - 1].command {
+                    self.add_line(at_ns, &format!("lease {:x} expires", id.0));
+                }
+            }
+            _ => {}
+        }
     }
 
     pub fn take(&mut self, at_ns: u64, event: Event) {
@@ -129,7 +199,7 @@ impl<'a> EventWriter<'a> {
     /// Adds a line, or merges it into the previous one if the same happens to several members at one moment.
     fn note(&mut self, at_ns: u64, text: &str) {
         let without_name = text.split_once(' ').map_or(text, |(_, rest)| rest);
-        let all = format!("{:>9.3} s  every member {without_name}", at_ns as f64 / 1e9);
+        let all = self.line(at_ns, &format!("every member {without_name}"));
         let is_same = |line: &String| *line == all || line.ends_with(&format!("s  m0 {without_name}"));
         match self.lines.last_mut().filter(|line| is_same(line)) {
             Some(line) => *line = all,
@@ -153,9 +223,10 @@ impl<'a> EventWriter<'a> {
                 .collect();
             self.add_line(at_ns, &format!("m{m} leads in term {term}{}", others.concat()));
         } else if led && !leads {
-            let why = match before.is_some_and(|before| before.term < term) {
-                true => format!("learns of term {term}"),
-                false => "has received nothing from a majority for an election timeout".to_owned(),
+            let why = if before.is_some_and(|before| before.term < term) {
+                format!("learns of term {term}")
+            } else {
+                "has received nothing from a majority for an election timeout".to_owned()
             };
             self.add_line(at_ns, &format!("m{m} {why} and steps down"));
         }

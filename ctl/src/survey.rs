@@ -1,0 +1,176 @@
+//! Sends a request to each member of a cluster at once, for what each of them records for itself.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chrono::Utc;
+use futures_util::future::join_all;
+use holdfast_core::status::Status as Refusal;
+use holdfast_incident::{Incident, Missing, Timeline};
+use holdfast_net::go::duration;
+use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_net::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
+use prost::Message;
+use tokio::time::timeout;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::cli::globals;
+use crate::cli::parsed_args::ParsedArgs;
+use crate::client::{CallError, Client};
+use crate::exit::Exit;
+use crate::probe::channel;
+
+/// The members of a cluster, and how to reach them.
+pub struct Survey<'a> {
+    client: &'a Client,
+    /// Those that the user has given, and those that the members advertise.
+    endpoints: BTreeSet<String>,
+    members: Vec<pb::Member>,
+    /// Timeouts for the first response of a member, and for the requested one.
+    dial_timeout: Duration,
+    call_timeout: Duration,
+}
+
+/// The response of a member.
+pub struct Reply<T> {
+    pub member: u64,
+    pub response: T,
+    /// When the request was sent and when the response arrived, in milliseconds since 1970.
+    pub sent_unix_ms: i64,
+    pub received_unix_ms: i64,
+}
+
+/// A member that has responded, and the connection to it.
+struct Contact {
+    header: pb::ResponseHeader,
+    channel: Channel,
+}
+
+impl Survey<'_> {
+    /// Reads the member list, which needs no leader. Errors: no endpoint responds.
+    pub async fn new<'a>(parsed: &ParsedArgs, client: &'a Client) -> Result<Survey<'a>, Exit> {
+        let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
+        let dial_timeout =
+            Some(parsed.get(globals::DIAL_TIMEOUT)).filter(|it| !it.is_zero()).unwrap_or(call_timeout);
+        let members = client.member_list(pb::MemberListRequest { linearizable: false }).await?.members;
+        let advertised = members.iter().flat_map(|member| &member.client_ur_ls);
+        let endpoints = client.config().endpoints.iter().chain(advertised).cloned().collect();
+        Ok(Survey { client, endpoints, members, dial_timeout, call_timeout })
+    }
+
+    /// Returns the responses of the members, and those members that have none.
+    /// Errors: the user may not make the request.
+    pub async fn ask<T>(
+        &self,
+        path: &'static str,
+        request: &impl Message,
+    ) -> Result<(Vec<Reply<T>>, Vec<Missing>), Exit>
+    where
+        T: Message + Default,
+    {
+        let contacts = join_all(self.endpoints.iter().map(|endpoint| self.contact(endpoint))).await;
+        let contacts: Vec<(&String, Result<Contact, String>)> = self.endpoints.iter().zip(contacts).collect();
+        let ask_member = async |member: &pb::Member| {
+            let mut reached = contacts.iter().filter_map(|(_, contact)| contact.as_ref().ok());
+            let Some(contact) = reached.find(|contact| contact.header.member_id == member.id) else {
+                let failed = contacts.iter().filter(|(endpoint, _)| member.client_ur_ls.contains(endpoint));
+                let why = failed.filter_map(|(_, contact)| contact.as_ref().err()).next();
+                return Ok(Err(
+                    why.map_or("does not respond".to_owned(), |why| format!("does not respond: {why}"))
+                ));
+            };
+            let sent_unix_ms = Utc::now().timestamp_millis();
+            let response = self.call(contact.channel.clone(), path, request, self.call_timeout).await;
+            let received_unix_ms = Utc::now().timestamp_millis();
+            match response {
+                Ok(response) => Ok(Ok(Reply { member: member.id, response, sent_unix_ms, received_unix_ms })),
+                Err(error) if is_denied(&error) => Err(Exit::from(error)),
+                Err(error) => Ok(Err(why_missing(&error))),
+            }
+        };
+        let mut replies = Vec::new();
+        let mut missing = Vec::new();
+        for (member, result) in self.members.iter().zip(join_all(self.members.iter().map(ask_member)).await) {
+            match result? {
+                Ok(reply) => replies.push(reply),
+                Err(why) => missing.push(Missing::new(member.id, member.name.clone(), why)),
+            }
+        }
+        Ok((replies, missing))
+    }
+
+    /// Reads the timelines of all members, with the entries about the leases that `request` selects.
+    /// Errors: the user is not root, or no member has a timeline.
+    pub async fn incident(&self, request: &TimelineRequest) -> Result<Incident, Exit> {
+        let (replies, missing) =
+            self.ask::<TimelineResponse>("/holdfast.v1.Journal/Timeline", request).await?;
+        let timelines = replies.iter().map(|Reply { member, response, sent_unix_ms, received_unix_ms }| {
+            // As in NTP, the request and the response are taken to have been equally long on their way.
+            let there_ms = response.received_unix_ms.saturating_sub(*sent_unix_ms);
+            let back_ms = response.sent_unix_ms.saturating_sub(*received_unix_ms);
+            // A large response is longer on its way. A difference that the two times allow for is no evidence.
+            let ahead_ms = if (back_ms..=there_ms).contains(&0) { 0 } else { there_ms.midpoint(back_ms) };
+            Timeline::read(*member, &response.entries, Some(ahead_ms))
+        });
+        let incident = Incident::new(Utc::now().timestamp_millis(), timelines.collect(), missing);
+        if incident.timelines.is_empty() {
+            return Err(no_timeline(&incident));
+        }
+        Ok(incident)
+    }
+
+    /// Finds out which member is at an endpoint. Errors: why it does not respond.
+    async fn contact(&self, endpoint: &str) -> Result<Contact, String> {
+        let connected = timeout(self.dial_timeout, channel(endpoint, self.client.tls())).await;
+        let channel = connected.map_err(|_| no_response(self.dial_timeout).to_string())??;
+        let path = "/etcdserverpb.Maintenance/Status";
+        let status: Result<pb::StatusResponse, _> =
+            self.call(channel.clone(), path, &pb::StatusRequest {}, self.dial_timeout).await;
+        match status {
+            Ok(status) => Ok(Contact { header: status.header.unwrap_or_default(), channel }),
+            Err(CallError::Connection { why, .. }) => Err(why),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn call<T>(
+        &self,
+        channel: Channel,
+        path: &'static str,
+        request: &impl Message,
+        within: Duration,
+    ) -> Result<T, CallError>
+    where
+        T: Message + Default,
+    {
+        timeout(within, self.client.unary_on(channel, path, request))
+            .await
+            .map_err(|_| no_response(within))?
+    }
+}
+
+fn no_response(within: Duration) -> CallError {
+    CallError::Own(format!("no response within {}", duration::format(within)))
+}
+
+/// The error for an incident without any timeline.
+pub fn no_timeline(incident: &Incident) -> Exit {
+    let gaps = incident.missing.iter().map(|missing| format!("{} {}", missing.name, missing.why));
+    let gaps = holdfast_incident::words::printable(&gaps.collect::<Vec<_>>().join("; "));
+    Exit::error(format!("no member has returned a timeline: {gaps}"))
+}
+
+fn is_denied(error: &CallError) -> bool {
+    [Refusal::PermissionDenied, Refusal::UserEmpty].into_iter().any(|refusal| error.is(refusal))
+}
+
+fn why_missing(error: &CallError) -> String {
+    match error {
+        CallError::Status { code: Code::Unimplemented, .. } => {
+            "is an etcd, or an earlier release of Holdfast".to_owned()
+        }
+        CallError::Status { code: Code::FailedPrecondition, .. } => "has no journal".to_owned(),
+        error => format!("does not respond: {error}"),
+    }
+}

@@ -1,0 +1,176 @@
+//! The exact recording of a node: the files that it has started from, and every input since. The core is deterministic,
+//! so a replay repeats each turn.
+//!
+//! Shape: `MAGIC`, then frames. A frame has its length and its CRC-32C, both u32 and little endian, and contains whole
+//! records. The records are an `Opening`, the chunks of the files, and then for each turn its inputs and a digest of its
+//! effects. The inputs are recorded before the turn, so the turn in which a node panics is the last record.
+
+mod codec;
+mod digest;
+mod inputs;
+mod replay;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_core::base::Instant;
+use holdfast_core::codec::Encoder;
+use holdfast_core::recover::Listed;
+use holdfast_core::{Boot, Bootstrap, Config, Effect, FurtherInput, Input, Limits, Node, Start};
+
+use codec::Codec;
+pub use replay::{Ending, Replay, ReplayError};
+
+/// The first line of a recording, which tells people who find the file what it contains.
+const MAGIC: &[u8] = b"Holdfast recording 1. This file contains keys, values, passwords and tokens.\n";
+
+const FRAME_HEADER_BYTES: usize = 8;
+
+/// The first byte of each kind of record.
+const OPENING: u8 = 1;
+const CHUNK: u8 = 2;
+const FURTHER_INPUT: u8 = 3;
+const INPUTS: u8 = 4;
+const DIGEST: u8 = 5;
+const FULL: u8 = 6;
+
+/// Everything with which a node is opened, besides its files.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Opening {
+    /// The release of Holdfast.
+    pub version: String,
+    pub config: Config,
+    /// The limits with which the files are read.
+    pub recovery_limits: Limits,
+    /// `None`: the member joins a cluster, or has data.
+    pub bootstrap: Option<Bootstrap>,
+    pub forces_new_cluster: bool,
+    pub seed: u64,
+}
+
+impl Opening {
+    pub fn new(
+        config: Config,
+        recovery_limits: Limits,
+        start: Start,
+        forces_new_cluster: bool,
+        seed: u64,
+    ) -> Opening {
+        let bootstrap = match start {
+            Start::New(bootstrap) => Some(bootstrap),
+            Start::Join => None,
+        };
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Opening { version, config, recovery_limits, bootstrap, forces_new_cluster, seed }
+    }
+
+    /// Opens the node, at the time 0, with what recovery has found. The server and a replay both do it in this way.
+    pub fn open(
+        &self,
+        found: Option<holdfast_core::recover::Found>,
+    ) -> Result<Node, holdfast_core::node::BootError> {
+        let start = self.bootstrap.clone().map_or(Start::Join, Start::New);
+        let boot = match found {
+            Some(found) if self.forces_new_cluster => Boot::ForceNewCluster(Box::new(found)),
+            Some(found) => Boot::Existing(Box::new(found), start),
+            None => Boot::Fresh(start),
+        };
+        Node::open(self.config.clone(), boot, self.seed, Instant(0))
+    }
+}
+
+/// Encodes a recording. The program takes its bytes from time to time, and appends them to a file.
+#[derive(Debug)]
+pub struct Recorder {
+    /// The frame that has not been taken, beginning with space for its header.
+    frame: BytesMut,
+    taken_bytes: u64,
+    bytes_max: u64,
+    is_full: bool,
+}
+
+impl Recorder {
+    /// Returns the recorder, and the first bytes of the file. `files`: those that recovery has listed.
+    pub fn new(opening: &Opening, files: &[Listed], bytes_max: u64) -> (Recorder, Bytes) {
+        let frame = BytesMut::zeroed(FRAME_HEADER_BYTES);
+        let mut recorder = Recorder { frame, taken_bytes: MAGIC.len() as u64, bytes_max, is_full: false };
+        recorder.record(OPENING, |e| {
+            opening.put(e);
+            codec::put_list(files, e);
+        });
+        (recorder, Bytes::from_static(MAGIC))
+    }
+
+    /// Records a part of a file, before the first turn. Parts that are left out contain zeros.
+    pub fn chunk(&mut self, path: &str, offset: u64, bytes: &[u8]) {
+        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            self.record(CHUNK, |e| {
+                e.str(path).u64(offset).bytes(&bytes[..=last]);
+            });
+        }
+    }
+
+    pub fn further_input(&mut self, input: &FurtherInput) {
+        self.record(FURTHER_INPUT, |e| input.put(e));
+    }
+
+    /// Call it before each turn.
+    pub fn inputs(&mut self, now: Instant, inputs: &[Input]) {
+        self.record(INPUTS, |e| codec::put_list(inputs, e.u64(now.0)));
+    }
+
+    /// Call it after each turn.
+    pub fn effects(&mut self, effects: &[Effect]) {
+        if !self.is_full {
+            // This record may exceed the limit, since a turn without it would seem to be one that has panicked.
+            Encoder(&mut self.frame).u8(DIGEST).u64(digest::of(effects));
+        }
+    }
+
+    /// Ends the recording, which then says that the node has continued.
+    pub fn stop(&mut self) {
+        if !std::mem::replace(&mut self.is_full, true) {
+            self.frame.put_u8(FULL);
+        }
+    }
+
+    /// Whether the recording has ended. The bytes that have not been taken still belong to it.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// The number of bytes that `take` would return.
+    pub fn pending_bytes(&self) -> usize {
+        if self.frame.len() > FRAME_HEADER_BYTES { self.frame.len() } else { 0 }
+    }
+
+    /// Takes the next bytes of the file.
+    pub fn take(&mut self) -> Bytes {
+        if self.pending_bytes() == 0 {
+            return Bytes::new();
+        }
+        let mut frame = std::mem::replace(&mut self.frame, BytesMut::zeroed(FRAME_HEADER_BYTES));
+        let (header, records) = frame.split_at_mut(FRAME_HEADER_BYTES);
+        let length = u32::try_from(records.len()).expect("`record` limits a frame");
+        header[..4].copy_from_slice(&length.to_le_bytes());
+        header[4..].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
+        self.taken_bytes += frame.len() as u64;
+        frame.freeze()
+    }
+
+    fn record(&mut self, kind: u8, put: impl FnOnce(&mut Encoder<'_>)) {
+        if self.is_full {
+            return;
+        }
+        let before = self.frame.len();
+        put(Encoder(&mut self.frame).u8(kind));
+        // The reserve is for the digest of a turn, and for the record that ends the recording in a frame of its own.
+        let bytes = self.frame.len() as u64 + 32;
+        if self.taken_bytes + bytes > self.bytes_max || bytes > u32::MAX.into() {
+            self.frame.truncate(before);
+            self.stop();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

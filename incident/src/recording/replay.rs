@@ -1,0 +1,238 @@
+//! Runs a node again with the inputs of a recording.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use holdfast_core::base::Instant;
+use holdfast_core::codec::{DecodeError, Decoder};
+use holdfast_core::node::BootError;
+use holdfast_core::recover::{Listed, ReadWith, RecoverError, Recovered};
+use holdfast_core::request::RangeRequest;
+use holdfast_core::{Credentials, Effect, Effects, Input, Node, Request, Response, Status, WaiterId};
+use thiserror::Error;
+
+use super::codec::Codec;
+use super::{
+    CHUNK, DIGEST, FRAME_HEADER_BYTES, FULL, FURTHER_INPUT, INPUTS, MAGIC, OPENING, Opening, digest,
+};
+
+/// Why a recording cannot be replayed at all.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ReplayError {
+    #[error("it is not a recording of this release; `holdfast --recording-dir` writes one")]
+    NoRecording,
+    #[error(
+        "it ends before the first turn: it is cut, or --recording-bytes was smaller than the member's data"
+    )]
+    NoTurn,
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error("the recorded files cannot be read: {0}")]
+    Recover(RecoverError<Infallible>),
+    #[error("the recorded member cannot be opened: {0}")]
+    Boot(#[from] BootError),
+}
+
+/// Why a replay has no further turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ending {
+    /// The file ends after a whole frame.
+    End,
+    /// The recording has reached its limit, and the node has continued.
+    Full,
+    /// The rest of the file, from this offset on, is incomplete or damaged.
+    Damaged { offset: u64 },
+    /// The effects of the last turn are not the recorded ones.
+    Differs,
+}
+
+/// Reads the records of a file, one frame at a time.
+struct Records<R> {
+    file: R,
+    frame: Decoder,
+    /// Those of the current frame, and of the next one.
+    offset: u64,
+    next_offset: u64,
+}
+
+impl<R: Read> Records<R> {
+    /// The first byte of the next record, which `frame` then begins with.
+    fn peek(&mut self) -> io::Result<Result<u8, Ending>> {
+        if self.frame.0.is_empty() {
+            self.offset = self.next_offset;
+            let header = self.read(FRAME_HEADER_BYTES as u64)?;
+            if header.is_empty() {
+                return Ok(Err(Ending::End));
+            }
+            let mut header = Decoder(header);
+            let (Ok(length), Ok(crc)) = (header.u32(), header.u32()) else { return Ok(Err(self.damaged())) };
+            let records = self.read(length.into())?;
+            if records.is_empty() || records.len() != length as usize || crc32c::crc32c(&records) != crc {
+                return Ok(Err(self.damaged()));
+            }
+            self.frame = Decoder(records);
+        }
+        Ok(Ok(self.frame.0[0]))
+    }
+
+    /// Reads `length` bytes, or fewer at the end. Memory grows only with the bytes that exist.
+    fn read(&mut self, length: u64) -> io::Result<Bytes> {
+        let mut bytes = Vec::new();
+        self.next_offset += self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
+        Ok(bytes.into())
+    }
+
+    /// Decodes the record whose first byte `peek` has returned.
+    fn take<T: Codec>(&mut self) -> Result<T, Ending> {
+        let decoded: Result<T, DecodeError> = self.frame.u8().and_then(|_| T::get(&mut self.frame));
+        decoded.map_err(|_| self.damaged())
+    }
+
+    fn damaged(&self) -> Ending {
+        Ending::Damaged { offset: self.offset }
+    }
+}
+
+/// A node that repeats a recorded run.
+pub struct Replay<R> {
+    pub opening: Opening,
+    node: Node,
+    records: Records<R>,
+    /// The number of turns that have begun, and the time of the last one.
+    turns: u64,
+    now: Instant,
+    inputs: Vec<Input>,
+    effects: Effects,
+}
+
+impl<R: Read> Replay<R> {
+    /// Reads the recorded files, and opens the node.
+    pub fn open(file: R) -> Result<Replay<R>, ReplayError> {
+        let mut records = Records { file, frame: Decoder(Bytes::new()), offset: 0, next_offset: 0 };
+        if records.read(MAGIC.len() as u64)? != MAGIC {
+            return Err(ReplayError::NoRecording);
+        }
+        if records.peek()? != Ok(OPENING) {
+            return Err(ReplayError::NoTurn);
+        }
+        let (opening, listing): (Opening, Vec<Listed>) =
+            records.take().map_err(|_| ReplayError::NoRecording)?;
+        let mut chunks: BTreeMap<String, BTreeMap<u64, Bytes>> = BTreeMap::new();
+        loop {
+            match records.peek()? {
+                Ok(CHUNK) => {
+                    let (path, (offset, bytes)) = records.take().map_err(|_| ReplayError::NoTurn)?;
+                    chunks.entry(path).or_default().insert(offset, bytes);
+                }
+                Ok(FURTHER_INPUT | INPUTS) => break,
+                _ => return Err(ReplayError::NoTurn),
+            }
+        }
+        let mut source =
+            ReadWith(|path: &str, offset, length| Ok(read_range(chunks.get(path), offset, length)));
+        let version = opening.config.state_version_max;
+        let recovered = Recovered::read_and_apply(&listing, version, &opening.recovery_limits, &mut source);
+        let node = opening.open(recovered.map_err(ReplayError::Recover)?.found)?;
+        Ok(Replay {
+            opening,
+            node,
+            records,
+            turns: 0,
+            now: Instant(0),
+            inputs: Vec::new(),
+            effects: Effects::default(),
+        })
+    }
+
+    /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has panicked
+    /// in this turn, so does this function.
+    pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, Ending>> {
+        loop {
+            let taken = match self.records.peek()? {
+                Ok(FURTHER_INPUT) => self.records.take().map(|input| self.node.pass(input)),
+                Ok(INPUTS) => break,
+                Ok(FULL) => Err(Ending::Full),
+                Ok(_) => Err(self.records.damaged()),
+                Err(ending) => Err(ending),
+            };
+            if let Err(ending) = taken {
+                return Ok(Err(ending));
+            }
+        }
+        if Decoder(self.records.frame.0.slice(1..)).u64().is_ok_and(|at_ns| at_ns > until.0) {
+            return Ok(Ok(false));
+        }
+        match self.records.take() {
+            Ok((at_ns, inputs)) => (self.now, self.inputs) = (Instant(at_ns), inputs),
+            Err(ending) => return Ok(Err(ending)),
+        }
+        self.turns += 1;
+        self.node.step(self.now, &mut self.inputs.clone(), &mut self.effects);
+        Ok(match self.records.peek()? {
+            Ok(DIGEST) => self.records.take().and_then(|recorded: u64| {
+                if recorded == digest::of(&self.effects.list) { Ok(true) } else { Err(Ending::Differs) }
+            }),
+            // The recorded node has not completed this turn.
+            Ok(_) | Err(Ending::End) => Err(Ending::Differs),
+            Err(ending) => Err(ending),
+        })
+    }
+
+    /// The number of turns that have begun.
+    pub fn turns(&self) -> u64 {
+        self.turns
+    }
+
+    /// The time of the last turn, since the start of the node.
+    pub fn now(&self) -> Instant {
+        self.now
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The inputs and the effects of the last turn.
+    pub fn last_turn(&self) -> (&[Input], &[Effect]) {
+        (&self.inputs, &self.effects.list)
+    }
+
+    /// Reads from the node as it is now, which ends the replay. `None`: it does not serve reads yet, or has halted.
+    pub fn read(mut self, range: RangeRequest) -> Option<Result<Response, Status>> {
+        let waiter = WaiterId(u64::MAX);
+        let credentials = Credentials::Certificate("root".to_owned());
+        let request = Request::Range(RangeRequest { serializable: true, ..range });
+        let mut inputs = vec![Input::Client { waiter, credentials, request }];
+        loop {
+            self.node.step(self.now, &mut inputs, &mut self.effects);
+            for effect in self.effects.list.drain(..) {
+                match effect {
+                    Effect::Reply { waiter: to, result } if to == waiter => return Some(result),
+                    // Other responses must not hold the memory that this one needs.
+                    Effect::Reply { waiter, .. } => inputs.push(Input::Abandon { waiter }),
+                    _ => {}
+                }
+            }
+            if self.effects.wake_at.is_none() && inputs.is_empty() {
+                return None;
+            }
+        }
+    }
+}
+
+/// A range of a file with these chunks, by their offsets, and zeros elsewhere.
+fn read_range(chunks: Option<&BTreeMap<u64, Bytes>>, offset: u64, length: u64) -> Bytes {
+    let mut bytes = vec![0; length as usize];
+    let before_end = chunks.into_iter().flat_map(|chunks| chunks.range(..offset + length).rev());
+    for (at, chunk) in before_end.take_while(|(at, chunk)| **at + chunk.len() as u64 > offset) {
+        let from = offset.max(*at);
+        let until = (offset + length).min(at + chunk.len() as u64);
+        let part = &chunk[(from - at) as usize..(until - at) as usize];
+        bytes[(from - offset) as usize..][..part.len()].copy_from_slice(part);
+    }
+    bytes.into()
+}

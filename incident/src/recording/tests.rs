@@ -1,0 +1,80 @@
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use holdfast_core::base::Lsn;
+use holdfast_core::request::PutRequest;
+use holdfast_core::{Credentials, Effects, Request, WaiterId};
+
+use super::*;
+
+const TURNS: u64 = 30;
+
+/// Records a member that stores a key, in a frame for each turn. `last`: the inputs of a further turn.
+fn record(seed: u64, recorded_seed: u64, last: Option<Input>) -> Vec<u8> {
+    let members = vec![("n1".into(), vec!["http://localhost:2380".into()])];
+    let bootstrap = Bootstrap { name: "n1".into(), members, token: "test".into() };
+    let config = Config::new(&bootstrap).expect("n1 is a member");
+    let opening = Opening::new(config, Limits::default(), Start::New(bootstrap), false, seed);
+    let mut node = opening.open(None).expect("it is a first start");
+    let (mut recorder, first_line) =
+        Recorder::new(&Opening { seed: recorded_seed, ..opening }, &[], u64::MAX);
+    let mut file = first_line.to_vec();
+    let request = Request::Put(PutRequest { key: "k".into(), ..PutRequest::default() });
+    let mut inputs = vec![Input::Client { waiter: WaiterId(1), credentials: Credentials::None, request }];
+    let mut effects = Effects::default();
+    for turn in 1..=TURNS {
+        inputs.push(Input::Tick);
+        recorder.inputs(Instant(turn * 100_000_000), &inputs);
+        node.step(Instant(turn * 100_000_000), &mut inputs, &mut effects);
+        recorder.effects(&effects.list);
+        for effect in effects.list.drain(..) {
+            if let Effect::Append { through, .. } = effect {
+                inputs.push(Input::Persisted { through });
+            }
+        }
+        file.extend(recorder.take());
+    }
+    if let Some(input) = last {
+        recorder.inputs(Instant(TURNS * 100_000_000), &[input]);
+        file.extend(recorder.take());
+    }
+    file
+}
+
+fn run_to_end(replay: &mut Replay<&[u8]>) -> Ending {
+    loop {
+        if let Err(ending) = replay.step(Instant(u64::MAX)).expect("memory can be read") {
+            return ending;
+        }
+    }
+}
+
+fn outcome(file: &[u8]) -> Option<(Ending, u64)> {
+    let mut replay = Replay::open(file).ok()?;
+    Some((run_to_end(&mut replay), replay.turns()))
+}
+
+#[test]
+fn replay_is_identical_unless_the_node_differs() {
+    assert_eq!(outcome(&record(7, 7, None)), Some((Ending::End, TURNS)));
+    assert!(matches!(outcome(&record(7, 8, None)), Some((Ending::Differs, ..TURNS))));
+}
+
+#[test]
+fn failed_assertion_is_repeated() {
+    let file = record(7, 7, Some(Input::Persisted { through: Lsn(1 << 40) }));
+    let mut replay = Replay::open(&file[..]).expect("the file is whole");
+    assert!(catch_unwind(AssertUnwindSafe(|| run_to_end(&mut replay))).is_err());
+    assert_eq!(replay.turns(), TURNS + 1);
+}
+
+#[test]
+fn cut_or_changed_file_is_replayed_as_far_as_it_is_whole() {
+    let file = record(7, 7, None);
+    for at in 0..file.len() {
+        let mut changed = file.clone();
+        changed[at] ^= 0x10;
+        assert!(matches!(outcome(&changed), None | Some((Ending::Damaged { .. }, ..TURNS))), "byte {at}");
+        let cut = outcome(&file[..at]);
+        assert!(matches!(cut, None | Some((Ending::Damaged { .. } | Ending::End, ..TURNS))), "byte {at}");
+    }
+}

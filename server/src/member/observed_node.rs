@@ -1,0 +1,79 @@
+//! The node, with everything that records its turns.
+
+use std::net::IpAddr;
+use std::ops::Deref;
+
+use holdfast_core::base::{Instant, WaiterId};
+use holdfast_core::{Effects, FurtherInput, FurtherOutput, Input, Node};
+
+use super::recording::RecordingWriter;
+use super::timeline::TimelineWriter;
+
+/// A node that can be changed only through these methods, so that a recording misses nothing.
+pub struct ObservedNode {
+    node: Node,
+    pub timeline: Option<TimelineWriter>,
+    recording: Option<RecordingWriter>,
+    /// Those of the last turn.
+    outputs: Vec<FurtherOutput>,
+}
+
+impl ObservedNode {
+    /// `node` must not have received anything yet.
+    pub fn new(
+        node: Node,
+        timeline: Option<TimelineWriter>,
+        recording: Option<RecordingWriter>,
+    ) -> ObservedNode {
+        let mut observed = ObservedNode { node, timeline, recording, outputs: Vec::new() };
+        if observed.timeline.is_some() {
+            observed.pass(FurtherInput::ReportEndedLeases);
+        }
+        observed
+    }
+
+    pub fn pass(&mut self, input: FurtherInput) {
+        if let Some(recording) = &mut self.recording {
+            recording.further_input(&input);
+        }
+        self.node.pass(input);
+    }
+
+    /// `address_of` returns the address of a client that waits.
+    pub fn step(
+        &mut self,
+        now: Instant,
+        inputs: &mut Vec<Input>,
+        effects: &mut Effects,
+        address_of: impl Fn(WaiterId) -> Option<IpAddr>,
+    ) {
+        if let Some(timeline) = &mut self.timeline {
+            timeline.before_turn(&self.node, now, inputs, &address_of);
+        }
+        if let Some(recording) = &mut self.recording {
+            recording.before_turn(now, inputs);
+        }
+        self.node.step(now, inputs, effects);
+        self.outputs.clear();
+        self.outputs.extend(std::iter::from_fn(|| self.node.next_output()));
+        if let Some(recording) = &mut self.recording {
+            recording.after_turn(&effects.list);
+        }
+        if let Some(timeline) = &mut self.timeline {
+            timeline.after_turn(&self.node, &effects.list, &self.outputs, &address_of);
+        }
+    }
+
+    /// The further outputs of the last turn.
+    pub fn outputs(&self) -> &[FurtherOutput] {
+        &self.outputs
+    }
+}
+
+impl Deref for ObservedNode {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}

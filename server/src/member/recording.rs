@@ -1,0 +1,145 @@
+//! Writes the exact recording of a run to a file (`--recording-dir`), on a thread of its own.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_core::base::Instant;
+use holdfast_core::{Effect, FurtherInput, Input};
+use holdfast_incident::recording::{Opening, Recorder};
+use tracing::{info, warn};
+
+use crate::config::RecordingSettings;
+use crate::disk::Disk;
+
+const EXTENSION: &str = "recording";
+
+/// Recordings of a member that are kept, including that of the current run.
+const FILES_MAX: usize = 3;
+
+/// The size in which files are copied, and from which a frame is written without waiting for the next tick.
+const FRAME_BYTES: usize = 256 << 10;
+
+/// Frames that may wait for the disk. If there are more, the recording ends, because the member must not wait.
+const QUEUE_MAX: usize = 256;
+
+/// Timeout for writing the last frames of a run.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+#[error("--recording-dir: cannot write a recording in {}: {error}", directory.display())]
+pub struct RecordingError {
+    directory: PathBuf,
+    error: io::Error,
+}
+
+/// The recording of a running member. Its last frames are written when this is dropped, also by a panic.
+pub struct RecordingWriter {
+    recorder: Recorder,
+    /// `None`: the recording has ended.
+    frames: Option<SyncSender<Bytes>>,
+    /// Is disconnected when the thread has written everything.
+    written: Receiver<()>,
+    has_ticked: bool,
+}
+
+impl RecordingWriter {
+    /// Creates the file, and copies the member's data into it. Nothing may write to the disk meanwhile.
+    pub fn start(
+        settings: &RecordingSettings,
+        opening: &Opening,
+        disk: &impl Disk,
+    ) -> Result<RecordingWriter, RecordingError> {
+        let start = || {
+            let (mut file, path) = create_file(&settings.directory, opening)?;
+            let recorder = copy_data(&mut file, opening, disk, settings.bytes_max)?;
+            warn!(path = %path.display(), "all inputs of this member are recorded, with their keys, values and passwords");
+            let (frames, queue) = sync_channel(QUEUE_MAX);
+            let (is_writing, written) = sync_channel(0);
+            std::thread::Builder::new().name("recording".to_owned()).spawn(move || {
+                if let Err(error) = queue.iter().try_for_each(|frame: Bytes| file.write_all(&frame)) {
+                    warn!(path = %path.display(), %error, "cannot write the recording, which ends here");
+                }
+                drop(is_writing);
+            })?;
+            Ok(RecordingWriter { recorder, frames: Some(frames), written, has_ticked: false })
+        };
+        start().map_err(|error| RecordingError { directory: settings.directory.clone(), error })
+    }
+
+    pub fn further_input(&mut self, input: &FurtherInput) {
+        self.recorder.further_input(input);
+    }
+
+    pub fn before_turn(&mut self, now: Instant, inputs: &[Input]) {
+        self.has_ticked = matches!(inputs.last(), Some(Input::Tick));
+        self.recorder.inputs(now, inputs);
+    }
+
+    pub fn after_turn(&mut self, effects: &[Effect]) {
+        self.recorder.effects(effects);
+        if self.has_ticked || self.recorder.pending_bytes() >= FRAME_BYTES {
+            self.send();
+        }
+    }
+
+    fn send(&mut self) {
+        let Some(frames) = &self.frames else { return };
+        match frames.try_send(self.recorder.take()) {
+            Ok(()) if !self.recorder.is_full() => return,
+            Ok(()) => info!("the recording has reached --recording-bytes, and ends here"),
+            Err(TrySendError::Full(_)) => {
+                warn!("the disk of the recording is too slow, so the recording ends here")
+            }
+            Err(TrySendError::Disconnected(_)) => {}
+        }
+        self.recorder.stop();
+        self.frames = None;
+    }
+}
+
+impl Drop for RecordingWriter {
+    fn drop(&mut self) {
+        self.send();
+        self.frames = None;
+        self.written.recv_timeout(END_TIMEOUT).ok();
+    }
+}
+
+/// Creates `MEMBER-NUMBER.recording`, with the rights of a data directory, and removes the member's oldest recordings.
+fn create_file(directory: &Path, opening: &Opening) -> io::Result<(File, PathBuf)> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let prefix = format!("{}-", opening.config.name.replace(|c| !is_plain(c), "_"));
+    let path_of = |number: u64| directory.join(format!("{prefix}{number}.{EXTENSION}"));
+    let number_of =
+        |name: &str| name.strip_prefix(&prefix)?.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse().ok();
+    let names = fs::read_dir(directory)?.flatten().map(|file| file.file_name());
+    let mut numbers: Vec<u64> = names.filter_map(|name| number_of(name.to_str()?)).collect();
+    numbers.sort_unstable();
+    for old in &numbers[..numbers.len().saturating_sub(FILES_MAX - 1)] {
+        fs::remove_file(path_of(*old))?;
+    }
+    let path = path_of(numbers.last().map_or(1, |last| last.saturating_add(1)));
+    Ok((OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?, path))
+}
+
+fn copy_data(file: &mut File, opening: &Opening, disk: &impl Disk, bytes_max: u64) -> io::Result<Recorder> {
+    let listing = disk.list()?;
+    let (mut recorder, first_line) = Recorder::new(opening, &listing, bytes_max);
+    file.write_all(&first_line)?;
+    for listed in &listing {
+        for offset in (0..listed.len).step_by(FRAME_BYTES) {
+            if !recorder.is_full() {
+                let bytes = disk.read(&listed.path, offset, (listed.len - offset).min(FRAME_BYTES as u64))?;
+                recorder.chunk(&listed.path, offset, &bytes);
+                file.write_all(&recorder.take())?;
+            }
+        }
+    }
+    Ok(recorder)
+}

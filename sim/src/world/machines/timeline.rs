@@ -1,0 +1,86 @@
+//! The timelines of members, which the same observer writes as in the server.
+
+use holdfast_core::base::Instant;
+use holdfast_core::{Config, Effect, FurtherInput, Input, Node};
+use holdfast_incident::event::Run;
+use holdfast_incident::{Incident, Missing, Observer};
+
+use super::Machines;
+use super::machine::Machine;
+use crate::plan::MS;
+use crate::world::boot::name;
+use crate::world::environment::Environment;
+
+/// The timeline on a machine.
+#[derive(Debug, Default)]
+pub struct Timeline {
+    /// That of the latest process; `None` in a run without timelines.
+    observer: Option<Observer>,
+    /// How long that process has worked.
+    busy_ns: u64,
+    lines: String,
+}
+
+impl Timeline {
+    pub fn before_turn(&mut self, node: &Node, now: Instant, wall_ms: i64, inputs: &[Input]) {
+        let Some(observer) = &mut self.observer else { return };
+        if matches!(inputs.last(), Some(Input::Tick)) {
+            observer.on_tick(node, now, wall_ms, self.busy_ns);
+        }
+        observer.before_turn(node, now, inputs, |_| None);
+    }
+
+    /// `work_ns`: the time that the turn takes.
+    pub fn after_turn(&mut self, node: &mut Node, effects: &[Effect], work_ns: u64) {
+        let Some(observer) = &mut self.observer else { return };
+        self.busy_ns += work_ns;
+        observer.after_turn(node, effects, |_| None);
+        while let Some(output) = node.next_output() {
+            observer.on_output(&output);
+        }
+        self.lines.extend(observer.take_entries().iter().map(|entry| entry.to_line() + "\n"));
+    }
+}
+
+/// The true time in timelines, which is the one that the steps of the scenario have.
+fn true_ms(env: &Environment) -> i64 {
+    (env.clock.now_ns / MS).cast_signed() - (env.plan.duration.lead_in_ns / MS).cast_signed()
+}
+
+impl Machine {
+    /// The time of the machine's wall clock in timelines.
+    pub fn wall_ms(&self, env: &Environment) -> i64 {
+        true_ms(env) + self.journal.ahead_ms
+    }
+
+    /// Begins to observe the process that has just started with this configuration.
+    pub fn begin_timeline(&mut self, env: &Environment, config: &Config) {
+        let wall_ms = self.wall_ms(env);
+        let process = self.process.as_mut().expect("it has just started");
+        process.node.pass(FurtherInput::ReportEndedLeases);
+        let now = process.clock.at(env.clock.now_ns);
+        self.timeline.observer = Some(Observer::new(Run::of(config), now, wall_ms));
+        self.timeline.busy_ns = 0;
+    }
+}
+
+impl Machines {
+    /// The timelines that `holdfastctl why` would receive now.
+    pub fn incident(&self, env: &Environment) -> Incident {
+        let mut timelines = Vec::new();
+        let mut missing = Vec::new();
+        for (m, machine) in self.iter().enumerate() {
+            let Machine { id, timeline, journal, .. } = machine;
+            if machine.process.is_some() && machine.paused_until_ns <= env.clock.now_ns {
+                timelines.push(holdfast_incident::Timeline::read(
+                    id.0,
+                    &timeline.lines,
+                    Some(journal.ahead_ms),
+                ));
+            } else {
+                missing.push(Missing::new(id.0, name(m), "does not respond".to_owned()));
+            }
+        }
+        Incident::new(true_ms(env), timelines, missing)
+    }
+}

@@ -1,0 +1,45 @@
+//! `story`: runs one seed, and tells what happens in a few lines.
+
+use std::process::ExitCode;
+
+use holdfast_incident::words::printable;
+use holdfast_sim::run::run_world;
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim::world::World;
+use holdfast_sim_tools::story::describe_run;
+
+use super::{Seed, refuse};
+
+#[derive(clap::Args)]
+pub struct Story {
+    #[command(flatten)]
+    seed: Seed,
+}
+
+impl Story {
+    /// Exit code 0: all checks have passed; 2: the arguments are invalid; 10 to 13: a check has failed.
+    pub fn run(&self) -> ExitCode {
+        let plan = match self.seed.plan_or(Some(1)) {
+            Ok(plan) => plan,
+            Err(why) => return refuse(&why),
+        };
+        let scenario = self.seed.scenario.as_deref().and_then(|path| Scenario::read(path).ok());
+        if let Some(table) = scenario.and_then(|scenario| scenario.incident) {
+            let names =
+                table.names.iter().enumerate().map(|(m, name)| format!("m{m} is \"{}\"", printable(name)));
+            println!("Members have numbers here: {}.\n", names.collect::<Vec<_>>().join(", "));
+        }
+        let (result, output) = run_world(World::new(plan, false).with_record());
+        describe_run(&output).iter().for_each(|line| println!("{line}"));
+        match result {
+            Ok(_) => {
+                println!("\nAll checks passed.");
+                ExitCode::SUCCESS
+            }
+            Err(failure) => {
+                println!("\n{failure}");
+                ExitCode::from(failure.exit_code())
+            }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Replays the scenario of an incident, and asks the simulated members what has happened.
+
+use holdfast_incident::why::Answer;
+use holdfast_incident::{Event, Incident, scenario};
+use holdfast_sim::plan::Plan;
+use holdfast_sim::run::{Failure, run_world};
+use holdfast_sim::scenario::incident::{IncidentTable, LEASE};
+use holdfast_sim::world::World;
+
+/// Runs a plan, and explains the end of its lease or the loss of its first leader. `None`: that has not happened.
+/// Errors: a check of the simulator has failed.
+pub fn replay(plan: Plan, table: &IncidentTable) -> Result<Option<Answer>, Box<Failure>> {
+    let (result, output) = run_world(World::new(plan, false).with_timelines());
+    result?;
+    let mut incident = output.incident.expect("a run without a failure ends its faults");
+    let ids: Vec<u64> = output.history.ids.iter().map(|id| id.0).collect();
+    rename(&mut incident, &|id| table.names.get(ids.iter().position(|known| *known == id)?).cloned());
+    Ok(scenario::outcome(incident, table.holder.as_ref().map(|_| LEASE.0)))
+}
+
+/// Gives members the names that `name_of` returns for their ids.
+fn rename(incident: &mut Incident, name_of: &dyn Fn(u64) -> Option<String>) {
+    let set = |id: u64, name: &mut String| *name = name_of(id).unwrap_or_else(|| std::mem::take(name));
+    incident.missing.iter_mut().for_each(|missing| set(missing.member, &mut missing.name));
+    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
+        match &mut entry.event {
+            Event::Started(run) => set(run.member, &mut run.name),
+            Event::Members { members } => members.iter_mut().for_each(|peer| set(peer.id, &mut peer.name)),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! The simulator knows which fault it has injected, so it can grade the answers of `why`, and the scenarios that are
+//! written from the timelines.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+
+use holdfast_core::Request;
+use holdfast_incident::scenario::{self, is_repeated};
+use holdfast_incident::why::Answer;
+use holdfast_incident::{Cause, Event, Incident, file, page, why};
+use holdfast_scenarios::Action;
+use holdfast_sim::plan::{Plan, SECOND};
+use holdfast_sim::rng::Rng;
+use holdfast_sim::run::run_world;
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim::scenario::incident::{LEASE, Variation};
+use holdfast_sim::threads::{map, processor_count};
+use holdfast_sim::world::World;
+use holdfast_sim_tools::incident::replay;
+use holdfast_sim_tools::story::describe_run;
+
+use crate::browser::{chromium, loaded};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault {
+    Partition,
+    LostSends,
+    LostReceipts,
+    Pause,
+    Kill,
+    Overload,
+    StalledDisk,
+    HolderStops,
+    HolderCutOff,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Question {
+    Leader,
+    Lease,
+}
+
+use Fault::*;
+
+const OF_MEMBERS: [Fault; 6] = [Partition, LostSends, LostReceipts, Pause, Kill, Overload];
+
+/// A stalled disk ends no lease, since renewals write nothing.
+fn cases() -> Vec<(Question, Fault)> {
+    let of_leader = OF_MEMBERS.into_iter().chain([StalledDisk]).map(|fault| (Question::Leader, fault));
+    let of_lease =
+        OF_MEMBERS.into_iter().chain([HolderStops, HolderCutOff]).map(|fault| (Question::Lease, fault));
+    of_leader.chain(of_lease).collect()
+}
+
+impl Fault {
+    fn cause(self) -> Cause {
+        match self {
+            Partition => Cause::Partition,
+            LostSends | LostReceipts => Cause::OneWayLoss,
+            Pause => Cause::Paused,
+            Kill => Cause::Killed,
+            Overload => Cause::Overload,
+            StalledDisk => Cause::StalledDisk,
+            HolderStops | HolderCutOff => Cause::SilentHolder,
+        }
+    }
+
+    fn is_of_network(self) -> bool {
+        matches!(self, Partition | LostSends | LostReceipts)
+    }
+
+    fn steps(self, m: u64, at_ms: u64, lasts_ms: u64) -> String {
+        let step = |action: String| format!("{{ at = \"{at_ms}ms\", {action} }},\n");
+        let cut = |sides: String| {
+            step(format!("cut = {{ {sides} }}, as = \"c{at_ms}\""))
+                + &format!("{{ at = \"{}ms\", heal = \"c{at_ms}\" }},\n", at_ms + lasts_ms)
+        };
+        match self {
+            Partition => cut(format!("between = {m}, and = \"rest\"")),
+            LostSends => cut(format!("from = {m}, to = \"rest\"")),
+            LostReceipts => cut(format!("from = \"rest\", to = {m}")),
+            HolderCutOff => cut(format!("clients_of = {m}")),
+            Pause => step(format!("pause = {{ member = {m}, lasts = \"{lasts_ms}ms\" }}")),
+            Kill => step(format!("crash = {{ member = {m}, down = \"{lasts_ms}ms\", power = false }}")),
+            StalledDisk => {
+                step(format!("stall_sync = {{ member = {m}, lasts = \"{lasts_ms}ms\" }}"))
+                    + &step("put = { to = 0, key = \"k\", value = \"v\" }".to_owned())
+            }
+            Overload => {
+                let puts = step(format!("put = {{ to = {m}, key = \"{LARGE}\" }}"))
+                    .repeat(lasts_ms.div_ceil(LARGE_MS) as usize);
+                puts + &format!("{{ at = \"{}ms\" }},\n", at_ms + lasts_ms + LARGE_MS)
+            }
+            HolderStops => String::new(),
+        }
+    }
+}
+
+/// Whether it is true to name a cause, though perhaps not exact.
+fn is_true(faults: &[Fault], cause: Cause) -> bool {
+    let of_network = faults.iter().filter(|fault| fault.is_of_network()).count();
+    faults.iter().any(|fault| fault.cause() == cause)
+        || match cause {
+            Cause::Unreachable => true,
+            Cause::Network => of_network > 0,
+            // Two losses in one direction each can cut a link in both.
+            Cause::Partition => of_network > 1,
+            _ => false,
+        }
+}
+
+/// The key of puts of 2 MiB, which a member refuses after it has read them for this long.
+const LARGE: &str = "large";
+const LARGE_MS: u64 = 2048;
+
+/// A cluster with random timing, wrong clocks and some load, in which faults hit the leader or the member of a holder.
+fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
+    let rng = &mut Rng::named(seed, "incident");
+    let nodes = if rng.chance(0.3) { 5 } else { 3 };
+    let heartbeat_ms = rng.between(50, 250);
+    let election_ticks = rng.between(8, 20);
+    let election_ms = heartbeat_ms * election_ticks;
+    let ttl_s = (2 * election_ms).div_ceil(1000) + rng.between(1, 6);
+    let every_ms = ttl_s * 1000 / rng.between(2, 4);
+    let member = if question == Question::Lease { rng.below(nodes) } else { 0 };
+    let mut text = format!(
+        "about = \"x\"\nnodes = {nodes}\nnetwork = {{ base = [\"100us\", \"10ms\"], tail = 0.5 }}\n\
+         timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {election_ticks}, sync = [\"200us\", \"20ms\"], \
+         work_unit = \"{}\" }}\nstep = [\n",
+        if faults.contains(&Overload) { "1ms" } else { "1us" }
+    );
+    for m in (0..nodes).filter(|_| rng.chance(0.3)).collect::<Vec<_>>() {
+        let (way, error_s) = (if rng.chance(0.5) { "ahead" } else { "behind" }, rng.between(1, 7200));
+        let at_ms = rng.between(0, 20_000);
+        writeln!(text, "{{ at = \"{at_ms}ms\", wall_clock = {{ member = {m}, {way} = \"{error_s}s\" }} }},")
+            .expect("it is a string");
+    }
+    let first_ms = 2 * every_ms + rng.between(1, every_ms);
+    for (fault, number) in faults.iter().zip(0..) {
+        let ttl_ms = if question == Question::Lease { ttl_s * 1000 } else { 0 };
+        let lasts_ms = ttl_ms + rng.between(3 * election_ms + 1000, 7 * election_ms + 1000);
+        let m = if number == 0 { member } else { rng.below(nodes) };
+        text += &fault.steps(m, first_ms + number * rng.between(1, 2 * election_ms), lasts_ms);
+    }
+    text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n[incident]\ncause = \"network\"\n";
+    if question == Question::Lease {
+        let stops = faults.contains(&HolderStops);
+        let renews_ms = 2 * every_ms;
+        text += &format!(
+            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \"{renews_ms}ms\", stops = {stops} }}\n"
+        );
+    }
+    let mut plan = parse(text).plan(seed);
+    for step in &mut plan.script {
+        if let Action::Call { call, .. } = &mut step.action
+            && let Request::Put(put) = &mut call.request
+            && put.key == LARGE
+        {
+            put.value = vec![0; 2 << 20].into();
+        }
+    }
+    plan
+}
+
+fn parse(text: String) -> Scenario {
+    Scenario::parse(Path::new("incident.toml"), text.clone())
+        .unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
+
+/// The timelines of a run, and the answer to the question. `None`: the faults have had no such effect.
+fn run(seed: u64, question: Question, faults: &[Fault]) -> Option<(Incident, Answer)> {
+    let (result, output) = run_world(World::new(plan(seed, question, faults), false).with_timelines());
+    result.unwrap_or_else(|failure| panic!("{question:?} {faults:?}: {failure}"));
+    let incident = output.incident.expect("the faults have ended");
+    let answer = scenario::outcome(incident.clone(), (question == Question::Lease).then_some(LEASE.0))?;
+    Some((incident, answer))
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Grades {
+    right: u64,
+    unknown: u64,
+    wrong: u64,
+}
+
+impl Grades {
+    fn add(&mut self, seed: u64, faults: &[Fault], answer: &Answer) {
+        let text = || format!("seed {seed}, {faults:?}: {}", answer.sentences.join(" "));
+        if answer.causes.iter().any(|cause| !is_true(faults, *cause)) {
+            println!("wrong: {}", text());
+            self.wrong += 1;
+        } else if faults.iter().any(|fault| answer.causes.contains(&fault.cause())) {
+            self.right += 1;
+        } else {
+            println!("unknown: {}", text());
+            self.unknown += 1;
+        }
+    }
+}
+
+/// Grades runs, in which `faults_of` returns the faults for a seed and its case.
+fn grade(runs: u64, faults_of: impl Fn(u64, Fault) -> Vec<Fault> + Sync) -> Grades {
+    let cases = cases();
+    let results = map(processor_count(), 0..runs, |seed| {
+        let (question, fault) = cases[seed as usize % cases.len()];
+        let faults = faults_of(seed, fault);
+        run(seed, question, &faults).map(|(_, answer)| (seed, question, faults, answer))
+    });
+    let mut all = Grades::default();
+    let mut counts: BTreeMap<(Question, Fault), u64> = BTreeMap::new();
+    for (seed, question, faults, answer) in results.iter().flatten() {
+        all.add(*seed, faults, answer);
+        *counts.entry((*question, faults[0])).or_default() += 1;
+    }
+    println!("{all:?} in {runs} runs; those with an incident: {counts:?}");
+    assert_eq!(counts.len(), cases.len(), "each fault has had its effect");
+    all
+}
+
+#[test]
+fn one_hidden_fault_is_named_and_no_other() {
+    let Grades { right, unknown, wrong } = grade(2100, |_, fault| vec![fault]);
+    assert_eq!(wrong, 0);
+    assert!(right + unknown >= 2000, "most faults have their effect");
+    assert!(100 * right >= 95 * (right + unknown), "{right} right, {unknown} unknown");
+}
+
+#[test]
+fn one_of_two_hidden_faults_is_usually_named() {
+    let second = |seed| OF_MEMBERS[Rng::named(seed, "second").below(OF_MEMBERS.len() as u64) as usize];
+    let Grades { right, unknown, wrong } = grade(450, |seed, fault| vec![fault, second(seed)]);
+    assert!(100 * right >= 85 * (right + unknown + wrong), "{right} right, {unknown} unknown, {wrong} wrong");
+}
+
+#[test]
+fn scenario_of_an_incident_repeats_its_outcome() {
+    let cases = cases();
+    let results = map(processor_count(), 0..150, |seed| {
+        let (question, fault) = cases[seed as usize % cases.len()];
+        let (incident, answer) = run(seed, question, &[fault])?;
+        let text = scenario::write(&incident, &answer).ok()?;
+        assert!(text.lines().count() <= 25, "{text}");
+        let scenario = parse(text);
+        let table = scenario.incident.as_ref().expect("the file has the table");
+        let outcome = replay(scenario.plan(1), table).unwrap_or_else(|failure| panic!("{failure}"));
+        let is_same = outcome.as_ref().is_some_and(|outcome| is_repeated(table.cause, outcome));
+        if !is_same {
+            println!("seed {seed}, {fault:?}: {outcome:?}\n{}", scenario.text());
+        }
+        Some(is_same)
+    });
+    let repeated = results.iter().flatten().filter(|is_same| **is_same).count();
+    assert!(repeated >= 135, "{repeated} of 150");
+}
+
+/// The member of a holder is cut off for nine seconds.
+const CUT_OFF: &str = r#"
+about = "x"
+step = [{ at = "2s", cut = { between = 1, and = "rest" } }, { at = "11s", heal = "all" }]
+[incident]
+names = ["a", "b", "c"]
+cause = "partition"
+holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }
+"#;
+
+#[test]
+fn other_settings_change_the_outcome() {
+    let outcome = |variation| {
+        let scenario = parse(CUT_OFF.to_owned()).with(variation).expect("the settings fit");
+        replay(scenario.plan(1), scenario.incident.as_ref().expect("it has the table"))
+            .expect("all checks pass")
+    };
+    let answer = outcome(Variation::default()).expect("the lease expires").sentences.join(" ");
+    assert!(
+        answer.contains("last renewed it at 1.0 s, through b") && answer.contains("cut b off from a and c"),
+        "{answer}"
+    );
+    assert!(outcome(Variation { members: Some(5), ..Variation::default() }).is_some());
+    assert!(outcome(Variation { ttl_s: Some(30), ..Variation::default() }).is_none());
+    // A TTL is at least one and a half election timeouts.
+    assert!(outcome(Variation { election_ns: Some(10 * SECOND), ..Variation::default() }).is_none());
+}
+
+#[test]
+fn settings_that_do_not_fit_are_refused() {
+    let refusal =
+        |variation| parse(CUT_OFF.to_owned()).with(variation).expect_err("it is refused").to_string();
+    assert!(refusal(Variation { members: Some(1), ..Variation::default() }).starts_with("incident.toml:7: "));
+    assert_eq!(
+        refusal(Variation { election_ns: Some(1), ..Variation::default() }),
+        "incident.toml:4: an election timeout must be 5 to 1000 heartbeats of 100 ms"
+    );
+    assert_eq!(
+        refusal(Variation { ttl_s: Some(0), ..Variation::default() }),
+        "incident.toml:4: a TTL must be from 1 to 86400 seconds"
+    );
+}
+
+#[test]
+fn story_of_an_incident_has_the_times_of_its_steps() {
+    let (_, output) = run_world(World::new(parse(CUT_OFF.to_owned()).plan(1), false).with_record());
+    let story = describe_run(&output).join("\n");
+    for part in ["    2.000 s  network partition", " s  lease 1 expires", "   11.000 s  the partition ends"] {
+        assert!(story.contains(part), "{part} is missing in\n{story}");
+    }
+}
+
+#[test]
+fn file_that_is_cut_anywhere_is_read_without_a_wrong_cause() {
+    let (incident, _) = run(1, Question::Lease, &[Pause]).expect("the lease expires");
+    let text = file::write(&incident);
+    assert_eq!(file::read(text.as_bytes()), Ok((incident, file::Damage::default())));
+    let header_bytes = text.find('\n').expect("the file has lines");
+    for length in (header_bytes..text.len() - 1).step_by(7) {
+        let (part, damage) = file::read(&text.as_bytes()[..length]).expect("the header is whole");
+        assert!(damage.is_cut);
+        for answer in why::all(&part, None) {
+            let is_true =
+                |cause: &Cause| [Cause::Paused, Cause::Unreachable, Cause::Transfer].contains(cause);
+            assert!(answer.causes.iter().all(is_true), "{length} bytes: {answer:?}");
+        }
+    }
+}
+
+#[test]
+fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let (mut incident, _) = run(1, Question::Lease, &[Partition]).expect("the lease expires");
+    let markup = "</text></svg><script>document.title = 'x'</script><img src=x>\"\u{202e}";
+    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
+        match &mut entry.event {
+            Event::Started(run) => run.version += markup,
+            Event::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
+            Event::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
+            _ => {}
+        }
+    }
+    let html = page::write(&incident, &why::all(&incident, None), &[]);
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let dom = loaded(&chromium, scratch.path(), &html);
+    for part in ["<script", "<img", "\u{202e}", "http://", "https://"] {
+        assert!(!dom.contains(part), "{part}");
+    }
+    let position = |part: &str| dom.find(part).unwrap_or_else(|| panic!("{part} is missing in {dom}"));
+    let parts = ["&lt;script&gt;", "The network cut m", "<svg", "<details"];
+    assert!(parts.map(position).is_sorted(), "{dom}");
+}
