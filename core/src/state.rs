@@ -17,8 +17,8 @@ use crate::seen::AppliedRequests;
 /// version in its `..._SINCE` constant on.
 ///
 /// Version 1: a new cluster. 2: the log can raise the version. 3: cluster versions, downgrades, and requests for hashes
-/// between members.
-pub const STATE_VERSION: u32 = 3;
+/// between members. 4: the hashes of etcd, and commands from its log.
+pub const STATE_VERSION: u32 = 4;
 
 /// The first state version in which clusters can be downgraded.
 pub const DOWNGRADES_SINCE: u32 = 3;
@@ -26,8 +26,12 @@ pub const DOWNGRADES_SINCE: u32 = 3;
 /// The first state version in which members can request hashes from each other.
 pub const HASHES_SINCE: u32 = 3;
 
+/// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd member
+/// gets this version in all releases, since each member converts its own.
+pub const ETCD_SINCE: u32 = 4;
+
 /// The version before the first entry.
-const FIRST_STATE_VERSION: u32 = 1;
+pub(crate) const FIRST_STATE_VERSION: u32 = 1;
 
 /// Why a member stops if it does not support the state version of the cluster.
 pub const STATE_IS_NEWER: &str = "the data was written by a newer release; upgrade this member";
@@ -80,6 +84,18 @@ impl State {
     /// Whether any member has an alarm of this kind.
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
         self.alarms.iter().any(|(_, raised)| *raised == alarm)
+    }
+
+    /// Starts the hash that a client receives for a revision.
+    pub(crate) fn hash_of_revision(&self, revision: i64) -> HashRun {
+        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd } else { HashRun::new };
+        start(revision, self.kv.compact_revision())
+    }
+
+    /// Starts the hash of a compaction at `revision`, after one at `before`.
+    pub(crate) fn hash_of_compaction(&self, revision: i64, before: i64) -> HashRun {
+        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd_compaction } else { HashRun::new };
+        start(revision, before)
     }
 
     /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything, for tests.

@@ -31,8 +31,13 @@ impl CompactionHashes {
     /// Starts to compute the hash of a compaction at `revision`, after all records of the previous one, at `before`,
     /// have been removed. `Mvcc::compact_step` must wait until `step` returns the hash.
     pub fn begin(&mut self, revision: i64, before: i64) {
+        self.begin_with(revision, before, HashRun::new(revision, before));
+    }
+
+    /// Like `begin`, with a hash that has just been started.
+    pub(crate) fn begin_with(&mut self, revision: i64, before: i64, run: HashRun) {
         let hash = CompactionHash { revision, compact_revision: before, hash: 0 };
-        self.run = Some((hash, HashRun::new(revision, before)));
+        self.run = Some((hash, run));
     }
 
     pub fn is_running(&self) -> bool {
@@ -60,6 +65,11 @@ impl CompactionHashes {
     pub fn under_way(&self, revision: i64) -> Option<i64> {
         let (computed, _) = self.run.as_ref()?;
         (computed.revision == revision).then_some(computed.compact_revision)
+    }
+
+    /// The hash that is being computed for the compaction at `revision`, as far as it has come.
+    pub(crate) fn run_of(&self, revision: i64) -> Option<HashRun> {
+        self.run.as_ref().filter(|(computed, _)| computed.revision == revision).map(|(_, run)| run.clone())
     }
 
     /// The newest compaction before `revision` and after `above`.

@@ -15,6 +15,17 @@ pub struct HashRun {
     compact_revision: i64,
     next: Rev,
     crc: u32,
+    formula: Formula,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Formula {
+    /// That of all releases of Holdfast, which their members can therefore compare.
+    Own,
+    /// Of the changes up to the compact revision, etcd hashes only those that are still current at the hashed revision. If
+    /// no key exists at that revision, it hashes all that it has: `without_keys` is that result, until a key is found.
+    /// Source: etcd 3.7.4 server/storage/mvcc/hash.go (kvHasher), key_index.go (keep).
+    Etcd { without_keys: Option<u32> },
 }
 
 /// The hash of a store without records. Not 0, because JSON leaves zeros out, and clients would miss the field. etcd's
@@ -29,7 +40,24 @@ impl HashRun {
 
     /// Starts a hash that becomes part of another one.
     pub fn part(rev: i64, compact: i64) -> HashRun {
-        HashRun { revision: rev, compact_revision: compact, next: Rev::default(), crc: 0 }
+        HashRun {
+            revision: rev,
+            compact_revision: compact,
+            next: Rev::default(),
+            crc: 0,
+            formula: Formula::Own,
+        }
+    }
+
+    /// Starts the hash that etcd returns for a revision.
+    pub fn as_etcd(rev: i64, compact: i64) -> HashRun {
+        let crc = crc32c::crc32c(b"key");
+        HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev, compact) }
+    }
+
+    /// Starts the hash that etcd records for a compaction at `rev`. A deletion at that revision counts as a key there.
+    pub fn as_etcd_compaction(rev: i64, before: i64) -> HashRun {
+        HashRun { formula: Formula::Etcd { without_keys: None }, ..HashRun::as_etcd(rev, before) }
     }
 
     /// Continues, and returns the hash when it is complete. `work`: one unit for each record, and more for long ones.
@@ -46,10 +74,92 @@ impl HashRun {
             *work -= 1;
             if mvcc.is_kept(&record, self.compact_revision, is_clean) {
                 spend_bytes(work, record.bytes());
-                self.crc = crc_of(&record, self.crc);
+                self.add(mvcc, &record);
             }
         }
-        Some(self.crc)
+        Some(match self.formula {
+            Formula::Etcd { without_keys: Some(crc) } => crc,
+            _ => self.crc,
+        })
+    }
+
+    fn add(&mut self, mvcc: &Mvcc, record: &RecordRef) {
+        let Formula::Etcd { without_keys } = &mut self.formula else {
+            self.crc = crc_of(record, self.crc);
+            return;
+        };
+        let is_compacted = record.main <= self.compact_revision;
+        let is_current =
+            (is_compacted || without_keys.is_some()) && mvcc.is_kept(record, self.revision, false);
+        *without_keys = without_keys.filter(|_| !is_current).map(|crc| etcd_crc_of(record, crc));
+        if is_current || !is_compacted {
+            self.crc = etcd_crc_of(record, self.crc);
+        }
+    }
+}
+
+/// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone. The
+/// value is the message `mvccpb.KeyValue`, which for a tombstone contains only the key.
+fn etcd_crc_of(record: &RecordRef, crc: u32) -> u32 {
+    let mut fields = Fields { crc, buffer: [0; 64], len: 0 };
+    fields.push(&record.main.to_be_bytes());
+    fields.push(b"_");
+    fields.push(&u64::from(record.sub).to_be_bytes());
+    if record.is_tombstone() {
+        fields.push(b"t");
+    }
+    fields.bytes(1, record.key);
+    if !record.is_tombstone() {
+        fields.number(2, record.create);
+        fields.number(3, record.main);
+        fields.number(4, record.version);
+        fields.bytes(5, &record.value);
+        fields.number(6, record.lease.0);
+    }
+    fields.flush()
+}
+
+/// Hashes the fields of a protobuf message, without a copy of the long ones. Empty fields are left out.
+struct Fields {
+    crc: u32,
+    /// What precedes the next long field: at most three numbers and a length, of 11 bytes each.
+    buffer: [u8; 64],
+    len: usize,
+}
+
+impl Fields {
+    fn number(&mut self, field: u8, value: i64) {
+        if value != 0 {
+            self.push(&[field << 3]);
+            self.push_varint(value.cast_unsigned());
+        }
+    }
+
+    fn bytes(&mut self, field: u8, value: &[u8]) {
+        const WITH_LENGTH: u8 = 2;
+        if !value.is_empty() {
+            self.push(&[field << 3 | WITH_LENGTH]);
+            self.push_varint(value.len() as u64);
+            self.crc = crc32c::crc32c_append(self.flush(), value);
+        }
+    }
+
+    fn push_varint(&mut self, mut value: u64) {
+        const CONTINUES: u8 = 0x80;
+        while value >= CONTINUES.into() {
+            self.push(&[value as u8 | CONTINUES]);
+            value >>= 7;
+        }
+        self.push(&[value as u8]);
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
+        self.buffer[self.len..][..bytes.len()].copy_from_slice(bytes);
+        self.len += bytes.len();
+    }
+
+    fn flush(&mut self) -> u32 {
+        crc32c::crc32c_append(self.crc, &self.buffer[..std::mem::take(&mut self.len)])
     }
 }
 

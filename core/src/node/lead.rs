@@ -1,6 +1,7 @@
 //! The leader that this member follows, and the duties of a leader.
 
 use super::pending::Event;
+use super::publish::Phase;
 use super::transfer::SnapshotSenders;
 use super::{Config, Node, Turn, View};
 use crate::base::{Instant, MemberId};
@@ -126,6 +127,13 @@ impl Node {
         self.requests.renewals.clear();
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         if !self.integrity.is_unchecked() {
+            if self.phase == (Phase::Starting { proposed_at: None })
+                && view.consensus.is_leader()
+                && view.consensus.is_booted()
+            {
+                // The only member of a cluster waits for no reports, so its first clients find the newest version.
+                self.cluster.versions.raise_state_version(turn, view, &mut self.requests.proposals);
+            }
             self.phase.publish(turn, view, &mut self.requests.proposals);
         }
         self.requests.send_promotions(turn, view, &self.cluster);

@@ -46,7 +46,7 @@ impl StateMachine {
     ) -> Result<Option<(Applied, Ranges)>, Unreadable> {
         let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
         if let Change::Compacted { revision, before, is_clean: true } = applied.change {
-            self.hashes.begin(revision, before);
+            self.hashes.begin_with(revision, before, self.state.hash_of_compaction(revision, before));
         }
         self.track_size();
         if matches!(applied.result, Some(Ok(_))) {

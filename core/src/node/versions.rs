@@ -19,7 +19,7 @@ use crate::cluster_version::{ClusterVersion, Versions};
 use crate::command::Action;
 use crate::peer::PeerMessage;
 use crate::request::{DowngradeAction, Request};
-use crate::state::DOWNGRADES_SINCE;
+use crate::state::{DOWNGRADES_SINCE, ETCD_SINCE, FIRST_STATE_VERSION};
 
 /// Ticks for which a report counts. It is repeated with every ping, so three of four may be lost.
 const REPORT_VALID_TICKS: u64 = 4 * PING_TICKS;
@@ -94,7 +94,8 @@ impl MemberVersions {
         }
     }
 
-    fn raise_state_version(&mut self, turn: &Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
+    /// Proposes the state version that all members support, if it is higher. Only on the leader.
+    pub fn raise_state_version(&mut self, turn: &Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
         let is_due = self.raised_at.is_none_or(|at| turn.now.since_ns(at) >= RETRY_NS);
         let version = self.version_supported_by_all(turn.now, view);
         if is_due && version > view.state.version {
@@ -150,12 +151,19 @@ impl MemberVersions {
 /// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new cluster
 /// serves clients some ticks before it raises its version.
 pub(super) fn delay_for_state_version(turn: &Turn<'_>, view: &View<'_>, input: &Input) -> Option<Until> {
-    let Input::Client { request: Request::Downgrade { action: DowngradeAction::Enable, .. }, .. } = input
-    else {
-        return None;
+    let version = match input {
+        Input::Client { request: Request::Downgrade { action: DowngradeAction::Enable, .. }, .. } => {
+            DOWNGRADES_SINCE
+        }
+        // The hash changes with the version. In a cluster that is upgraded, that can take any time.
+        Input::Client { request: Request::HashKv { .. }, .. }
+            if view.config.state_version_max >= ETCD_SINCE =>
+        {
+            FIRST_STATE_VERSION + 1
+        }
+        _ => return None,
     };
     let deadline = turn.deadline.min(turn.now.plus_ns(REPORT_VALID_TICKS * view.config.heartbeat_ns));
-    let version = DOWNGRADES_SINCE;
     (view.state.version < version).then_some(Until::StateVersion { version, deadline })
 }
 

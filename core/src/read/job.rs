@@ -289,7 +289,10 @@ fn start(
             done(Response::AlarmList { header, alarms })
         }
         Query::HashKv { revision } => hash_for_client(*revision, ctx),
-        Query::DataHash { revision } => start_hash(state.kv.compact_revision(), *revision, state),
+        Query::DataHash { revision } => {
+            // Members may differ in whether they have applied a new state version, so they use their own formula.
+            start_hash(*revision, state, |revision| HashRun::new(revision, state.kv.compact_revision()))
+        }
         Query::Downgrade(target) => Err(Progress::Done(check_downgrade(*target, state))),
         Query::Backup => done(Response::Backup { header, backup: Box::new(Backup::of(state)) }),
         Query::BackupHistory(request) => {
@@ -335,22 +338,27 @@ fn time_to_live(
 fn hash_for_client(revision: i64, ctx: &ReadContext<'_>) -> Result<Run, Progress> {
     let state = ctx.state;
     let hashes = ctx.hashes;
-    let compact_revision = state.kv.compact_revision();
+    let of_revision = || start_hash(revision, state, |revision| state.hash_of_revision(revision));
     // 0 means the current revision, never a compaction at revision 0.
     if revision <= 0 {
-        return start_hash(compact_revision, revision, state);
+        return of_revision();
     }
     if let Some(CompactionHash { revision: hash_revision, compact_revision, hash }) = hashes.at(revision) {
         let header = state.header();
         return Err(Progress::Done(Ok(Response::HashKv { header, hash, compact_revision, hash_revision })));
     }
-    start_hash(hashes.under_way(revision).unwrap_or(compact_revision), revision, state)
+    match hashes.under_way(revision).zip(hashes.run_of(revision)) {
+        Some((compact_revision, run)) => {
+            Ok(Run::HashKv { run, compact_revision, revision: revision_of(revision, state)? })
+        }
+        None => of_revision(),
+    }
 }
 
 /// Negative revisions mean the current one.
-fn start_hash(compact_revision: i64, revision: i64, state: &State) -> Result<Run, Progress> {
+fn start_hash(revision: i64, state: &State, start: impl Fn(i64) -> HashRun) -> Result<Run, Progress> {
     let revision = revision_of(revision.max(0), state)?;
-    Ok(Run::HashKv { run: HashRun::new(revision, compact_revision), compact_revision, revision })
+    Ok(Run::HashKv { run: start(revision), compact_revision: state.kv.compact_revision(), revision })
 }
 
 /// Checks whether the cluster can be downgraded to `target`, and returns the current version.

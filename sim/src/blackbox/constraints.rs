@@ -503,6 +503,12 @@ fn check_hashes(history: &ClientHistory, compactions: &[(i64, Time)]) -> Result<
             );
             return Err(Conflict::of("blackbox_hash", what, [index]));
         }
+        // As in etcd, a compaction can change the hash of its own revision, if an earlier one has left records.
+        if *compact_revision != -1
+            && compactions.iter().any(|(to, _)| to == hash_revision && to != compact_revision)
+        {
+            continue;
+        }
         let (known, first) = *hashes.entry((*hash_revision, *compact_revision)).or_insert((*hash, index));
         if known != *hash {
             let what = format!("the hash of revision {hash_revision} is {known} and {hash}");

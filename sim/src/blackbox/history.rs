@@ -4,6 +4,7 @@ use holdfast_core::boundary::{StreamOp, WatchResponse};
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 
+use crate::check::hashes::Formulas;
 use crate::history::{self, History, Moment};
 
 /// When a client saw or did something. An event is before another if its `order` is smaller. Events with equal `order`
@@ -83,8 +84,14 @@ impl From<&History> for ClientHistory {
     /// Leaves out the log, the digests, and everything else that clients do not see.
     fn from(history: &History) -> ClientHistory {
         let history::RunBounds { drift, ttl_min_s, txn_ops_max, has_quota, .. } = history.bounds;
-        // No client sees which member raised an alarm, so the history cannot show whether an alarm is cleared.
-        let is_visible = |op: &&history::Op| !matches!(op.request, Request::AlarmSet { .. });
+        let formulas = Formulas::of(history);
+        let is_visible = |op: &&history::Op| match op.request {
+            // No client sees which member raised an alarm, so the history cannot show whether an alarm is cleared.
+            Request::AlarmSet { .. } => false,
+            // Nor does it see the upgrade that changes hashes.
+            Request::HashKv { .. } => formulas.of_response(op) == formulas.last(),
+            _ => true,
+        };
         let calls = history.ops.iter().filter(is_visible).map(|op| Call {
             client: op.client,
             run: op.run,

@@ -9,6 +9,7 @@ pub mod auth;
 mod backup;
 mod calm;
 mod entry_matcher;
+pub mod hashes;
 pub mod lease;
 mod lease_elections;
 pub mod matching;

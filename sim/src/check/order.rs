@@ -10,6 +10,7 @@ use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
 use super::backup::{backup_fits, history_fits, history_refusal};
+use super::hashes::{Formula, Formulas};
 use super::matching::{LogPositions, goes_through_log, is_overload};
 use super::members::is_about_members;
 use super::{AppliedLog, Checked, Violation, auth};
@@ -62,6 +63,7 @@ pub fn check(
     // A local read need not see what other members responded, but it must see what its own run of the member did.
     let mut reached_by_run = vec![0; history.runs.len()];
     let mut hashes = std::collections::BTreeMap::new();
+    let formulas = Formulas::of(history);
     for (_, event) in events {
         match event {
             Event::Call(o) => {
@@ -92,7 +94,7 @@ pub fn check(
                 let own = position_shown(applied_log, op, response, position);
                 latest_shown = latest_shown.max(position).max(own);
                 reached_by_run[op.run] = reached_by_run[op.run].max(own);
-                check_hash(op, response, &mut hashes)?;
+                check_hash(op, response, formulas.of_response(op), &applied_log.model, &mut hashes)?;
             }
         }
     }
@@ -477,16 +479,23 @@ fn expected_response(view: &View<'_>, op: &Op) -> String {
     }
 }
 
-/// HashKV returns the same number for one revision and compact revision, from every member at any time.
+/// HashKV returns the same number for one revision, compact revision and formula, from every member at any time.
 fn check_hash(
     op: &Op,
     response: &RecordedResponse,
-    hashes: &mut std::collections::BTreeMap<(i64, i64), u32>,
+    formula: Formula,
+    model: &Model,
+    hashes: &mut std::collections::BTreeMap<(i64, i64, Formula), u32>,
 ) -> Result<(), Violation> {
     let Ok(Response::HashKv { hash, compact_revision, hash_revision, .. }) = &response.result else {
         return Ok(());
     };
-    let known = *hashes.entry((*hash_revision, *compact_revision)).or_insert(*hash);
+    // As in etcd, a compaction at a revision without keys changes the hash of that revision.
+    let changes = formula == Formula::Etcd
+        && model.now().was_compacted_at(*hash_revision)
+        && !model.has_keys_at(*hash_revision);
+    let formula = if changes { Formula::Either(op.call) } else { formula };
+    let known = *hashes.entry((*hash_revision, *compact_revision, formula)).or_insert(*hash);
     if known == *hash {
         return Ok(());
     }

@@ -357,6 +357,11 @@ impl Model {
         self.member_tables[first..end].iter().map(|(_, member_table)| member_table)
     }
 
+    /// Whether any key exists at a revision.
+    pub fn has_keys_at(&self, revision: i64) -> bool {
+        self.store.live(&KeyRange::all(), revision).next().is_some()
+    }
+
     /// First and last position at which the store had this revision; `None` if it never did.
     pub fn positions_of(&self, revision: i64) -> Option<(usize, usize)> {
         let first = self.states.partition_point(|state| state.revision < revision);

@@ -1,12 +1,12 @@
 //! Releases: members whose programs support an earlier version of `State`, and upgrades and downgrades of programs.
 
-use holdfast_core::state::STATE_VERSION;
+use holdfast_core::state::DOWNGRADES_SINCE;
 
 use super::{MemberPlan, Profile, SECOND};
 use crate::rng::Rng;
 
-/// The state version of the previous release.
-pub const EARLIER: u32 = STATE_VERSION - 1;
+/// The state version of an earlier release, which lacks the features of all later ones.
+pub const EARLIER: u32 = DOWNGRADES_SINCE - 1;
 
 /// Program changes during the fault phase. Afterwards all members run the newest release.
 #[derive(Clone, Debug)]

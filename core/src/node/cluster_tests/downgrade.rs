@@ -13,7 +13,8 @@ fn first_request_to_a_new_cluster_can_enable_a_downgrade() {
     for voters in [1, 3] {
         let mut cluster = TestCluster::new(voters, Limits::default());
         let member = cluster.others(MemberId(0))[0];
-        assert!(cluster.state(member).version < DOWNGRADES_SINCE, "{voters} voters");
+        // Only a single member raises the version before it serves clients.
+        assert_eq!(cluster.state(member).version < DOWNGRADES_SINCE, voters > 1);
         cluster.call(member, enable()).unwrap_or_else(|status| panic!("{voters} voters: {status:?}"));
     }
 }

@@ -1,0 +1,60 @@
+//! Which hashes must be equal. HashKV changes its formula with the state version `ETCD_SINCE`.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::command::Command;
+use holdfast_core::raft::Payload;
+use holdfast_core::state::ETCD_SINCE;
+
+use crate::history::{History, Moment, Op};
+
+/// The formula of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Formula {
+    Earlier,
+    /// It is known only to be the same for the request of this moment, during which the version may have changed.
+    Either(Moment),
+    Etcd,
+}
+
+/// When the members of a run have changed the formula.
+pub struct Formulas {
+    /// The first entry that may have raised the version.
+    index: u64,
+    /// For each process run, its first response that shows the new version.
+    changed: BTreeMap<usize, Moment>,
+}
+
+impl Formulas {
+    pub fn of(history: &History) -> Formulas {
+        let raises = |payload: &Payload| matches!(payload, Payload::Command(bytes) if Command::state_version_of(bytes) >= Some(ETCD_SINCE));
+        let raising = || {
+            history.log.iter().zip(1..).filter(|(entry, _)| raises(&entry.payload)).map(|(_, index)| index)
+        };
+        // An entry has no effect if its member has restarted since it proposed it, and then there is another one.
+        let last = raising().last().unwrap_or(u64::MAX);
+        let mut changed = BTreeMap::new();
+        for op in &history.ops {
+            if let Some(response) = op.response.as_ref().filter(|response| response.applied >= last) {
+                let at: &mut Moment = changed.entry(op.run).or_insert(response.at);
+                *at = response.at.min(*at);
+            }
+        }
+        Formulas { index: raising().next().unwrap_or(u64::MAX), changed }
+    }
+
+    pub fn of_response(&self, op: &Op) -> Formula {
+        if op.response.as_ref().is_some_and(|response| response.applied < self.index) {
+            Formula::Earlier
+        } else if self.changed.get(&op.run).is_some_and(|at| *at < op.call) {
+            Formula::Etcd
+        } else {
+            Formula::Either(op.call)
+        }
+    }
+
+    /// The formula of the last responses of the run.
+    pub fn last(&self) -> Formula {
+        if self.index == u64::MAX { Formula::Earlier } else { Formula::Etcd }
+    }
+}
