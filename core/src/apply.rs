@@ -8,6 +8,8 @@
 //!
 //! Source: etcd 3.7.4 `server/etcdserver/apply/`, with the checks in the same order.
 
+mod from_etcd;
+
 use std::collections::VecDeque;
 
 use crate::auth::{AuthEvent, Principal};
@@ -221,13 +223,13 @@ impl Applier {
         let unreadable = |error: DecodeError| Unreadable { index, why: error.0 };
         let without_result =
             |change| Some(Applied { index, term, id: RequestId::default(), result: None, change });
-        let command = match payload {
+        let (mut command, is_from_etcd) = match payload {
             Payload::Empty => return Ok(without_result(Change::TermStarted)),
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes).map_err(unreadable)?;
                 return Ok(Some(apply_conf(state, index, term, command)));
             }
-            Payload::Command(bytes) => Command::decode(bytes).map_err(unreadable)?,
+            Payload::Command(bytes) => Command::decode_entry(bytes).map_err(unreadable)?,
         };
         if let Action::StateVersionSet { version } = command.action
             && version > self.version_max
@@ -235,11 +237,14 @@ impl Applier {
             return Err(Unreadable { index, why: STATE_IS_NEWER });
         }
         let id = command.header.id;
-        if !state.seen.admit(id) {
+        if is_from_etcd {
+            from_etcd::drop_ranges(state, &mut command.action);
+        } else if !state.seen.admit(id) {
             return Ok(without_result(Change::None));
         }
-        if let Err(status) = check_alarms(state, &command.action)
-            .and_then(|()| check_permission(state, &command.header, &command.action))
+        let check = if is_from_etcd { from_etcd::check_permission } else { check_permission };
+        if let Err(status) =
+            check_alarms(state, &command.action).and_then(|()| check(state, &command.header, &command.action))
         {
             return Ok(Some(Applied { index, term, id, result: Some(Err(status)), change: Change::None }));
         }
@@ -266,6 +271,10 @@ impl Applier {
             Action::LeaseCheckpoint { term: leader_term, items } => {
                 let change = apply_checkpoint(state, leader_term == term, items);
                 return Ok(Some(Applied { index, term, id, result: None, change }));
+            }
+            // A member that has converted a later database of etcd cannot know which entry has granted the lease.
+            grant @ Action::LeaseGrant { .. } if is_from_etcd => {
+                return Ok(without_result(apply_small(state, LogIndex(0), grant).1));
             }
             small => {
                 let (result, change) = apply_small(state, index, small);

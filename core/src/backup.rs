@@ -13,13 +13,14 @@ use std::ops::ControlFlow;
 
 use crate::auth::Auth;
 use crate::base::{Key, KeyRange, LeaseId, LogIndex, Term};
+use crate::cluster_version::ClusterVersion;
 use crate::lease::LeaseRecord;
 use crate::members::Member;
 use crate::mvcc::{Mvcc, Record, RecordRef};
 pub use crate::request::{Backup, HistoryChunk, HistoryRequest};
 use crate::sizes::Sizes;
 use crate::snapshot::LeaseKeyLoader;
-use crate::state::State;
+use crate::state::{ETCD_SINCE, State};
 use crate::status::Status;
 
 impl Backup {
@@ -111,6 +112,23 @@ impl Restore {
             state.auth = Auth::restore(auth);
         }
         Ok(Restore { state, last: None })
+    }
+
+    /// Starts with the database of an etcd member whose cluster continues, with its members and its log.
+    ///
+    /// The members convert their databases at different entries, and must reach the same state. etcd stores the remaining
+    /// time of leases only with some flags, so it is dropped; a lease then lasts longer, but never shorter.
+    pub fn from_etcd(mut backup: Backup, cluster: ClusterVersion) -> Result<Restore, RestoreError> {
+        let term = backup.term;
+        let members = std::mem::take(&mut backup.members);
+        let removed = std::mem::take(&mut backup.removed);
+        backup.leases.iter_mut().for_each(|lease| lease.remaining_s = 0);
+        let mut restore = Restore::begin(backup, members)?;
+        removed.into_iter().for_each(|id| restore.state.members.remove(id));
+        restore.state.applied_term = term;
+        restore.state.version = ETCD_SINCE;
+        restore.state.versions.cluster = cluster;
+        Ok(restore)
     }
 
     /// Adds the next record of the key history.

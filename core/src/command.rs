@@ -22,6 +22,9 @@ pub use crate::seen::RequestId;
 /// Version of this encoding. A member that reads a higher one stops.
 const FORMAT: u8 = 1;
 
+/// Stands instead of `FORMAT` in a command that was translated from the log of etcd, and is applied by its rules.
+const FROM_ETCD: u8 = 0x81;
+
 /// Limit for the fields of fixed width in a put with its header, and in each compare or operation of a txn.
 const FIXED_FIELDS_BYTES_MAX: usize = 72;
 
@@ -134,9 +137,18 @@ pub struct Command {
 
 impl Command {
     pub fn encode(&self) -> Bytes {
+        self.encode_as(FORMAT)
+    }
+
+    /// Encodes a command from the log of etcd. Its request id does not count, since etcd applies every entry.
+    pub fn encode_from_etcd(&self) -> Bytes {
+        self.encode_as(FROM_ETCD)
+    }
+
+    fn encode_as(&self, format: u8) -> Bytes {
         let mut buffer = BytesMut::with_capacity(self.size_hint());
         let mut e = Encoder(&mut buffer);
-        e.u8(FORMAT).u8(self.action.kind());
+        e.u8(format).u8(self.action.kind());
         encode_header(&mut e, &self.header);
         encode_action(&mut e, &self.action);
         buffer.freeze()
@@ -166,8 +178,19 @@ impl Command {
     /// Decodes a command. Its values are slices of `bytes`. An unknown format or kind is an error, since entries are
     /// never skipped.
     pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
+        Command::decode_as(FORMAT, bytes)
+    }
+
+    /// Decodes an entry of the log. Returns whether it is from etcd, too. `decode` refuses these, so no member can
+    /// propose one.
+    pub fn decode_entry(bytes: Bytes) -> Result<(Command, bool), DecodeError> {
+        let is_from_etcd = bytes.first() == Some(&FROM_ETCD);
+        Ok((Command::decode_as(if is_from_etcd { FROM_ETCD } else { FORMAT }, bytes)?, is_from_etcd))
+    }
+
+    fn decode_as(format: u8, bytes: Bytes) -> Result<Command, DecodeError> {
         let mut d = Decoder(bytes);
-        if d.u8()? != FORMAT {
+        if d.u8()? != format {
             return Err(DecodeError("unknown command format"));
         }
         let kind = d.u8()?;

@@ -19,6 +19,8 @@ pub mod dial;
 #[cfg(not(madsim))]
 pub mod encoded;
 #[cfg(not(madsim))]
+pub mod from_etcd;
+#[cfg(not(madsim))]
 pub mod gateway;
 pub mod go;
 pub mod headers;

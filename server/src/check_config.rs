@@ -24,7 +24,8 @@ use crate::config::{
     self, Checked, ClusterSettings, ClusterState, Discovery, ListenUrls, LogFormat, LogLevel, LogOutput,
     LogSettings, ReadContext, Reading, Security, ServerConfig, Url, with_process_context,
 };
-use crate::disk::data_dir::Survey;
+use crate::disk::data_dir::{Refusal, Survey};
+use crate::disk::from_etcd;
 use crate::http::ports::Port;
 use crate::logs;
 use crate::peers::names::resolve_for_comparison;
@@ -204,11 +205,13 @@ fn check_addresses(listen: &ListenUrls, report: &mut Report) {
 fn check_data(config: &ServerConfig, report: &mut Report) {
     let wal_dir = config.storage.wal_dir.as_deref();
     let survey = Survey::of(&config.storage.data_dir, wal_dir);
-    let has_started = survey.as_ref().is_ok_and(|survey| survey.newest_segment.is_some());
+    let is_converted = matches!(survey, Err(Refusal::RealEtcd { .. }))
+        && (config.storage.from_etcd || from_etcd::is_unfinished(&config.storage.data_dir));
+    let has_started = is_converted || survey.as_ref().is_ok_and(|survey| survey.newest_segment.is_some());
     let wal_dir_check = wal_dir.map_or(Ok(()), check_directory);
     match check_directory(&config.storage.data_dir) {
         Err(why) => report.refuse(format!("--data-dir: {why}")),
-        Ok(()) if wal_dir_check.is_ok() => report.take(survey.map(drop), ()),
+        Ok(()) if wal_dir_check.is_ok() && !is_converted => report.take(survey.map(drop), ()),
         Ok(()) => {}
     }
     if let Err(why) = wal_dir_check {

@@ -6,6 +6,8 @@ pub mod data_dir;
 pub mod checkpoint_writer;
 #[cfg(not(madsim))]
 pub mod durable;
+#[cfg(not(madsim))]
+pub mod from_etcd;
 pub mod log_writer;
 pub mod read_ahead;
 #[cfg(not(madsim))]

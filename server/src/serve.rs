@@ -1,6 +1,7 @@
 //! Runs the member of this process: opens its directory, serves its ports, and shuts it down.
 
 mod error;
+mod from_etcd;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -105,11 +106,12 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     let mut peer_ports = bind_all(config, &config.listen.peer_urls, "--listen-peer-urls")?;
     let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
     let metrics_ports = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
+    // A signal ends the process immediately until the member has started.
+    signals.exit_immediately(true);
+    from_etcd::convert(config, &mut secured, &progress).await?;
     // Holds the lock on the directory until the process ends.
     let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
     let host = new_host(open_disk(config, &mut directory)?, tokens, progress);
-    // A signal ends the process immediately until the member has started.
-    signals.exit_immediately(true);
     let started = start_member(config, &mut directory, host, &mut secured, peer_ports).await?;
     signals.exit_immediately(false);
     let Some((mut member, journal)) = started else { return Ok(Ending::Removed) };

@@ -21,7 +21,7 @@ pub const EARLIER_VERSIONS: [&str; 2] = ["v3.5.36", "v3.6.17"];
 
 /// A real etcd: the binary in `HOLDFAST_ETCD`, else the one in the `PATH`, else one that Go builds.
 pub fn real_etcd() -> Result<Program, String> {
-    find(VERSION, "etcd").map(Program::Etcd)
+    server_of(VERSION)
 }
 
 /// The programs to run a test with: this server and, if available, a real etcd.
@@ -34,9 +34,14 @@ pub fn etcdctl() -> Result<PathBuf, String> {
     find(VERSION, "etcdctl")
 }
 
+/// The server of one version.
+pub fn server_of(version: &'static str) -> Result<Program, String> {
+    find(version, "etcd").map(Program::Etcd)
+}
+
 /// etcd and etcdutl of one version.
 pub fn release(version: &'static str) -> Result<(Program, PathBuf), String> {
-    Ok((Program::Etcd(find(version, "etcd")?), find(version, "etcdutl")?))
+    Ok((server_of(version)?, find(version, "etcdutl")?))
 }
 
 /// Searches once for each program. A build that fails for lack of a network would otherwise delay every test.

@@ -355,6 +355,17 @@ pub fn is_deterministic(request: &Request) -> bool {
     }
 }
 
+/// Whether a request crashes an etcd before 3.7: ranges with negative limits or unknown orders.
+pub fn crashes_old_etcd(request: &Request) -> bool {
+    let text = format!("{request:?}");
+    let numbers = |field: &str| -> Vec<bool> {
+        let values = text.split(field).skip(1);
+        values.map(|rest| rest.starts_with('-') || rest.starts_with(|c: char| c.is_ascii_digit())).collect()
+    };
+    // Numbers with a name are printed as the name.
+    text.contains("limit: -") || [numbers("sort_order: "), numbers("sort_target: ")].concat().contains(&true)
+}
+
 /// Whether the transaction, at any depth, contains a delete without an end.
 fn deletes_from_key(txn: &pb::TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match &op.request {

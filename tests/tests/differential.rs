@@ -9,7 +9,7 @@
 
 use holdfast_tests::pair::{Pair, differ_in_leases_of_keys, plan, without};
 use holdfast_tests::process::{Program, Server, http_get};
-use holdfast_tests::script::{Request, Script};
+use holdfast_tests::script::{Request, Script, crashes_old_etcd};
 use holdfast_tests::send::{MaskedResponse, send_request};
 
 const SEEDS: &[u64] = &[1, 2, 3, 4];
@@ -147,17 +147,6 @@ impl Difference {
         let mut intended = INTENDED.iter().filter(|intended| etcd_minor < intended.until);
         intended.any(|intended| (intended.matches)(&self.request, &self.etcd, &self.ours))
     }
-}
-
-/// Whether a request crashes an etcd before 3.7: ranges with negative limits or unknown orders.
-fn crashes_old_etcd(request: &Request) -> bool {
-    let text = format!("{request:?}");
-    let numbers = |field: &str| -> Vec<bool> {
-        let values = text.split(field).skip(1);
-        values.map(|rest| rest.starts_with('-') || rest.starts_with(|c: char| c.is_ascii_digit())).collect()
-    };
-    // Numbers with a name are printed as the name.
-    text.contains("limit: -") || [numbers("sort_order: "), numbers("sort_target: ")].concat().contains(&true)
 }
 
 /// The minor version of an etcd 3, such as 7 for 3.7.4.

@@ -17,6 +17,7 @@ mod differential_watch;
 mod discovery;
 mod errors;
 mod flags;
+mod from_etcd;
 mod fuzz;
 mod gateway;
 mod gateway_websocket;

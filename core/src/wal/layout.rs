@@ -9,11 +9,14 @@ use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::frame::{Frame, FrameKind, FrameWriter, HEADER_LEN, HardState, RawFrame};
+use super::frame::{Entry, Frame, FrameKind, FrameWriter, HEADER_LEN, HardState, RawFrame};
 use super::segment::{DIR, Identity, SegmentHeader, segment_file, spare_file};
 use super::watermark::{AppendPosition, Watermark};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::disk::{BLOCK_LEN, CHECKPOINT_DIR, DiskOp, round_up};
+
+/// The size from which `Layout::begin_with` starts another frame.
+const BEGIN_FRAME_BYTES: usize = 1 << 20;
 
 /// Lengths of segments, and the number of spare files.
 #[derive(Clone, Copy, Debug)]
@@ -170,12 +173,40 @@ impl Layout {
     /// Operations that create the log and the watermark for a checkpoint that was made without them. The log records that
     /// `index` is committed, so a start without the checkpoint is refused. `life`: a random number.
     pub fn begin_after(&mut self, index: LogIndex, term: Term, life: u64) -> Vec<DiskOp> {
+        self.begin_with(HardState { term, vote: MemberId(0), commit: index }, Vec::new(), life)
+    }
+
+    /// Like `begin_after`, for a log that continues after the checkpoint with these entries.
+    pub fn begin_with(&mut self, hard: HardState, entries: Vec<Entry>, life: u64) -> Vec<DiskOp> {
         assert!(self.segments.is_empty(), "there is no log yet");
-        let hard = Some(HardState { term, vote: MemberId(0), commit: index });
-        let frame = Frame { kind: FrameKind::Boot { life }, hard, snapshot: None, entries: Vec::new() };
-        let mut frames = BytesMut::new();
-        let through = FrameWriter::new(Lsn(0), 0).push(&frame, Lsn(1), &mut frames);
-        let mut ops = self.append(&frames.freeze(), through);
+        // A frame must not record a commit index beyond its entries.
+        let commit = entries.first().map_or(hard.commit, |first| LogIndex(first.index.0 - 1));
+        let boot = Frame {
+            kind: FrameKind::Boot { life },
+            hard: Some(HardState { commit, ..hard }),
+            snapshot: None,
+            entries: Vec::new(),
+        };
+        let mut entries = entries.into_iter().peekable();
+        let readies = std::iter::from_fn(|| {
+            entries.peek()?;
+            let mut bytes = 0;
+            let mut has_space = |entry: &Entry| {
+                let before = bytes;
+                bytes += HEADER_LEN + entry.data.len();
+                before < BEGIN_FRAME_BYTES
+            };
+            let taken: Vec<Entry> = std::iter::from_fn(|| entries.next_if(&mut has_space)).collect();
+            let hard = entries.peek().is_none().then_some(hard);
+            Some(Frame { kind: FrameKind::Ready, hard, snapshot: None, entries: taken })
+        });
+        let mut writer = FrameWriter::new(Lsn(0), 0);
+        let mut ops = Vec::new();
+        for frame in std::iter::once(boot).chain(readies) {
+            let mut bytes = BytesMut::new();
+            let through = writer.push(&frame, Lsn(writer.last().0 + 1), &mut bytes);
+            ops.extend(self.append(&bytes.freeze(), through));
+        }
         ops.extend(self.watermark([0; 2]).expect("an append was planned").plan());
         ops
     }

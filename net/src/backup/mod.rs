@@ -40,6 +40,8 @@ pub use simulated::{SnapshotStream, Snapshots};
 pub use stream::{SnapshotStream, Snapshots};
 #[cfg(not(madsim))]
 pub use write::write;
+#[cfg(not(madsim))]
+pub(crate) use {read::ClusterRecords, records::read_member};
 
 /// Length of the SHA-256 hash that follows the database in a snapshot.
 #[cfg(not(madsim))]

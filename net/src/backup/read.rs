@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::auth::AuthBackup;
 use holdfast_core::backup::Backup;
-use holdfast_core::base::{LogIndex, Term};
+use holdfast_core::base::{LogIndex, MemberId, Term};
 use holdfast_core::mvcc::Record;
 
 use super::records::{self, RevisionKey};
@@ -24,6 +24,15 @@ pub struct Contents {
     pub bytes: u64,
     /// Storage version; empty in snapshots of etcd before 3.6.
     pub version: String,
+}
+
+/// The records that only matter if the cluster of a database continues.
+#[derive(Debug, Default)]
+pub(crate) struct ClusterRecords {
+    pub version: Option<String>,
+    /// Raft's configuration, as JSON.
+    pub conf_state: Option<Vec<u8>>,
+    pub removed: Vec<MemberId>,
 }
 
 /// Why a snapshot cannot be read.
@@ -46,6 +55,7 @@ pub struct Snapshot<'a, S: ?Sized> {
     db: Db<'a, S>,
     contents: Contents,
     backup: Backup,
+    cluster: ClusterRecords,
 }
 
 impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
@@ -71,9 +81,10 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
         if !has_history {
             return Err(ReadError::Foreign);
         }
+        let cluster = std::mem::take(&mut reader.cluster);
         let (mut contents, backup) = reader.finish();
         contents.bytes = db.bytes();
-        Ok(Snapshot { db, contents, backup })
+        Ok(Snapshot { db, contents, backup, cluster })
     }
 
     pub fn contents(&self) -> &Contents {
@@ -83,6 +94,10 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
     /// Everything except for the history. The members are those of the cluster from which the snapshot was saved.
     pub fn backup(&self) -> &Backup {
         &self.backup
+    }
+
+    pub(crate) fn cluster(&self) -> &ClusterRecords {
+        &self.cluster
     }
 
     /// Visits the history in order, except for records without a key, which only raise the revision
@@ -143,6 +158,7 @@ struct SnapshotReader {
     contents: Contents,
     backup: Backup,
     auth: AuthBackup,
+    cluster: ClusterRecords,
     /// Keys that are not deleted.
     live_keys: BTreeSet<Box<[u8]>>,
     /// The revision of the latest compaction that was started; it may not have finished.
@@ -166,10 +182,15 @@ impl SnapshotReader {
             },
             bucket::AUTH_ROLES => self.auth.roles.push(records::read_role(key, value)?),
             bucket::AUTH_USERS => self.auth.users.push(records::read_user(key, value)?),
+            bucket::CLUSTER if key == name::CLUSTER_VERSION.as_bytes() => {
+                self.cluster.version = Some(String::from_utf8_lossy(value).into_owned());
+            }
             bucket::KEY => self.take_history(key, value)?,
             bucket::LEASE => backup.leases.push(records::read_lease(value)?),
             bucket::MEMBERS => backup.members.push(records::read_member(value)?),
+            bucket::MEMBERS_REMOVED => self.cluster.removed.extend(records::read_member_key(key)),
             bucket::META => match std::str::from_utf8(key) {
+                Ok(name::CONF_STATE) => self.cluster.conf_state = Some(value.to_vec()),
                 Ok(name::CONSISTENT_INDEX) => backup.index = LogIndex(number(value)?),
                 Ok(name::TERM) => backup.term = Term(number(value)?),
                 Ok(name::FINISHED_COMPACT_REVISION | name::SCHEDULED_COMPACT_REVISION) => {
@@ -197,7 +218,7 @@ impl SnapshotReader {
     }
 
     fn finish(self) -> (Contents, Backup) {
-        let SnapshotReader { mut contents, mut backup, auth, live_keys, compact_revision } = self;
+        let SnapshotReader { mut contents, mut backup, auth, live_keys, compact_revision, .. } = self;
         contents.keys = live_keys.len() as u64;
         backup.revision = contents.revision.max(compact_revision).max(1);
         backup.compact_revision = if compact_revision > 0 { compact_revision } else { -1 };

@@ -179,6 +179,10 @@ pub fn member_key(id: MemberId) -> Vec<u8> {
     format!("{:x}", id.0).into_bytes()
 }
 
+pub fn read_member_key(key: &[u8]) -> Option<MemberId> {
+    u64::from_str_radix(str::from_utf8(key).ok()?, 16).ok().map(MemberId)
+}
+
 /// Encodes a member as JSON. Empty fields are omitted, as by Go's `omitempty`.
 pub fn member(member: &Member) -> Vec<u8> {
     let mut fields = json!({ "id": member.id.0, "peerURLs": member.peer_urls });

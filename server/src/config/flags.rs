@@ -335,6 +335,9 @@ pub const FLAGS: &[Flag] = flags! {
         "local-journal" Bool, "true", Supported;
             "Keep a journal of the times of revisions, slow requests, administrative actions, elections and expired \
              leases, which `holdfastctl` can query. etcd does not have this flag."
+        "from-etcd" Bool, "false", Supported;
+            "Convert the data directory if it is one of etcd 3.5 to 3.7, and continue as the same member. All members of \
+             its cluster must be stopped first. etcd does not have this flag."
         "recording-dir" Text, "", Supported;
             "Directory in which to record the member's data and all its inputs, including passwords, so that \
              holdfast-sim can repeat the run exactly. The last three runs are kept. etcd does not have this flag."

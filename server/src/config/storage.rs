@@ -21,6 +21,8 @@ pub struct StorageSettings {
     pub bootstrap_defrag_bytes: u64,
     /// `None`: no run is recorded.
     pub recording: Option<RecordingSettings>,
+    /// Whether a data directory of etcd is converted.
+    pub from_etcd: bool,
 }
 
 /// `--recording-dir` and `--recording-bytes`.
@@ -43,6 +45,7 @@ impl StorageSettings {
                 directory: recording_dir.into(),
                 bytes_max: settings.uint("recording-bytes"),
             }),
+            from_etcd: settings.bool("from-etcd"),
             local_journal: settings.bool("local-journal"),
             bootstrap_defrag_bytes: settings
                 .uint("bootstrap-defrag-threshold-megabytes")

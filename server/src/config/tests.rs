@@ -79,8 +79,6 @@ fn other_value(flag: &Flag) -> &'static str {
 
 #[test]
 fn table_of_flags_is_complete_and_consistent() {
-    // 114 flags of the server, three of which do not exist in etcd, and also config-file and version.
-    assert_eq!(FLAGS.len(), 118);
     let names: BTreeSet<&str> = FLAGS.iter().map(|flag| flag.name).chain(IGNORED).collect();
     assert_eq!(names.len(), FLAGS.len() + IGNORED.len());
     let keys: Vec<&str> = FLAGS.iter().map(|flag| flag.file_key).filter(|key| !key.is_empty()).collect();

@@ -33,7 +33,7 @@ use crate::logs::List;
 use survey::ETCD_SNAPSHOTS;
 
 /// Paths in the data directory.
-const MEMBER: &str = "member";
+pub(super) const MEMBER: &str = "member";
 const LINK: &str = "member/wal";
 const NEW_LINK: &str = "member/wal.tmp";
 
@@ -176,7 +176,7 @@ pub fn log_directory(dir: &Path) -> PathBuf {
 }
 
 /// The names in a directory, sorted; none if it does not exist.
-fn names(dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -200,12 +200,12 @@ fn segments(log: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Whether both paths lead to the same existing file.
-fn is_same(one: &Path, other: &Path) -> bool {
+pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     let id = |path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
     id(one).is_some_and(|one| Some(one) == id(other))
 }
 
-fn create_private(path: &Path) -> Result<(), Refusal> {
+pub(super) fn create_private(path: &Path) -> Result<(), Refusal> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Refusal::io("create directory", path))
 }
 
@@ -225,7 +225,7 @@ fn link_log(dir: &Path, wal_dir: &Path) -> io::Result<()> {
 }
 
 /// Locks a file or directory; `None` if it does not exist. `dir`: what the lock protects.
-fn lock(dir: &Path, path: &Path, options: &OpenOptions) -> Result<Option<File>, Refusal> {
+pub(super) fn lock(dir: &Path, path: &Path, options: &OpenOptions) -> Result<Option<File>, Refusal> {
     let file = match options.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(Refusal::io("open", path))?,
@@ -248,7 +248,7 @@ fn check_writable(dir: &Path) -> Result<(), Refusal> {
 }
 
 /// Makes the names in a directory durable.
-fn flush_directory(path: &Path) -> io::Result<()> {
+pub(super) fn flush_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 

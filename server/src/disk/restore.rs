@@ -148,12 +148,7 @@ impl RestoreOptions {
         let failed = |error| Failure::Write { path: directory.member.clone(), error };
         let flush_method = FlushMethod::probe(&directory.wal).map_err(failed)?;
         let mut disk = RealDisk::new(&directory.member, flush_method);
-        let mut checkpoints = Checkpoints::new(Vec::new(), Vec::new());
-        let mut encoder = StateEncoder::begin(state, identity);
-        while !encoder.is_finished() {
-            let step = encoder.next_step(&state.kv, CHUNK_BYTES_MAX);
-            perform(&mut disk, checkpoints.plan(step)).await.map_err(failed)?;
-        }
+        write_checkpoint(&mut disk, state, identity, || {}).await.map_err(failed)?;
         let mut layout = Layout::new(identity, LayoutConfig::default(), Resume::default());
         let log = layout.begin_after(state.applied, state.applied_term, rand::random());
         perform(&mut disk, log).await.map_err(failed)
@@ -170,7 +165,23 @@ pub fn check_hash(path: &Path, snapshot: &mut File) -> Result<bool, Failure> {
     }
 }
 
-async fn perform(disk: &mut RealDisk, ops: Vec<DiskOp>) -> io::Result<()> {
+/// Writes the first checkpoint of a directory. `on_step` is called after each chunk.
+pub(super) async fn write_checkpoint(
+    disk: &mut RealDisk,
+    state: &State,
+    identity: Identity,
+    on_step: impl Fn(),
+) -> io::Result<()> {
+    let mut checkpoints = Checkpoints::new(Vec::new(), Vec::new());
+    let mut encoder = StateEncoder::begin(state, identity);
+    while !encoder.is_finished() {
+        perform(disk, checkpoints.plan(encoder.next_step(&state.kv, CHUNK_BYTES_MAX))).await?;
+        on_step();
+    }
+    Ok(())
+}
+
+pub(super) async fn perform(disk: &mut RealDisk, ops: Vec<DiskOp>) -> io::Result<()> {
     for op in ops {
         disk.perform(&op).await?;
     }

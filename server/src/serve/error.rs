@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::SYSCALL_LOG;
 use crate::disk::data_dir::Refusal;
+use crate::disk::from_etcd::NotConverted;
 use crate::host::open_files::TooFewFiles;
 use crate::http::ports::PortRefusal;
 use crate::member::boot::StartError;
@@ -35,6 +36,8 @@ pub enum ServeError {
     PortInUse { refusal: PortRefusal, flag: &'static str },
     #[error(transparent)]
     Directory(#[from] Refusal),
+    #[error(transparent)]
+    FromEtcd(#[from] NotConverted),
     #[error("cannot write in {}: {error}", directory.display())]
     NotWritable { directory: PathBuf, error: io::Error },
     #[error("cannot open {SYSCALL_LOG}={}: {error}", path.display())]

@@ -14,9 +14,9 @@ use crate::disk::remedy_for_lost_data;
 #[non_exhaustive]
 pub enum Refusal {
     #[error(
-        "{} contains data of etcd ({} was found) and is not changed; to use the data, run etcd with it, save it \
-         with `etcdctl snapshot save` and create another --data-dir from that with `holdfastutl snapshot restore`, or \
-         copy it to a running holdfast with `etcdctl make-mirror`", dir.display(), found.display()
+        "{} contains data of etcd ({} was found) and is not changed; to convert it, start with --from-etcd, or move \
+         the data to another --data-dir with `etcdctl snapshot save` and `holdfastutl snapshot restore`, or with \
+         `etcdctl make-mirror`", dir.display(), found.display()
     )]
     RealEtcd { dir: PathBuf, found: PathBuf },
     #[error("{} is in use by another process (its lock is held)", dir.display())]
@@ -57,7 +57,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Returns a function that describes an error of the file system.
-    pub(super) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Refusal + use<> {
+    pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Refusal + use<> {
         let path = path.to_owned();
         move |error| Refusal::Io { what, path, error }
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_core::checkpoint;
 use holdfast_core::wal::watermark;
+use holdfast_net::from_etcd;
 
 use super::owner::{self, Owner};
 use super::{LINK, LOCK, MEMBER, Refusal, is_empty, is_same, log_directory, names, segments};
@@ -49,21 +50,12 @@ impl Survey {
 fn check_not_etcd(dir: &Path, wal: &Path) -> Result<(), Refusal> {
     let refuse = |found: PathBuf| Err(Refusal::RealEtcd { dir: dir.to_path_buf(), found });
     let in_log = names(wal).map_err(Refusal::io("read directory", wal))?;
-    if let Some(name) = in_log.iter().find(|name| is_etcd_segment(name)) {
+    if let Some(name) = in_log.iter().find(|name| from_etcd::is_segment(name)) {
         return refuse(wal.join(name));
     }
     let snap = dir.join(MEMBER).join(ETCD_SNAPSHOTS);
     let is_own = || segments(wal).is_ok_and(|found| !found.is_empty()) || proof_of_data(dir).is_some();
     if is_empty(&snap) || is_own() { Ok(()) } else { refuse(snap) }
-}
-
-/// Returns whether `name` is a log segment of etcd: two numbers of 16 hex digits each.
-fn is_etcd_segment(name: &str) -> bool {
-    let Some(stem) = name.strip_suffix(".wal") else {
-        return false;
-    };
-    let hex = |part: &str| part.len() == 16 && part.bytes().all(|b| b.is_ascii_hexdigit());
-    stem.split_once('-').is_some_and(|(sequence, index)| hex(sequence) && hex(index))
 }
 
 /// Checks that `--wal-dir` has all that the previous log of the member has. `newest`: its last segment.

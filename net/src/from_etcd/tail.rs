@@ -1,0 +1,130 @@
+//! Finds Raft's state in etcd's log, and the entries that its database lacks.
+
+use std::path::Path;
+
+use holdfast_core::backup::Backup;
+use holdfast_core::base::{ClusterId, LogIndex, MemberId, Term};
+use holdfast_core::wal::{Entry, HardState, Identity};
+
+use super::log::{self, Record};
+use super::messages::{self, ConfState};
+use super::{Rules, Unusable, entry};
+
+/// What the log says besides its entries.
+pub struct Summary {
+    pub identity: Identity,
+    hard: HardState,
+    /// The last snapshot that is committed.
+    pub snapshot: Mark,
+    /// The last entry that writes a key of the v2 API; 0 if there is none.
+    pub last_v2_write: LogIndex,
+}
+
+/// A snapshot that the member has taken or received.
+#[derive(Default)]
+pub struct Mark {
+    pub index: LogIndex,
+    pub term: Term,
+    pub conf: Option<ConfState>,
+}
+
+impl Summary {
+    pub fn read(wal: &Path) -> Result<Summary, Unusable> {
+        let mut identity = None;
+        let mut hard = HardState::default();
+        let mut marks = Vec::new();
+        let mut last_v2_write = LogIndex(0);
+        log::for_each(wal, &mut |record| {
+            match record {
+                Record::Metadata(ids) => {
+                    let member_id = MemberId(ids.member_id);
+                    identity = Some(Identity { cluster_id: ClusterId(ids.cluster_id), member_id });
+                }
+                Record::HardState(it) => {
+                    hard = HardState {
+                        term: Term(it.term),
+                        vote: MemberId(it.vote),
+                        commit: LogIndex(it.commit),
+                    };
+                }
+                Record::Snapshot(it) => {
+                    marks.push(Mark { index: LogIndex(it.index), term: Term(it.term), conf: it.conf })
+                }
+                Record::Entry(it) if entry::writes_v2_key(&it) => last_v2_write = LogIndex(it.index),
+                Record::Entry(_) => {}
+            }
+            Ok(())
+        })?;
+        let identity = identity.ok_or_else(|| Unusable::NoLog(wal.to_owned()))?;
+        let committed = marks.into_iter().filter(|mark| mark.index <= hard.commit);
+        let snapshot = committed.max_by_key(|mark| mark.index).unwrap_or_default();
+        Ok(Summary { identity, hard, snapshot, last_v2_write })
+    }
+}
+
+/// The log after the database.
+pub struct Tail {
+    /// The term of the last entry that the database contains.
+    pub term: Term,
+    pub hard: HardState,
+    pub entries: Vec<Entry>,
+}
+
+impl Tail {
+    pub fn read(wal: &Path, summary: &Summary, database: &Backup, rules: Rules) -> Result<Tail, Unusable> {
+        let applied = database.index;
+        let (logged_term, mut entries) = entries_after(wal, applied)?;
+        let mut hard = summary.hard;
+        // A follower applies entries while it writes them, so its database can be ahead of its log.
+        let term = logged_term.filter(|_| applied <= hard.commit).unwrap_or(database.term);
+        if logged_term != Some(term) {
+            entries.clear();
+        }
+        let last = LogIndex(applied.0 + entries.len() as u64);
+        if hard.commit > last {
+            return Err(Unusable::MissingEntry(LogIndex(last.0 + 1)));
+        }
+        hard.commit = hard.commit.max(applied);
+        if term > hard.term {
+            (hard.term, hard.vote) = (term, MemberId(0));
+        }
+        let translate = |it: messages::Entry| {
+            let index = LogIndex(it.index);
+            entry::translate(it, rules).map_err(|why| Unusable::Entry { index, why })
+        };
+        Ok(Tail { term, hard, entries: entries.into_iter().map(translate).collect::<Result<_, _>>()? })
+    }
+}
+
+/// The term that the log has at an index, and its entries after that.
+fn entries_after(
+    wal: &Path,
+    LogIndex(base): LogIndex,
+) -> Result<(Option<Term>, Vec<messages::Entry>), Unusable> {
+    let mut term = None;
+    let mut entries = Vec::new();
+    log::for_each(wal, &mut |record| {
+        match record {
+            Record::Entry(entry) if entry.index <= base => {
+                term = (entry.index == base).then_some(Term(entry.term));
+                entries.clear();
+            }
+            Record::Entry(entry) => {
+                let next = base + 1 + entries.len() as u64;
+                if entry.index > next {
+                    return Err(Unusable::MissingEntry(LogIndex(next)));
+                }
+                entries.truncate((entry.index - base - 1) as usize);
+                entries.push(entry);
+            }
+            // A snapshot from a leader replaces a log that differs from it.
+            Record::Snapshot(mark) if mark.index == base && term != Some(Term(mark.term)) => {
+                let has_other_entry = term.replace(Term(mark.term)).is_some();
+                entries.retain(|_| !has_other_entry);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok((term, entries))
+}
