@@ -93,13 +93,23 @@ async fn make_history(server: &Server, minor: u32, seed: u64) {
             script.keys.compact_revision = compact.revision;
         }
     }
+    // The last requests may have deleted all keys.
+    let mut root = log_in_as_root(server).await;
+    let put = root.request(pb::PutRequest { key: "last".into(), ..Default::default() });
+    root.kv.put(put).await.expect("root may write");
+}
+
+/// The client has no token if the history has disabled authentication.
+async fn log_in_as_root(server: &Server) -> Client {
+    let mut client = Client::new(&server.endpoint());
+    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: "root-0".to_owned() };
+    client.token = client.auth.authenticate(login).await.ok().map(|response| response.into_inner().token);
+    client
 }
 
 /// Everything that clients can see of a member.
 async fn view(server: &Server) -> String {
-    let mut client = Client::new(&server.endpoint());
-    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: "root-0".to_owned() };
-    client.token = client.auth.authenticate(login).await.ok().map(|response| response.into_inner().token);
+    let mut client = log_in_as_root(server).await;
     macro_rules! call {
         ($service:ident.$method:ident($message:expr)) => {{
             let request = client.request($message);
