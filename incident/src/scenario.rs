@@ -18,6 +18,10 @@ const MEMBERS_MAX: usize = 9;
 /// The time in the scenario before the first fault or renewal.
 const LEAD_MS: i64 = 1000;
 
+/// A timeline has the time at which a renewal has succeeded. The replay sends it this much earlier, so that a fault which
+/// has followed it at once does not hit it.
+const RENEWAL_MS: i64 = 50;
+
 /// A fault that lasts longer after the subject is shortened to this, since it would only make the replay long.
 const AFTERMATH_MS_MAX: i64 = 600_000;
 
@@ -45,7 +49,7 @@ pub fn write(incident: &Incident, answer: &Answer) -> Result<String, ScenarioErr
     let troubles = trouble::find(incident, subject.from_ms, subject.at_ms);
     let mut steps = writer.hand_over(subject, cause);
     steps.extend(troubles.iter().flat_map(|trouble| writer.fault_of_member(trouble)));
-    steps.extend(writer.cuts(&troubles));
+    steps.extend(writer.cuts(&troubles, trouble::spread_ms(incident, subject.at_ms)));
     steps.sort_by_key(|(at_ms, _)| *at_ms);
     let mut text = format!("about = {}\nnodes = {}\n", quoted(&answer.sentences[0]), writer.members.len());
     let ticks = (election_ms / heartbeat_ms).clamp(2, 1000);
@@ -171,7 +175,7 @@ impl Writer {
 
     /// The steps of the faults of the network. A member that has lost all its links in a direction is cut off from `rest`,
     /// so that the same happens in a larger cluster.
-    fn cuts(&self, troubles: &[Trouble]) -> Vec<(i64, String)> {
+    fn cuts(&self, troubles: &[Trouble], spread_ms: i64) -> Vec<(i64, String)> {
         let link = |it: &Trouble| {
             let (from, to) = (self.number(it.member)?, self.number(it.peer?)?);
             Some(Link { from, to, from_ms: it.from_ms, until_ms: it.until_ms })
@@ -180,16 +184,15 @@ impl Writer {
         let mut cuts: Vec<(String, Vec<Link>)> = Vec::new();
         for member in 0..self.members.len() {
             let others = || (0..self.members.len()).filter(move |other| *other != member);
-            let sent = take_all(&mut links, others().map(|other| (member, other)));
-            let received = take_all(&mut links, others().map(|other| (other, member)));
-            cuts.extend(match (sent.is_empty(), received.is_empty()) {
-                (false, false) => {
-                    Some((format!("between = {member}, and = \"rest\""), [sent, received].concat()))
-                }
-                (false, true) => Some((format!("from = {member}, to = \"rest\""), sent)),
-                (true, false) => Some((format!("from = \"rest\", to = {member}"), received)),
-                (true, true) => None,
-            });
+            let sent: Vec<_> = others().map(|other| (member, other)).collect();
+            let received: Vec<_> = others().map(|other| (other, member)).collect();
+            for (sides, ends) in [
+                (format!("between = {member}, and = \"rest\""), [&sent[..], &received].concat()),
+                (format!("from = {member}, to = \"rest\""), sent),
+                (format!("from = \"rest\", to = {member}"), received),
+            ] {
+                cuts.extend(take_all(&mut links, &ends, spread_ms).map(|taken| (sides, taken)));
+            }
         }
         cuts.extend(links.into_iter().map(|it| (format!("from = {}, to = {}", it.from, it.to), vec![it])));
         let mut steps = Vec::new();
@@ -229,7 +232,7 @@ impl Writer {
             format_args!(
                 "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{}ms\", renews_at = {}{stops} }}",
                 every_ms.max(1),
-                self.time(renewed_ms)
+                self.time(renewed_ms - RENEWAL_MS)
             ),
         );
     }
@@ -245,13 +248,14 @@ struct Link {
 }
 
 /// Takes a link for each of these senders and receivers, if all were cut at the same time. Otherwise it takes none.
-fn take_all(links: &mut Vec<Link>, ends: impl Iterator<Item = (usize, usize)>) -> Vec<Link> {
-    let positions = ends.map(|ends| links.iter().position(|link| (link.from, link.to) == ends));
-    let mut positions: Vec<usize> = positions.collect::<Option<_>>().unwrap_or_default();
+fn take_all(links: &mut Vec<Link>, ends: &[(usize, usize)], spread_ms: i64) -> Option<Vec<Link>> {
+    let positions = ends.iter().map(|ends| links.iter().position(|link| (link.from, link.to) == *ends));
+    let mut positions: Vec<usize> = positions.collect::<Option<_>>()?;
     let found = || positions.iter().map(|position| links[*position]);
-    if found().map(|link| link.from_ms).max() > found().map(|link| link.until_ms).min() {
-        return Vec::new();
+    let last_ms = found().map(|link| link.from_ms).max()?;
+    if found().any(|link| link.until_ms < last_ms || link.from_ms + spread_ms < last_ms) {
+        return None;
     }
     positions.sort_unstable();
-    positions.iter().rev().map(|position| links.remove(*position)).collect()
+    Some(positions.iter().rev().map(|position| links.remove(*position)).collect())
 }

@@ -21,7 +21,7 @@ pub enum Cause {
     Partition,
     /// Messages were lost in one direction, while those in the other arrived.
     OneWayLoss,
-    /// Messages were lost, too briefly to tell the direction.
+    /// Messages were lost, and the timelines do not show in which directions the network has failed.
     Network,
     StalledDisk,
     /// A process did not run.
@@ -274,10 +274,17 @@ fn is_explained(incident: &Incident, silence: &Trouble, troubles: &[Trouble]) ->
     })
 }
 
+/// Limit for the time between the last messages on links that were cut at the same moment.
+pub(crate) fn spread_ms(incident: &Incident, at_ms: i64) -> i64 {
+    let (election_ms, heartbeat_ms) = incident.timing_at(at_ms);
+    (election_ms / 2).max(5 * heartbeat_ms)
+}
+
 /// Determines the kind of a fault of the network; `None` if the silence only follows from one in the other direction.
 ///
 /// A follower only responds to its leader. If it hears none, it is silent too, until its election timeout of up to twice
-/// the configured time.
+/// the configured time. A loss in one direction also stops the acknowledgements of TCP, so the other direction fails some
+/// seconds later. The beginning of a fault therefore decides its kind.
 fn classify(
     incident: &Incident,
     silence: &Trouble,
@@ -289,6 +296,7 @@ fn classify(
     let end = |it: &Trouble| it.until_ms.min(incident.until_ms);
     let is_short = |it: &Trouble| end(it) - it.from_ms <= 2 * election_ms + slack_ms;
     let is_echo = |it: &Trouble, of: &Trouble| is_short(it) && end(it) + slack_ms < end(of);
+    let spread_ms = spread_ms(incident, silence.from_ms);
     let is_reverse = |it: &&Trouble| Some(it.member) == silence.peer && it.peer == Some(silence.member);
     let mut reverse =
         silences.iter().filter(is_reverse).filter(|it| it.overlaps(silence.from_ms, silence.until_ms));
@@ -299,6 +307,8 @@ fn classify(
     let cause = match reverse.clone().max_by_key(|it| it.lasts_ms()) {
         Some(other) if is_echo(silence, other) => return None,
         _ if !have_run => Cause::Network,
+        Some(other) if other.from_ms > silence.from_ms + spread_ms => Cause::OneWayLoss,
+        Some(other) if silence.from_ms > other.from_ms + spread_ms => Cause::Network,
         Some(other) if !is_short(other) && !is_short(silence) => Cause::Partition,
         Some(_) if reverse.any(|other| is_echo(other, silence)) => Cause::OneWayLoss,
         None if !is_short(silence) => Cause::OneWayLoss,

@@ -254,6 +254,54 @@ fn scenario_of_an_incident_repeats_its_outcome() {
     assert!(repeated >= 135, "{repeated} of 150");
 }
 
+/// Checks the cause that `why` names after a scenario, and that the scenario of this incident repeats it.
+fn assert_named_and_repeated(text: &str) {
+    let original = parse(text.to_owned());
+    let table = original.incident.as_ref().expect("it has the table");
+    for seed in 1..=10 {
+        let (_, output) = run_world(World::new(original.plan(seed), false).with_timelines());
+        let incident = output.incident.expect("the faults have ended");
+        let lease = table.holder.as_ref().map(|_| LEASE.0);
+        let answer = scenario::outcome(incident.clone(), lease).expect("the fault has its effect");
+        assert_eq!(answer.causes, [table.cause], "seed {seed}: {answer:?}");
+        let written = parse(scenario::write(&incident, &answer).expect("there is a fault"));
+        let outcome = replay(written.plan(seed), table).expect("all checks pass");
+        assert_eq!(outcome.map(|it| it.causes), Some(answer.causes), "seed {seed}: {}", written.text());
+    }
+}
+
+/// Without the acknowledgements of TCP, the connections in the other direction time out too.
+#[test]
+fn loss_in_one_direction_stays_the_cause_when_the_other_fails_later() {
+    let holder = r#"holder = { member = 1, ttl = 10, every = "3s", renews_at = "1s" }"#;
+    for (member, holder) in [(0, ""), (1, holder)] {
+        assert_named_and_repeated(&format!(
+            r#"about = "x"
+            step = [
+              {{ at = "2s", cut = {{ from = {member}, to = "rest" }} }},
+              {{ at = "7s", cut = {{ from = "rest", to = {member} }} }},
+              {{ at = "20s", heal = "all" }},
+            ]
+            [incident]
+            cause = "one_way_loss"
+            {holder}"#
+        ));
+    }
+}
+
+/// The links of the replay are slower than these.
+#[test]
+fn renewal_just_before_a_crash_also_succeeds_in_the_replay() {
+    assert_named_and_repeated(
+        r#"about = "x"
+        network = { base = ["50us", "100us"] }
+        step = [{ at = "4060ms", crash = { member = 1, down = "12s", power = false } }]
+        [incident]
+        cause = "killed"
+        holder = { member = 1, ttl = 9, every = "3s", renews_at = "4050ms" }"#,
+    );
+}
+
 /// The member of a holder is cut off for nine seconds.
 const CUT_OFF: &str = r#"
 about = "x"
