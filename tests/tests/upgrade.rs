@@ -31,34 +31,37 @@ fn earlier() -> Program {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_upgraded_under_load() {
     let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(12, 3) }).await;
-    replace_all(&mut run, &Program::holdfast()).await;
+    upgrade_two_members(&mut run).await;
+    restart(&mut run, 2, &Program::holdfast());
+    lead(&mut run, 2).await;
     println!("upgrade: {:?}", run.end().await);
 }
 
-/// The earlier server opens directories that this one has created.
+/// While one member runs the earlier server, the others write only what that server can open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_go_back_under_load() {
-    let mut run = Run::start(Plan::steady(13, 3)).await;
-    replace_all(&mut run, &earlier()).await;
+    let mut run = Run::start(Plan { program: earlier(), ..Plan::steady(13, 3) }).await;
+    upgrade_two_members(&mut run).await;
+    for index in [0, 1] {
+        restart(&mut run, index, &earlier());
+        lead(&mut run, index).await;
+    }
     println!("way back: {:?}", run.end().await);
 }
 
-/// Replaces the program of three members, one by one. In each mixed cluster, each of the two programs leads for a while.
-async fn replace_all(run: &mut Run, next: &Program) {
-    let former = run.cluster.members[0].program().clone();
+/// Upgrades two of three members, one by one. In each mixed cluster, each of the two programs leads for a while.
+async fn upgrade_two_members(run: &mut Run) {
     lead(run, 0).await;
-    // Both other members have the former program, so that it sends the snapshot.
-    restart_with_snapshot(run, 0, next).await;
+    // Both other members have the earlier program, so that it sends the snapshot.
+    restart_with_snapshot(run, 0, &Program::holdfast()).await;
     lead(run, 1).await;
     lead(run, 0).await;
-    // This member continues from the checkpoints and the log that the former program has written.
-    restart(run, 1, next);
+    // This member continues from the checkpoints and the log that the earlier program has written.
+    restart(run, 1, &Program::holdfast());
     lead(run, 2).await;
     lead(run, 1).await;
-    // Both other members have the next program, so that it sends the snapshot.
-    restart_with_snapshot(run, 2, &former).await;
-    lead(run, 2).await;
-    restart(run, 2, next);
+    // Both other members have this program, so that it sends the snapshot.
+    restart_with_snapshot(run, 2, &earlier()).await;
     lead(run, 2).await;
 }
 
@@ -144,8 +147,8 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
         output_as("root", &cluster.members[0], command);
     }
     let mut users = vec![("first".to_owned(), add_user("first", &cluster.members[0]))];
-    for program in [Program::holdfast(), earlier()] {
-        for (index, id) in ids.iter().enumerate() {
+    for (program, member_count) in [(Program::holdfast(), 2), (earlier(), 2), (Program::holdfast(), 3)] {
+        for (index, id) in ids.iter().enumerate().take(member_count) {
             let member = &mut cluster.members[index];
             member.terminate();
             member.set_program(program.clone());
@@ -162,6 +165,31 @@ async fn users_and_leases_survive_the_upgrade_and_the_way_back() {
             cluster.members.iter().for_each(|member| check_user(user, lease, member));
         }
     }
+}
+
+/// After a complete upgrade, the cluster raises its state version, which the earlier server does not support.
+#[test]
+fn earlier_server_refuses_a_complete_upgrade_and_damages_nothing() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut server = Server::start(earlier(), scratch.path(), &[]);
+    let ctl = |server: &Server, words: &[&str]| run_ctl(&built("holdfastctl"), server, words);
+    let start = |server: &mut Server, program| {
+        server.set_program(program);
+        server.spawn();
+    };
+    assert!(ctl(&server, &["put", "k1", "earlier"]).0);
+    server.terminate();
+    start(&mut server, Program::holdfast());
+    server.wait_ready();
+    assert!(ctl(&server, &["put", "k2", "later"]).0);
+    server.terminate();
+
+    start(&mut server, earlier());
+    assert_eq!(server.wait_end().code(), Some(1), "{}", server.log_tail());
+    assert!(server.log().contains("the data was written by a newer release"), "{}", server.log_tail());
+    start(&mut server, Program::holdfast());
+    server.wait_ready();
+    assert_eq!(ctl(&server, &["get", "--prefix", "k", "--print-value-only"]).1, "earlier\nlater\n");
 }
 
 fn check_user(user: &str, lease: &str, member: &Server) {
