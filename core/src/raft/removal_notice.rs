@@ -31,6 +31,9 @@ pub(super) struct RemovalNotice {
     /// Whether no member was known to lead. This one may then be the only member that knows of the commit: a leader
     /// that removed itself, and was started again before it had notified the others.
     was_leaderless: bool,
+    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so it
+    /// cannot ask for confirmations, and stays for as long as a leader that receives none.
+    may_have_led: bool,
 }
 
 impl RemovalNotice {
@@ -39,7 +42,15 @@ impl RemovalNotice {
         let term = consensus.term_of(index).unwrap_or_default();
         if !consensus.is_leader() {
             let was_leaderless = consensus.leader().is_none();
-            return RemovalNotice { index, term, since, was_leaderless, ..RemovalNotice::default() };
+            let may_have_led = was_leaderless && consensus.raw.raft.vote == consensus.config.id.0;
+            return RemovalNotice {
+                index,
+                term,
+                since,
+                was_leaderless,
+                may_have_led,
+                ..RemovalNotice::default()
+            };
         }
         let progress = consensus.raw.raft.prs();
         let me = consensus.config.id.0;
@@ -48,7 +59,7 @@ impl RemovalNotice {
         let mut waiting: Vec<MemberId> = voters.iter().copied().filter(has_entry).map(MemberId).collect();
         waiting.sort_unstable();
         let needed = waiting.len().min(voters.len() / 2 + 1);
-        RemovalNotice { index, term, since, waiting, needed, was_leaderless: false }
+        RemovalNotice { index, term, since, waiting, needed, ..RemovalNotice::default() }
     }
 
     fn on_message(&mut self, from: MemberId, message: &Message) {
@@ -115,6 +126,6 @@ impl Consensus {
 
     /// Whether enough other members have confirmed the removal, so that this one can stop.
     pub fn is_dispensable(&self) -> bool {
-        self.removal_notice.needed == 0
+        self.removal_notice.needed == 0 && !self.removal_notice.may_have_led
     }
 }

@@ -129,7 +129,7 @@ impl<C: MemberClock> CoreLoop<C> {
         CoreLoop {
             node,
             parts,
-            waiters: HashMap::new(),
+            waiters: HashMap::default(),
             responses: ReplyBatch::default(),
             streams,
             clients: Clients::default(),
@@ -235,11 +235,7 @@ impl<C: MemberClock> CoreLoop<C> {
         }
         self.inbound = inbound;
         let now = self.parts.clock.ticking_now();
-        if self.removal_reported_at.is_some_and(|at| now.since_ns(at) >= LEARN_REMOVAL_NS) && !self.is_removed
-        {
-            event_log::write(&Note::Removed, self.parts.core_handle.identity());
-            return Err(ExitReason::Removed);
-        }
+        self.check_reported_removal(now)?;
         if now >= self.next_tick {
             self.inputs.push(Input::Tick);
             self.parts.peers.update_members(&self.node);
@@ -254,6 +250,20 @@ impl<C: MemberClock> CoreLoop<C> {
             }
         }
         Ok(false)
+    }
+
+    /// Ends the loop if another member has reported the removal of this one, unless the node is still notifying the rest.
+    fn check_reported_removal(&self, now: Instant) -> Result<(), ExitReason> {
+        if self.removal_reported_at.is_none_or(|at| now.since_ns(at) < LEARN_REMOVAL_NS) {
+            return Ok(());
+        }
+        if !self.is_removed {
+            event_log::write(&Note::Removed, self.parts.core_handle.identity());
+            return Err(ExitReason::Removed);
+        }
+        // A member that was started after its removal only stays in case that no other member knows of it.
+        let has_served = self.parts.publish.is_none();
+        if has_served { Ok(()) } else { Err(ExitReason::Removed) }
     }
 
     fn collect_peers(&mut self) {
