@@ -247,6 +247,7 @@ impl Checks {
 
     fn on_snapshot_installed(&mut self, env: &mut Environment, machines: &Machines, m: usize) {
         env.marks.hit(Mark::SnapshotInstalled);
+        self.runs[m].connections.on_members_replaced();
         let state = machines[m].process.as_ref().map(|process| process.node.state());
         let has_auth = state.is_some_and(|state| state.auth.is_enabled());
         env.marks.hit_if(Mark::SnapshotUnderAuth, has_auth);

@@ -36,6 +36,13 @@ enum Verdict {
     Healthy,
 }
 
+impl Connections {
+    /// A snapshot is installed between two inputs of a turn, so a request may have met other members than were judged.
+    pub fn on_members_replaced(&mut self) {
+        self.verdicts.clear();
+    }
+}
+
 impl Checks {
     /// Records the messages among the inputs of a turn, and judges the requests among them.
     pub fn judge_membership_requests(
