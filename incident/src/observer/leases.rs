@@ -1,8 +1,10 @@
 //! What a member has seen of the holders of leases.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::net::IpAddr;
 
+use ahash::HashMap;
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::EndedLease;
 use holdfast_core::{Credentials, Node};
@@ -64,10 +66,10 @@ impl Holder {
 impl Holders {
     /// The holder of a lease that exists.
     fn holder(&mut self, node: &Node, lease: LeaseId) -> Option<&mut Holder> {
-        if !self.leases.contains_key(&lease) && !node.state().leases.exists(lease) {
-            return None;
-        }
-        let holder = self.leases.entry(lease).or_default();
+        let holder = match self.leases.entry(lease) {
+            Entry::Vacant(_) if !node.state().leases.exists(lease) => return None,
+            entry => entry.or_default(),
+        };
         if holder.state == State::Expired && node.state().leases.exists(lease) {
             // Its id was granted again.
             *holder = Holder::default();

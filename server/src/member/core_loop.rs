@@ -3,9 +3,10 @@
 //! Cost of a turn in addition to that of the core: one wake-up, two queue drains, one clock reading (and another one to
 //! measure slow applies), and no allocation except for the oneshot channel of each caller.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ahash::HashMap;
 use holdfast_core::base::{Instant, LogIndex, WaiterId};
 use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
 use holdfast_core::node::{AutoCompaction, PastSize};
