@@ -10,6 +10,8 @@
 
 mod from_etcd;
 
+pub(crate) use from_etcd::check_ranges as check_ranges_for_etcd;
+
 use std::collections::VecDeque;
 
 use crate::auth::{AuthEvent, Principal};
@@ -236,12 +238,12 @@ impl Applier {
         {
             return Err(Unreadable { index, why: STATE_IS_NEWER });
         }
-        let id = command.header.id;
         if is_from_etcd {
-            from_etcd::drop_ranges(state, &mut command.action);
-        } else if !state.seen.admit(id) {
+            from_etcd::prepare(state, &mut command);
+        } else if !state.seen.admit(command.header.id) {
             return Ok(without_result(Change::None));
         }
+        let id = command.header.id;
         let check = if is_from_etcd { from_etcd::check_permission } else { check_permission };
         if let Err(status) =
             check_alarms(state, &command.action).and_then(|()| check(state, &command.header, &command.action))
@@ -272,12 +274,9 @@ impl Applier {
                 let change = apply_checkpoint(state, leader_term == term, items);
                 return Ok(Some(Applied { index, term, id, result: None, change }));
             }
-            // A member that has converted a later database of etcd cannot know which entry has granted the lease.
-            grant @ Action::LeaseGrant { .. } if is_from_etcd => {
-                return Ok(without_result(apply_small(state, LogIndex(0), grant).1));
-            }
             small => {
-                let (result, change) = apply_small(state, index, small);
+                let recorded = if is_from_etcd { from_etcd::recorded_index(index, &small) } else { index };
+                let (result, change) = apply_small(state, recorded, small);
                 return Ok(Some(Applied { index, term, id, result: Some(result), change }));
             }
         };

@@ -138,6 +138,18 @@ impl Restore {
         Ok(())
     }
 
+    /// Like `record`, but also accepts the record without a key that etcd's `--bump-revision` leaves. No request can reach
+    /// it, but it is part of all later hashes.
+    pub fn record_of_etcd(&mut self, record: Record) -> Result<(), RestoreError> {
+        if !record.key.is_empty() {
+            return self.record(record);
+        }
+        let record = Record { create: record.main, version: 1, value: Default::default(), ..record };
+        self.check_record(&Record { key: Key::from(*b"any"), ..record.clone() })?;
+        self.state.kv.restore_record(&record.as_ref());
+        Ok(())
+    }
+
     /// Checks the next record of the key history without storing it. So a backup that is only checked needs little
     /// memory.
     pub fn check_record(&mut self, record: &Record) -> Result<(), RestoreError> {

@@ -138,6 +138,18 @@ pub enum FurtherInput {
     EventBudget(u64),
     /// Before the first turn: asks for [`FurtherOutput::LeaseEnded`].
     ReportEndedLeases,
+    /// The program has compared this member with those of its cluster that still run etcd. `None`: they are equal.
+    ComparedWithEtcd(Option<EtcdDifference>),
+}
+
+/// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EtcdDifference {
+    /// It has another list of members.
+    Members,
+    /// Its keys have another hash. It refuses the requests of clients, and the program should end their watches.
+    Data,
 }
 
 /// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before the

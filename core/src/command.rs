@@ -140,7 +140,7 @@ impl Command {
         self.encode_as(FORMAT)
     }
 
-    /// Encodes a command from the log of etcd. Its request id does not count, since etcd applies every entry.
+    /// Encodes a command from the log of etcd. Its request id only finds the caller, since etcd applies every entry.
     pub fn encode_from_etcd(&self) -> Bytes {
         self.encode_as(FROM_ETCD)
     }
@@ -184,8 +184,13 @@ impl Command {
     /// Decodes an entry of the log. Returns whether it is from etcd, too. `decode` refuses these, so no member can
     /// propose one.
     pub fn decode_entry(bytes: Bytes) -> Result<(Command, bool), DecodeError> {
-        let is_from_etcd = bytes.first() == Some(&FROM_ETCD);
+        let is_from_etcd = Command::is_from_etcd(&bytes);
         Ok((Command::decode_as(if is_from_etcd { FROM_ETCD } else { FORMAT }, bytes)?, is_from_etcd))
+    }
+
+    /// Whether an entry was translated from the log of etcd.
+    pub fn is_from_etcd(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&FROM_ETCD)
     }
 
     fn decode_as(format: u8, bytes: Bytes) -> Result<Command, DecodeError> {

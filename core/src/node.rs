@@ -17,6 +17,7 @@ use crate::work::{self, TurnWork};
 use auto_compaction::AutoCompactor;
 use checkpointing::Checkpointing;
 use cluster::ClusterView;
+use etcd_move::EtcdMove;
 use integrity::Integrity;
 use lead::Leadership;
 use pending::Event;
@@ -34,6 +35,7 @@ mod checkpointing;
 mod clients;
 mod cluster;
 mod commit;
+mod etcd_move;
 mod figures;
 mod further;
 mod incoming;
@@ -59,6 +61,8 @@ pub use figures::{DISK_STALLED, ElectionStatus, Gauges, Queues};
 pub use integrity::IntegrityChecks;
 pub use open::{Boot, BootError, Config, Start};
 pub use replay::PastSize;
+#[doc(hidden)]
+pub use transfer::transfer_id;
 
 #[cfg(test)]
 mod cluster_tests;
@@ -83,6 +87,7 @@ pub struct Node {
     checkpoint: Checkpointing,
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
+    etcd_move: EtcdMove,
     /// Of the last turn, until the program takes them.
     outputs: VecDeque<FurtherOutput>,
 }
@@ -149,6 +154,10 @@ impl Node {
     /// Raises the alarm about this member's quota if an applied entry has exceeded it, and responds to clients whose
     /// requests were refused.
     fn raise_alarm(&mut self, turn: &mut Turn<'_>) {
+        // An alarm would stop the writes of etcd's members too.
+        if self.machine.state.follows_etcd() {
+            return;
+        }
         if is_full(&self.machine.state, self.config.id()) {
             self.requests.pending.on_event(turn, Event::NoSpaceAlarm);
         }
@@ -160,7 +169,9 @@ impl Node {
             turn.effects.push(Effect::Append { frames, through });
         }
         while let Some(message) = self.consensus.next_message() {
-            turn.send(MemberId(message.to), PeerMessage::Raft(Box::new(message)));
+            if !self.etcd_move.withholds(&message) {
+                turn.send(MemberId(message.to), PeerMessage::Raft(Box::new(message)));
+            }
         }
         let disconnected =
             self.cluster.leaving.extract_if(.., |member| !self.consensus.has_held_message(*member));
@@ -226,6 +237,7 @@ impl Node {
 
     /// Runs the timers of all parts, once in each heartbeat interval.
     fn on_tick(&mut self, turn: &mut Turn<'_>) {
+        self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);

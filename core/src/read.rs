@@ -14,7 +14,7 @@ mod memory;
 mod questions;
 
 pub use auth::AuthQuery;
-pub(crate) use auth::may_renew;
+pub(crate) use auth::{check as check_permission, may_renew};
 pub use memory::{MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 pub use questions::{Promotion, Question, Questions};
 

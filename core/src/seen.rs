@@ -60,6 +60,11 @@ impl AppliedRequests {
         true
     }
 
+    /// Whether no proposal has been recorded.
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
     /// The newest run of `member` with an applied proposal; 0 if there is none.
     pub fn epoch(&self, member: MemberId) -> u64 {
         self.members.get(&member).map_or(0, |window| window.epoch)

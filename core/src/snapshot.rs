@@ -365,7 +365,9 @@ fn decode_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordRef<'a>, DecodeError>
     let lease = LeaseId(i64::from_le_bytes(take(bytes)?));
     let key = take_slice(bytes)?;
     let value = ValueRef::Copied(take_slice(bytes)?);
-    if key.is_empty() || main < 1 || version < 0 {
+    // `Restore::record_of_etcd` keeps a record without a key.
+    let is_mark = (create, version) == (main, 1) && value.is_empty();
+    if (key.is_empty() && !is_mark) || main < 1 || version < 0 {
         return Err(DecodeError("an invalid history record"));
     }
     Ok(RecordRef { main, sub, key, value, create, version, lease })

@@ -81,6 +81,12 @@ impl State {
         Header { revision: 0, ..self.header() }
     }
 
+    /// Whether all commands so far are from leaders that run etcd, so that etcd may still lead. Their commands are not
+    /// recorded in `seen`, and any other cluster needs a recorded one to reach this version.
+    pub fn follows_etcd(&self) -> bool {
+        self.seen.is_empty() && self.version >= ETCD_SINCE
+    }
+
     /// Whether any member has an alarm of this kind.
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
         self.alarms.iter().any(|(_, raised)| *raised == alarm)

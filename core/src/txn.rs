@@ -22,6 +22,7 @@ pub use class::{
     GRANT_COST_BYTES, has_put, is_read_only, is_serializable, put_cost_bytes, quota_cost_bytes,
     txn_cost_bytes,
 };
+pub(crate) use precheck::check_range_revision;
 pub use read::ReadTxnRun;
 pub(crate) use response::Ranges;
 pub use write::{RevokeRun, complete_deletion};

@@ -176,6 +176,12 @@ impl SimDisk {
         }
     }
 
+    /// Replaces all files with those of another disk, as if they had been flushed here.
+    pub fn take_files_of(&mut self, other: SimDisk) {
+        let SimDisk { files, next_file, names, durable_names, pending, used_bytes, .. } = other;
+        *self = SimDisk { files, next_file, names, durable_names, pending, used_bytes, ..self.clone() };
+    }
+
     /// Sets the seed that determines what the next power loss keeps.
     pub fn reseed(&mut self, seed: u64) {
         self.loss_rng = Rng::named(seed, "disk harm");

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{StreamOp, WatchResponse};
-use holdfast_core::command::RequestId;
+use holdfast_core::command::{Command, RequestId};
 use holdfast_core::raft::Payload;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
@@ -96,6 +96,13 @@ pub struct LogEntry {
     pub committed_in: u64,
     /// When a member applied it as leader, in ns. The timers of a lease begin then. `None`: no leader did so far.
     pub led_ns: Option<u64>,
+}
+
+impl LogEntry {
+    /// Whether it is a command that etcd has logged.
+    pub fn is_from_etcd(&self) -> bool {
+        matches!(&self.payload, Payload::Command(bytes) if Command::is_from_etcd(bytes))
+    }
 }
 
 /// One watch stream, from its first operation on.

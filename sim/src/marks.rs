@@ -179,6 +179,10 @@ marks! {
     WipedMemberRemoved,
     /// The state version was raised in a cluster in which some members had started with the previous release.
     StateVersionRaised,
+    /// A member converted a log of etcd with entries that it did not know to be committed.
+    UncommittedEntriesConverted,
+    /// Holdfast took over a cluster in which a member still ran etcd.
+    TakeoverBesideEtcd,
     /// A member was downgraded to the previous release, and continued.
     MemberDowngraded,
     /// A member with the previous release stopped at an entry that only later releases support.

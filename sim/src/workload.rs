@@ -185,7 +185,8 @@ impl Workload {
     }
 
     fn grant(&mut self) -> Request {
-        let id = *self.rng.pick(&[0, 0, 1, 2, 3, -3, i64::MAX, i64::MIN]);
+        let id =
+            if self.mix.names_leases { *self.rng.pick(&[0, 0, 1, 2, 3, -3, i64::MAX, i64::MIN]) } else { 0 };
         let ttl = *self.rng.pick(&[1, 2, 2, 3, 5, self.mix.ttl_s_max, 0, -1]);
         Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(id), ttl })
     }

@@ -18,6 +18,7 @@ mod environment;
 mod event;
 pub mod examples;
 mod faults;
+mod from_etcd;
 mod machines;
 mod messages;
 mod network;

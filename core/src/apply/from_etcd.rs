@@ -3,25 +3,57 @@
 //! Source: etcd 3.7.4 `server/etcdserver/apply/auth.go`; etcd 3.6.17 `server.go` (removeNeedlessRangeReqs).
 
 use crate::auth::{Principal, Right};
+use crate::base::LogIndex;
 use crate::cluster_version::ClusterVersion;
-use crate::command::{Action, CommandHeader};
+use crate::command::{Action, Command, CommandHeader, RequestId};
 use crate::permit;
-use crate::request::RequestOp;
-use crate::state::State;
+use crate::request::{RequestOp, TxnRequest};
+use crate::state::{ETCD_SINCE, State};
 use crate::status::Status;
+use crate::txn::check_range_revision;
 
 /// The first release in which all members check the ranges of a transaction.
 const CHECKS_RANGES: ClusterVersion = ClusterVersion { major: 3, minor: 7 };
 
-/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the others
-/// apply (etcd #18667). This follows the others, as etcd does after a restart.
-pub fn drop_ranges(state: &State, action: &mut Action) {
-    if let Action::Txn(txn) = action
-        && state.versions.cluster < CHECKS_RANGES
+/// Adapts the state and a command before it is applied.
+pub fn prepare(state: &mut State, command: &mut Command) {
+    // A member that receives the log from its beginning must reach the state of one that has converted a database.
+    state.version = state.version.max(ETCD_SINCE);
+    let CommandHeader { id, user, auth_revision } = &mut command.header;
+    if let Action::Txn(txn) = &mut command.action
+        && check_ranges(state, Principal { user, auth_revision: *auth_revision }, txn).is_err()
     {
         for branch in [&mut txn.success, &mut txn.failure] {
             branch.retain(|op| !matches!(op, RequestOp::Range(_)));
         }
+        // No response would be right, so the caller gets a timeout.
+        *id = RequestId::default();
+    }
+}
+
+/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the others
+/// apply (etcd #18667). Holdfast follows the others, so it has to refuse such a transaction before it proposes it.
+pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
+    if state.versions.cluster >= CHECKS_RANGES {
+        return Ok(());
+    }
+    for op in txn.success.iter().chain(&txn.failure) {
+        if let RequestOp::Range(range) = op {
+            permit::check_range(&state.auth, principal, range)?;
+            check_range_revision(range, state.kv.revision(), state.kv.compact_revision())?;
+        }
+    }
+    Ok(())
+}
+
+/// The index that a lease or a token records of the entry at `index`, which creates it.
+pub fn recorded_index(index: LogIndex, action: &Action) -> LogIndex {
+    match action {
+        // A member that has converted a later database cannot know which entry has granted the lease.
+        Action::LeaseGrant { .. } => LogIndex(0),
+        // Tokens must be valid on etcd too, which has not advanced its index when it creates one.
+        Action::Authenticate { .. } => LogIndex(index.0 - 1),
+        _ => index,
     }
 }
 
@@ -33,7 +65,10 @@ pub fn check_permission(state: &State, header: &CommandHeader, action: &Action) 
         Action::Compact { .. } | Action::Alarm { .. } | Action::LeaseGrant { .. } => Ok(()),
         Action::LeaseRevoke { id } => (auth.check_admin(&header.user))
             .or_else(|_| permit::check_lease_keys(auth, leases, principal, *id, Right::Write)),
-        Action::Authenticate { user, .. } => auth.check_login(user, auth.revision()),
+        // Only a login that Holdfast has proposed names the auth revision of its password.
+        Action::Authenticate { user, .. } if header.auth_revision == 0 => {
+            auth.check_login(user, auth.revision())
+        }
         _ => permit::check_action(auth, leases, principal, action),
     }
 }
@@ -44,10 +79,9 @@ mod tests {
 
     use super::*;
     use crate::apply::Applier;
-    use crate::base::{LeaseId, LogIndex, Term};
-    use crate::command::Command;
+    use crate::base::{LeaseId, Term};
     use crate::raft::{Committed, Payload};
-    use crate::request::{PutRequest, RangeRequest, TxnRequest};
+    use crate::request::{PutRequest, RangeRequest};
     use crate::state::STATE_VERSION;
 
     fn apply(state: &mut State, action: Action) {

@@ -99,7 +99,7 @@ impl HashRun {
 }
 
 /// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone. The
-/// value is the message `mvccpb.KeyValue`, which for a tombstone contains only the key.
+/// value is the message `mvccpb.KeyValue`, which for a tombstone contains only the key, and is empty without a key.
 fn etcd_crc_of(record: &RecordRef, crc: u32) -> u32 {
     let mut fields = Fields { crc, buffer: [0; 64], len: 0 };
     fields.push(&record.main.to_be_bytes());
@@ -109,7 +109,7 @@ fn etcd_crc_of(record: &RecordRef, crc: u32) -> u32 {
         fields.push(b"t");
     }
     fields.bytes(1, record.key);
-    if !record.is_tombstone() {
+    if !record.is_tombstone() && !record.key.is_empty() {
         fields.number(2, record.create);
         fields.number(3, record.main);
         fields.number(4, record.version);

@@ -113,7 +113,9 @@ impl Authentication {
         };
         match credentials {
             Credentials::Token(token) if state.auth.is_enabled() => {
-                token_index(token).filter(|index| *index > state.applied)
+                // A token of etcd names the entry before its own.
+                let index = token_index(token)?.0.saturating_add(state.follows_etcd().into());
+                Some(LogIndex(index)).filter(|index| *index > state.applied)
             }
             _ => None,
         }

@@ -23,9 +23,14 @@ impl Node {
         let (requests, caller, deadline) = (&mut self.requests, Caller::Local(waiter), turn.deadline);
         let (admitted, identity) = match requests.admit(turn, view, credentials, request) {
             Ok(admitted) => admitted,
-            Err(Status::NoSpace) => return requests.refuse_for_space(turn, view, caller),
+            Err(Status::NoSpace) if !view.state.follows_etcd() => {
+                return requests.refuse_for_space(turn, view, caller);
+            }
             Err(status) => return turn.reply(caller, Err(status)),
         };
+        if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
+            return turn.reply(caller, Err(status));
+        }
         match admitted {
             Admitted::Local(query) => requests.reads.local(Read { caller, query, identity, deadline }),
             Admitted::Linearizable(query) => {

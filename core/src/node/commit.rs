@@ -22,6 +22,7 @@ impl Node {
     /// Takes committed entries from consensus and applies them, up to the work limit of a turn.
     pub(super) fn apply_entries(&mut self, turn: &mut Turn<'_>) {
         let mut work = self.config.limits.work_max;
+        let followed_etcd = self.machine.state.follows_etcd();
         loop {
             self.requests.take_rounds(turn, &self.machine.state, &mut self.consensus);
             self.follow_leader(turn);
@@ -47,6 +48,9 @@ impl Node {
             }
         }
         self.work.applying = u64::from(self.config.limits.work_max - work);
+        if followed_etcd && !self.machine.state.follows_etcd() {
+            self.requests.proposals.on_takeover();
+        }
     }
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
@@ -100,6 +104,9 @@ impl Node {
     pub(super) fn install(&mut self, turn: &mut Turn<'_>) {
         let Some(state) = self.checkpoint.take_installed(&mut self.consensus) else { return };
         let (index, term) = (state.applied, state.applied_term);
+        if self.machine.state.follows_etcd() {
+            self.requests.proposals.forbid_repeats();
+        }
         self.machine.replace_state(*state);
         self.consensus.on_applied(index, term, self.config.keep());
         self.requests.reads.on_state_replaced();

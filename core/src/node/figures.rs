@@ -97,6 +97,7 @@ impl Node {
         if self.consensus.is_stalled() {
             errors.push(DISK_STALLED.to_owned());
         }
+        errors.extend(self.etcd_move.problem().map(str::to_owned));
         // etcd lists each alarm in the text format of protobuf.
         for (member, alarm) in &self.machine.state.alarms {
             errors.push(format!("memberID:{member} alarm:{}", alarm.name()));

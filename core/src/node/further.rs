@@ -19,6 +19,7 @@ impl Node {
             }
             FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
             FurtherInput::ReportEndedLeases => self.machine.describe_ended_leases(),
+            FurtherInput::ComparedWithEtcd(difference) => self.etcd_move.difference = difference,
         }
     }
 
@@ -40,6 +41,12 @@ impl Node {
     /// Whether the reply to this waiter still counts against [`FurtherInput::ResponseBudget`].
     pub fn holds_response(&self, waiter: WaiterId) -> bool {
         self.requests.reads.jobs.holds_response(waiter)
+    }
+
+    /// Makes this node log its commands as an etcd would, for the simulator. Call it before the first turn.
+    #[doc(hidden)]
+    pub fn imitate_etcd(&mut self) {
+        self.requests.proposals.imitates_etcd = true;
     }
 
     /// Passes [`FurtherInput::DamagedCheckpoint`].

@@ -136,6 +136,7 @@ impl Node {
             }
             self.phase.publish(turn, view, &mut self.requests.proposals);
         }
+        self.etcd_move.take_over(turn, view, &mut self.requests.proposals);
         self.requests.send_promotions(turn, view, &self.cluster);
         if self.consensus.is_leader() {
             self.log_proposals(turn);

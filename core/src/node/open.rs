@@ -233,6 +233,7 @@ impl Node {
             checkpoint: Checkpointing::new(checkpoint_index, now),
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
+            etcd_move: Default::default(),
             outputs: VecDeque::new(),
             config,
             sizes: Sizes::default(),

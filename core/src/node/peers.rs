@@ -16,15 +16,24 @@ impl Node {
         }
         let is_new_connection = self.cluster.on_message_from(from, turn.now);
         match message {
+            PeerMessage::Raft(message)
+                if self.etcd_move.declines(turn.now, &self.view(), &message)
+                    && self.consensus.is_valid(from, &message) => {}
             PeerMessage::Raft(message) => {
                 if let Err(error) = self.consensus.step(from, *message) {
                     turn.refuse(from, error);
                 }
             }
-            PeerMessage::Ping if is_new_connection => {
-                turn.send(from, PeerMessage::Ping);
+            PeerMessage::Ping => {
+                self.etcd_move.on_ping(
+                    turn.now,
+                    &View::new(&self.config, &self.machine, &self.consensus),
+                    from,
+                );
+                if is_new_connection {
+                    turn.send(from, PeerMessage::Ping);
+                }
             }
-            PeerMessage::Ping => {}
             // Reports of unknown members are not kept.
             PeerMessage::StateVersion { .. } | PeerMessage::Release { .. }
                 if self.machine.state.members.get(from).is_none() => {}
@@ -34,7 +43,9 @@ impl Node {
             PeerMessage::Release { version } => {
                 self.cluster.versions.releases.insert(from, (version, turn.now));
             }
-            PeerMessage::Forward { commands } => log_forwarded(&mut self.consensus, commands),
+            PeerMessage::Forward { commands } => {
+                log_forwarded(&mut self.consensus, commands, self.requests.proposals.imitates_etcd)
+            }
             PeerMessage::Request { epoch, number, request } => {
                 let caller = Caller::Peer { member: from, epoch, number };
                 let view = &View::new(&self.config, &self.machine, &self.consensus);

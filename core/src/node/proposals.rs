@@ -4,6 +4,9 @@
 //! of clients are sent to the new leader too, since the old one may have lost them. A command that enters the log twice
 //! is applied once (`AppliedRequests`). If the deadline passes first, the client gets a timeout, and the write may
 //! still take effect.
+//!
+//! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows the
+//! takeover, so a proposal that has not been applied by then can safely be repeated.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,6 +34,12 @@ pub(super) struct Proposals {
     queued: VecDeque<Queued>,
     /// In the log, or forwarded to the leader; by counter.
     in_flight: BTreeMap<u64, Queued>,
+    /// The proposals in flight up to this counter are repeated at the takeover.
+    awaits_takeover: u64,
+    /// Those up to this counter are never repeated.
+    unrepeatable: u64,
+    /// See `Node::imitate_etcd`.
+    pub imitates_etcd: bool,
 }
 
 struct Queued {
@@ -72,7 +81,16 @@ impl Proposals {
     pub fn new(member: MemberId, epoch: u64) -> Proposals {
         let queued = VecDeque::new();
         let in_flight = BTreeMap::new();
-        Proposals { member, epoch, counter: 0, queued, in_flight }
+        Proposals {
+            member,
+            epoch,
+            counter: 0,
+            queued,
+            in_flight,
+            awaits_takeover: 0,
+            unrepeatable: 0,
+            imitates_etcd: false,
+        }
     }
 
     /// Queues a command of a client. Errors: it is too large.
@@ -177,7 +195,31 @@ impl Proposals {
 
     /// After a change of leader: queues everything that clients wait for once more.
     pub fn repeat(&mut self) {
-        let repeated = self.in_flight.extract_if(.., |_, queued| queued.waiting.caller.is_some());
+        self.repeat_through(self.counter);
+    }
+
+    /// After a change of leader while etcd may lead.
+    pub fn await_takeover(&mut self) {
+        self.awaits_takeover = self.last_in_flight();
+    }
+
+    pub fn on_takeover(&mut self) {
+        self.repeat_through(self.awaits_takeover);
+    }
+
+    /// A snapshot skips entries of etcd, among which any proposal in flight may be.
+    pub fn forbid_repeats(&mut self) {
+        self.unrepeatable = self.last_in_flight();
+    }
+
+    fn last_in_flight(&self) -> u64 {
+        self.in_flight.keys().next_back().copied().unwrap_or(0)
+    }
+
+    fn repeat_through(&mut self, last: u64) {
+        let is_repeated =
+            |queued: &Queued| queued.waiting.caller.is_some() && queued.counter > self.unrepeatable;
+        let repeated = self.in_flight.extract_if(..=last, |_, queued| is_repeated(queued));
         self.queued.extend(repeated.map(|(_, queued)| Queued { is_repeat: true, ..queued }));
         self.queued.make_contiguous().sort_by_key(|queued| queued.counter);
     }
@@ -212,7 +254,7 @@ impl Proposals {
             return Vec::new();
         }
         let commands: Vec<Bytes> = batch.iter().map(|queued| queued.proposal.bytes().clone()).collect();
-        let result = consensus.propose(commands);
+        let result = propose(consensus, commands, self.imitates_etcd);
         batch.into_iter().filter_map(|queued| self.on_logged(queued, result)).collect()
     }
 
@@ -294,7 +336,7 @@ fn unproposed_status(proposal: &Proposal) -> Status {
 
 /// Appends the commands that another member forwards. If this member is not the leader, it drops them: the sender
 /// repeats them when it learns of another leader.
-pub(super) fn log_forwarded(consensus: &mut Consensus, commands: Vec<Proposal>) {
+pub(super) fn log_forwarded(consensus: &mut Consensus, commands: Vec<Proposal>, imitates_etcd: bool) {
     if !consensus.is_leader() {
         return;
     }
@@ -311,6 +353,15 @@ pub(super) fn log_forwarded(consensus: &mut Consensus, commands: Vec<Proposal>) 
         }
     }
     if !batch.is_empty() {
-        let _dropped_if_overloaded = consensus.propose(batch);
+        let _dropped_if_overloaded = propose(consensus, batch, imitates_etcd);
     }
+}
+
+fn propose(consensus: &mut Consensus, commands: Vec<Bytes>, imitates_etcd: bool) -> Result<(), Dropped> {
+    if !imitates_etcd {
+        return consensus.propose(commands);
+    }
+    let as_etcd =
+        |bytes| Command::decode(bytes).expect("only valid commands are proposed").encode_from_etcd();
+    consensus.propose(commands.into_iter().map(as_etcd))
 }

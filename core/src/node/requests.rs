@@ -101,7 +101,8 @@ impl Requests {
         credentials: &Credentials,
         request: Request,
     ) -> Result<(Admitted, Option<Identity>), Status> {
-        if view.is_learner() && !request.is_served_by_learner() {
+        let is_compared_with_etcd = matches!(request, Request::HashKv { .. }) && view.state.follows_etcd();
+        if view.is_learner() && !request.is_served_by_learner() && !is_compared_with_etcd {
             return Err(Status::NotSupportedForLearner);
         }
         let authenticated = self.authentication.identify(turn.now, credentials, &view.state.auth);
@@ -181,7 +182,9 @@ impl Requests {
     /// Repeats the requests and proposals that the old leader may have lost, and responds to the callers that waited for
     /// the new one.
     pub fn on_leader_changed(&mut self, turn: &mut Turn<'_>, state: &State, leader: Option<MemberId>) {
-        if leader.is_some() {
+        if state.follows_etcd() {
+            self.proposals.await_takeover();
+        } else if leader.is_some() {
             self.proposals.repeat();
         }
         let mut results = Vec::new();

@@ -267,7 +267,7 @@ impl SnapshotSender {
 
 /// The id of a transfer: the term in the high bits, and the number of the transfer in the low ones. So the transfers of a
 /// later leader have higher ids.
-fn transfer_id(term: Term, number: u64) -> u64 {
+pub fn transfer_id(term: Term, number: u64) -> u64 {
     const NUMBER_BITS: u32 = 24;
     (term.0 << NUMBER_BITS) | (number % (1 << NUMBER_BITS))
 }

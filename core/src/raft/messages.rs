@@ -16,6 +16,16 @@ impl Consensus {
         }
     }
 
+    /// Whether `step` would accept this message.
+    pub fn is_valid(&self, from: MemberId, message: &Message) -> bool {
+        super::check(message, from.0, self.receiver()).is_ok()
+    }
+
+    /// Decides whether elections begin with a pre-vote even if the configuration has none.
+    pub fn require_pre_vote(&mut self, is_required: bool) {
+        self.raw.raft.pre_vote = self.config.pre_vote || is_required;
+    }
+
     /// Takes the next message that may be sent now.
     pub fn next_message(&mut self) -> Option<Message> {
         self.durability.next_message()

@@ -32,9 +32,8 @@ use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};
 use changes::Changes;
 pub use check::MessageError;
 use check::{Receiver, check, check_announcement};
-use convert::{
-    committed_of, marker_of, mix, read_of, to_raft_entry, to_raft_hard, to_wal_entry, to_wal_hard,
-};
+pub use convert::to_raft_entry;
+use convert::{committed_of, marker_of, mix, read_of, to_raft_hard, to_wal_entry, to_wal_hard};
 use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
 use storage::RaftStorage;

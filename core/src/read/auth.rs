@@ -36,7 +36,7 @@ impl Query {
 }
 
 /// Checks permissions in the state on which the query is executed.
-pub(super) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContext<'_>) -> Result<(), Status> {
+pub(crate) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContext<'_>) -> Result<(), Status> {
     let State { auth, leases, .. } = ctx.state;
     let principal = auth.principal(identity);
     match query {

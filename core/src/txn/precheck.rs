@@ -64,7 +64,7 @@ impl PlanChecker {
 
 /// Checks the revision of a range in a txn. As in etcd, a negative revision is refused as compacted if there was a
 /// compaction. (Outside of a txn, it means the current revision.)
-pub(super) fn check_range_revision(
+pub(crate) fn check_range_revision(
     range: &RangeRequest,
     current: i64,
     compact_revision: i64,

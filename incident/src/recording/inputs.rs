@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use holdfast_core::base::{Alarm, ClusterId, LeaseId, LogIndex, Lsn, MemberId, StreamId, WaiterId, WatchId};
-use holdfast_core::boundary::{PastRevision, StreamOp, WatchCreate};
+use holdfast_core::boundary::{EtcdDifference, PastRevision, StreamOp, WatchCreate};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, PastSize};
@@ -142,6 +142,9 @@ impl Codec for FurtherInput {
             FurtherInput::ResponseBudget(bytes) => bytes.put(e.u8(2)),
             FurtherInput::EventBudget(bytes) => bytes.put(e.u8(3)),
             FurtherInput::ReportEndedLeases => e.0.extend_from_slice(&[4]),
+            FurtherInput::ComparedWithEtcd(None) => e.0.extend_from_slice(&[5]),
+            FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)) => e.0.extend_from_slice(&[6]),
+            FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data)) => e.0.extend_from_slice(&[7]),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -153,6 +156,9 @@ impl Codec for FurtherInput {
             2 => Codec::get(d).map(FurtherInput::ResponseBudget),
             3 => Codec::get(d).map(FurtherInput::EventBudget),
             4 => Ok(FurtherInput::ReportEndedLeases),
+            5 => Ok(FurtherInput::ComparedWithEtcd(None)),
+            6 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members))),
+            7 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data))),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

@@ -25,12 +25,12 @@ use holdfast_core::base::MemberId;
 use holdfast_core::command::RequestId;
 
 use crate::counts;
-use crate::history::{History, Moment};
+use crate::history::{History, LogEntry, Moment};
 use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};
 
 /// The names of all checks of ring 1, both here and in `world`.
-pub const NAMES: [&str; 48] = [
+pub const NAMES: [&str; 49] = [
     "append",
     "assert",
     "auto_compaction",
@@ -74,6 +74,7 @@ pub const NAMES: [&str; 48] = [
     "state_hash",
     "state_machine",
     "strict",
+    "takeover",
     "version",
     "watch",
     "wiped",
@@ -132,8 +133,9 @@ pub struct RepeatFilter {
 }
 
 impl RepeatFilter {
-    /// Records the next request of the log, and returns whether it has no effect.
-    pub fn is_repeat(&mut self, id: RequestId) -> bool {
+    /// Records the next entry of the log, and returns whether it has no effect.
+    pub fn is_repeat(&mut self, entry: &LogEntry) -> bool {
+        let Some(id) = entry.id.filter(|_| !entry.is_from_etcd()) else { return false };
         let newest = self.newest_epoch.entry(id.member).or_insert(id.epoch);
         let is_old = id.epoch < *newest;
         *newest = id.epoch.max(*newest);
@@ -148,7 +150,7 @@ impl AppliedLog {
         let mut repeats = Vec::with_capacity(history.log.len());
         let mut expected = Vec::with_capacity(history.log.len());
         for entry in &history.log {
-            let is_repeat = entry.id.is_some_and(|id| seen.is_repeat(id));
+            let is_repeat = seen.is_repeat(entry);
             let command = if is_repeat { &ModelCommand::Nothing } else { &entry.command };
             expected.push(model.apply_by(entry.term, &entry.by, command));
             repeats.push(is_repeat);

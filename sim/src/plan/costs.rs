@@ -90,6 +90,7 @@ impl Plan {
                     _ => IntegrityChecks { compaction_ns: pause_ns, ..IntegrityChecks::default() },
                 };
             }
+            Profile::FromEtcd => self.move_from_etcd(rng),
             Profile::Maintenance => {
                 (self.auth, self.releases) = (None, ReleasePlan::none());
                 self.all_members_mut().for_each(|member| member.state_version = super::STATE_VERSION);

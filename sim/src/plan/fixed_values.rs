@@ -38,6 +38,7 @@ impl Plan {
                 client_memory_bytes: None,
                 disk: DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() },
                 state_version: STATE_VERSION,
+                runs_etcd: false,
             };
         }
     }

@@ -8,6 +8,7 @@ mod costs;
 mod extra_conditions;
 mod faults;
 mod fixed_values;
+mod from_etcd;
 mod membership;
 mod planted_fault;
 mod profile;
@@ -69,6 +70,8 @@ pub struct MemberPlan {
     pub disk: DiskFaults,
     /// Newest version of `State` that its program supports.
     pub state_version: u32,
+    /// Whether its program is etcd.
+    pub runs_etcd: bool,
 }
 
 /// Users and roles in a run.
@@ -125,6 +128,8 @@ pub struct ClusterSettings {
     pub integrity: IntegrityChecks,
     /// How long a simple token is valid after its last use.
     pub auth_token_ttl_ns: u64,
+    /// Whether all members run etcd at first.
+    pub begins_with_etcd: bool,
 }
 
 impl ClusterSettings {
@@ -136,6 +141,7 @@ impl ClusterSettings {
             auto_compaction: draw_auto_compaction(&mut Rng::named(seed, "auto compaction")),
             integrity: draw_integrity(&mut Rng::named(seed, "integrity")),
             auth_token_ttl_ns: Rng::named(seed, "token ttl").log_between(2 * SECOND, 300 * SECOND),
+            begins_with_etcd: false,
             watch_progress_ns: rng.log_between(100 * MS, 20 * SECOND),
         }
     }
@@ -210,7 +216,9 @@ impl Plan {
     /// Like `draw_sized`, but work takes no time and sizes have their defaults, unless the profile is about them. The
     /// expectations of scenarios rely on that.
     pub fn draw_for_scenario(seed: u64, profile: Profile, size: usize) -> Plan {
-        let mut plan = Plan { profile, ..Plan::draw_faults(seed, profile.faults(), size) };
+        let faults =
+            if profile == Profile::FromEtcd { from_etcd::draw_faults(seed) } else { profile.faults() };
+        let mut plan = Plan { profile, ..Plan::draw_faults(seed, faults, size) };
         plan.adapt_to_profile();
         plan
     }
@@ -430,6 +438,7 @@ fn draw_members(
             client_memory_bytes: None,
             disk,
             state_version,
+            runs_etcd: false,
         });
     }
     members

@@ -45,6 +45,8 @@ named_enum! {
         Maintenance = "maintenance",
         /// One member stores another value than the others. The members' own integrity checks have to report it.
         Divergence = "divergence",
+        /// The members begin with etcd, and change to Holdfast one by one, under the faults of another profile.
+        FromEtcd = "from-etcd",
         /// Values up to the largest allowed size, and entries with thousands of keys.
         Large = "large",
     }
@@ -67,7 +69,7 @@ impl Profile {
 
     /// The profile of a seed if none is given. All occur; `NoFaults` is rare.
     pub fn of_seed(seed: u64) -> Profile {
-        let weights = [5, 4, 2, 2, 3, 1, 3, 3, 2, 2, 2, 2, 2, 3, 4, 2, 2, 2, 1, 1];
+        let weights = [5, 4, 2, 2, 3, 1, 3, 3, 2, 2, 2, 2, 2, 3, 4, 2, 2, 2, 1, 3, 1];
         Profile::ALL[Rng::named(seed, "profile").weighted(&weights)]
     }
 
@@ -101,6 +103,7 @@ impl Profile {
                 | Profile::LaggingMembers
                 | Profile::Wipes
                 | Profile::Divergence
+                | Profile::FromEtcd
         )
     }
 }

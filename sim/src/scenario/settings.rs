@@ -64,6 +64,10 @@ pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
         plan.all_members_mut()
             .for_each(|member| member.state_version = version.unwrap_or(member.state_version));
     }
+    f.unless(false, "from_etcd", FLAG, &mut plan.settings.begins_with_etcd)?;
+    if f.is_reader() && plan.settings.begins_with_etcd {
+        plan.begin_with_etcd();
+    }
     f.section("timing", |f| timing(plan, f))?;
     if f.is_reader() || plan.auth.is_some() {
         f.section("auth", |f| {

@@ -8,11 +8,13 @@ pub struct Mix {
     pub(super) weights: [u32; 17],
     /// The longest TTL that is requested, in seconds.
     pub(super) ttl_s_max: i64,
+    /// Whether some grants name the id of their lease.
+    pub(super) names_leases: bool,
 }
 
 impl Mix {
     fn of(weights: [u32; 17]) -> Mix {
-        Mix { weights, ttl_s_max: 8 }
+        Mix { weights, ttl_s_max: 8, names_leases: true }
     }
 
     /// The usual weights. Each except those of puts and gets is switched off or multiplied at random.
@@ -40,6 +42,11 @@ impl Mix {
         let [puts, ranges, .., grants, revokes, renewals, remaining, _, _, _, _, _, _] = &mut self.weights;
         (*puts, *ranges) = (15, 5);
         (*grants, *revokes, *renewals, *remaining) = (25, 14, 20, 4);
+    }
+
+    /// No id of a lease is used twice.
+    pub fn leave_lease_ids_to_members(&mut self) {
+        self.names_leases = false;
     }
 
     /// Grants leases often enough, and some for so many seconds.

@@ -128,7 +128,9 @@ impl World {
         }
         assert!(self.machines[m].process.is_none(), "one process at a time");
         let joins = self.machines[m].joins;
-        self.machines[m].is_known &= !joins;
+        // The rules for a move from etcd rely on the server, which serves clients only after the member has published.
+        self.machines[m].is_known &= !joins && !self.env.plan.settings.begins_with_etcd;
+        self.convert_directory(m);
         let is_member = self.checks.configs.member_table().get(self.machines[m].id).is_some();
         self.env.marks.hit_if(Mark::JoinedBeforeAdded, joins && !is_member);
         damage_at_rest(&mut self.env, &mut self.machines, m);
@@ -202,6 +204,9 @@ impl World {
             Err(error) => return self.refuse(m, error.to_string()),
         };
         self.limit_memory(m, &mut node);
+        if self.env.plan.member(m).runs_etcd {
+            node.imitate_etcd();
+        }
         node.set_sizes(self.env.plan.member(m).sizes);
         let applied = node.state().applied;
         self.env.trace.fold(applied.0);

@@ -19,6 +19,7 @@ mod raft;
 mod refusals;
 mod releases;
 mod stalls;
+pub mod takeover;
 mod work;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ use members::Configs;
 use memory::Sending;
 use quotas::QuotaUse;
 use raft::{Elections, FirstSeen};
+use takeover::{Takeover, check_inputs_of_etcd};
 use work::LastTurn;
 
 /// What the checks have observed in all members, over the whole run.
@@ -67,6 +69,7 @@ pub struct Checks {
     pub versions: VersionHistory,
     pub compactions: Compactions,
     pub load: Load,
+    pub takeover: Takeover,
     /// The member to which a planted fault has sent another value.
     pub divergent: Option<MemberId>,
 }
@@ -182,6 +185,7 @@ impl Checks {
     /// Records the inputs of a turn, and the state in which the node receives them.
     pub fn observe_inputs(&mut self, env: &mut Environment, machines: &Machines, m: usize, inputs: &[Input]) {
         self.begin_turn(env, machines, m);
+        check_inputs_of_etcd(env, m, inputs);
         self.count_append_ticks(m, inputs);
         self.mark_arrivals(env, machines, inputs);
         self.count_turn(env, machines, m, inputs);
@@ -264,6 +268,7 @@ impl Checks {
                 self.observe_leader(env, m, *term);
                 self.observe_completeness(env, m, *term);
                 self.check_votes(env, machines, m, *term);
+                self.check_program_of_leader(env, m);
                 let at = env.moment();
                 let member = machines[m].id;
                 let run = machines[m].run_number().expect("it is running");

@@ -36,6 +36,9 @@ impl World {
         if sent.is_ended {
             return self.env.record_end(sent.recorded, DeliveryResult::Lost);
         }
+        if !self.is_understood(&sent) {
+            return self.env.record_end(sent.recorded, DeliveryResult::Lost);
+        }
         let Some(process) = &self.machines[to].process else {
             if let Some(successor) = self.clients.admin.successor(to) {
                 return self.deliver_to_successor(sent, successor);

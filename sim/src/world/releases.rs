@@ -27,13 +27,18 @@ impl World {
         } else {
             STATE_VERSION
         };
-        if version != self.env.plan.member(m).state_version && !self.machines.is_leaving(m) {
+        if !self.runs_release(m, version) && !self.machines.is_leaving(m) {
             self.change_release(m, version);
         }
         self.env.schedule_fault(self.env.plan.releases.every_ns, Event::Release);
     }
 
-    /// Restarts the member with a program that supports this version of `State`.
+    fn runs_release(&self, m: usize, state_version: u32) -> bool {
+        let member = self.env.plan.member(m);
+        member.state_version == state_version && !member.runs_etcd
+    }
+
+    /// Restarts the member with a release of Holdfast that supports this version of `State`.
     pub(super) fn change_release(&mut self, m: usize, state_version: u32) {
         let member = MemberRef::Number(m);
         self.env.record_action(None, Action::ChangeRelease { member, state_version });
@@ -41,13 +46,14 @@ impl World {
             format!("m{m} restarts with a program that supports state version {state_version}")
         });
         self.env.plan.member_mut(m).state_version = state_version;
+        self.env.plan.member_mut(m).runs_etcd = false;
         self.end_run(m, false, "to change its release");
     }
 
     /// Upgrades all members to the newest release.
     pub(super) fn upgrade_all_members(&mut self) {
         for m in 0..self.machines.len() {
-            if self.env.plan.member(m).state_version < STATE_VERSION && !self.machines.is_leaving(m) {
+            if !self.runs_release(m, STATE_VERSION) && !self.machines.is_leaving(m) {
                 self.change_release(m, STATE_VERSION);
             }
         }

@@ -45,7 +45,7 @@ enum Canary {
 }
 
 /// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and tested below.
-const TABLE: [(&str, Canary); 48] = [
+const TABLE: [(&str, Canary); 49] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
     ("auto_compaction", Canary::Fault(PlantedFault::EarlyCompaction)),
@@ -98,6 +98,7 @@ const TABLE: [(&str, Canary); 48] = [
     ("state_hash", Canary::Corruption),
     ("state_machine", Canary::Fault(PlantedFault::DivergentEntry)),
     ("strict", Canary::Corruption),
+    ("takeover", Canary::Example),
     ("version", Canary::Fault(PlantedFault::FalseVersion)),
     ("watch", Canary::Corruption),
     ("wiped", Canary::Fault(PlantedFault::IgnoresDataLoss)),

@@ -23,7 +23,8 @@ impl fmt::Display for Unsupported {
 }
 
 /// Keys and tables that a scenario for ring 2 must not contain, and why.
-const TABLES: [(&str, &str); 4] = [
+const TABLES: [(&str, &str); 5] = [
+    ("from_etcd", "all members run this release"),
     ("workload", "ring 2 has its own random workload"),
     ("fault", "ring 2 has its own random faults"),
     ("auth", "ring 2 has no users and roles"),

@@ -222,6 +222,14 @@ impl MemberLog {
         }
     }
 
+    /// Records that the whole log was written to new files and flushed, where its frames have new numbers.
+    pub fn on_copied(&mut self) {
+        self.on_durable(u64::MAX);
+        self.entries.iter_mut().for_each(|record| record.through = 0);
+        self.base.2 = 0;
+        self.durable = 0;
+    }
+
     /// Finds a violation of Log Matching: logs with an entry of the same index and term must be equal up to it.
     pub fn mismatch(&self, other: &MemberLog) -> Option<String> {
         let from = self.base.0.max(other.base.0) + 1;

@@ -111,7 +111,7 @@ impl Checks {
     pub fn on_entry_committed(&mut self, env: &mut Environment, machines: &Machines, index: u64) {
         let entry = &env.history.log[index as usize - 1];
         let configs = &mut self.configs;
-        let is_repeat = entry.id.is_some_and(|id| configs.seen.is_repeat(id));
+        let is_repeat = configs.seen.is_repeat(entry);
         match &entry.command {
             _ if is_repeat => {}
             ModelCommand::Publish { member, name, client_urls } => {

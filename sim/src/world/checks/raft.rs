@@ -262,7 +262,8 @@ impl Checks {
         let seen = self.first_seen_at(index, record.term, at);
         let run = machines[m].run_number().expect("it is running");
         match self.parse_entry(machines, &record, run, seen) {
-            Ok(entry) => {
+            Ok(mut entry) => {
+                self.takeover.observe(env, index, &mut entry);
                 let node = &machines[m].process.as_ref().expect("it is running").node;
                 let is_old = entry.by.auth_revision < node.state().auth.revision();
                 let committed_in = node.gauges().term;
@@ -300,7 +301,8 @@ impl Checks {
                 (id, EntryUser { user, auth_revision }, ModelCommand::Member(change(command.change)))
             }
             Payload::Command(bytes) => {
-                let command = Command::decode(bytes.clone()).map_err(|error| error.0.to_owned())?;
+                let (command, _) =
+                    Command::decode_entry(bytes.clone()).map_err(|error| error.0.to_owned())?;
                 let CommandHeader { id, user, auth_revision } = command.header;
                 (Some(id), EntryUser { user, auth_revision }, model_command(command.action))
             }

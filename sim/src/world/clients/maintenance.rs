@@ -36,6 +36,9 @@ impl Clients {
         checks: &Checks,
         client: u32,
     ) -> Option<(usize, Request)> {
+        if env.plan.profile == Profile::FromEtcd && self.maintenance.rng.chance(0.01) {
+            return Some((self.choose_member(env, machines, checks, client), Request::HandOver));
+        }
         if env.plan.profile != Profile::Maintenance {
             return None;
         }

@@ -1,9 +1,11 @@
-//! Work, refusals, downgrades and scrubs.
+//! Work, refusals, downgrades, scrubs and the takeover from etcd.
 
 use bytes::Bytes;
 use holdfast_core::base::KeyValue;
 use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::command::Command;
+use holdfast_core::raft::Payload;
 use holdfast_core::request::{DowngradeAction, Header, PutRequest, RangeResponse, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::work::TurnWork;
@@ -16,7 +18,7 @@ use crate::world::checks::damage::check_scrub;
 use crate::world::faults::damage::damage_file;
 
 pub fn examples() -> Vec<WorldExample> {
-    [work(), refusals(), downgrades(), scrubs()].concat()
+    [work(), refusals(), downgrades(), scrubs(), takeovers()].concat()
 }
 
 /// The first member has counted this work in a turn with 10 units.
@@ -136,5 +138,39 @@ fn scrubs() -> Vec<WorldExample> {
             scrub(w, true);
             w.checks.check_repaired(&mut w.env, &w.machines);
         }),
+    ]
+}
+
+/// Commits the last command of the log again, as one of etcd.
+fn commit_by_etcd(w: &mut World) {
+    let mut entry =
+        w.env.history.log.iter().rfind(|entry| entry.id.is_some()).expect("members publish").clone();
+    let Payload::Command(bytes) = entry.payload else { unreachable!("the members do not change") };
+    entry.payload = Payload::Command(Command::decode(bytes).expect("it was applied").encode_from_etcd());
+    w.checks.takeover.observe(&mut w.env, 99, &mut entry);
+}
+
+/// The last member is elected while so many of the three run etcd.
+fn elect_beside_etcd(w: &mut World, count: usize) {
+    w.env.plan.settings.begins_with_etcd = true;
+    w.env.plan.members[..count].iter_mut().for_each(|member| member.runs_etcd = true);
+    w.checks.check_program_of_leader(&mut w.env, 2);
+}
+
+fn takeovers() -> Vec<WorldExample> {
+    vec![
+        refused("takeover", "etcd commits an entry after the takeover", commit_by_etcd),
+        valid("etcd commits an entry before the takeover", |w| {
+            w.checks.takeover = Default::default();
+            commit_by_etcd(w);
+        }),
+        refused("takeover", "etcd commits a proposal twice", |w| {
+            w.checks.takeover = Default::default();
+            commit_by_etcd(w);
+            commit_by_etcd(w);
+        }),
+        valid("a majority of Holdfast elects a leader", |w| elect_beside_etcd(w, 1)),
+        refused("takeover", "a minority of Holdfast elects a leader", |w| elect_beside_etcd(w, 2)),
+        valid("etcd elects a leader", |w| elect_beside_etcd(w, 3)),
     ]
 }

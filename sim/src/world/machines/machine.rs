@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use holdfast_core::base::{LogIndex, MemberId};
 use holdfast_core::wal::Watermark;
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
@@ -50,6 +51,7 @@ pub struct Machine {
     /// Its clocks, and the revisions that the member recorded with them.
     pub journal: Journal,
     pub timeline: Timeline,
+    pub etcd: Etcd,
 }
 
 impl Machine {
@@ -75,6 +77,7 @@ impl Machine {
             space_at_ns: None,
             journal: Journal::default(),
             timeline: Timeline::default(),
+            etcd: Etcd::default(),
         }
     }
 
@@ -116,6 +119,21 @@ impl Machine {
     /// Index of the current process run, if the process is running.
     pub fn run_number(&self) -> Option<usize> {
         self.process.as_ref().map(|process| process.run)
+    }
+}
+
+/// The etcd that a machine runs or has run.
+#[derive(Default)]
+pub struct Etcd {
+    /// When Holdfast started instead; `u64::MAX`: not yet. `None`: the machine has never run etcd.
+    pub until_ns: Option<u64>,
+    /// The proposals that it has received, with the time at which they were sent.
+    pub forwards: BTreeSet<(u64, Bytes)>,
+}
+
+impl Etcd {
+    pub fn has_run_at(&self, at_ns: u64) -> bool {
+        self.until_ns.is_some_and(|until_ns| at_ns < until_ns)
     }
 }
 

@@ -1,0 +1,77 @@
+//! Checks that Holdfast never leads etcd, that etcd never leads after the takeover, and that no proposal is applied twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::base::LeaseId;
+use holdfast_core::boundary::Input;
+use holdfast_core::command::{Command, RequestId};
+use holdfast_core::peer::PeerMessage;
+use holdfast_core::request::Request;
+
+use super::Checks;
+use super::members::is_quorum;
+use crate::history::LogEntry;
+use crate::marks::Mark;
+use crate::oracle::model::ModelCommand;
+use crate::world::environment::Environment;
+
+/// What the committed entries of etcd have contained.
+#[derive(Debug, Default)]
+pub struct Takeover {
+    is_committed: bool,
+    ids: BTreeSet<RequestId>,
+    /// The entry that has granted each lease. The members do not record it.
+    grants: BTreeMap<LeaseId, u64>,
+}
+
+impl Takeover {
+    /// Checks a newly committed entry, and completes it for the model.
+    pub fn observe(&mut self, env: &mut Environment, index: u64, entry: &mut LogEntry) {
+        let Some(id) = entry.id else { return };
+        if self.ids.contains(&id) {
+            env.fail("takeover", format!("entry {index} repeats {id:?}, which etcd has applied"));
+        }
+        if let ModelCommand::Expire { id, granted: granted @ 0, .. } = &mut entry.command {
+            *granted = self.grants.get(id).copied().unwrap_or(0);
+        }
+        if !entry.is_from_etcd() {
+            let is_beside_etcd = !self.is_committed && env.plan.all_members().any(|member| member.runs_etcd);
+            env.marks.hit_if(Mark::TakeoverBesideEtcd, is_beside_etcd);
+            self.is_committed = true;
+            return;
+        }
+        if self.is_committed {
+            env.fail("takeover", format!("etcd commits entry {index} after the takeover"));
+        }
+        self.ids.insert(id);
+        if let ModelCommand::Request(Request::LeaseGrant(grant)) = &entry.command {
+            self.grants.entry(grant.id).or_insert(index);
+        }
+    }
+}
+
+impl Checks {
+    /// Checks that a new leader runs etcd, or that a majority does not.
+    pub fn check_program_of_leader(&self, env: &mut Environment, m: usize) {
+        let runs_holdfast = |m: usize| !env.plan.member(m).runs_etcd;
+        if env.plan.settings.begins_with_etcd
+            && runs_holdfast(m)
+            && !is_quorum(self.configs.voters(), runs_holdfast)
+        {
+            env.fail("takeover", format!("m{m} was elected with the vote of an etcd"));
+        }
+    }
+}
+
+/// Checks that an etcd receives no command of a Holdfast leader.
+pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
+    let has_own_command = |input: &Input| match input {
+        Input::Peer { message: PeerMessage::Raft(message), .. } => {
+            message.get_entries().iter().any(|entry| Command::decode(entry.data.clone()).is_ok())
+        }
+        _ => false,
+    };
+    if env.plan.member(m).runs_etcd && inputs.iter().any(has_own_command) {
+        env.fail("takeover", format!("m{m} runs etcd, and receives an entry of Holdfast"));
+    }
+}
