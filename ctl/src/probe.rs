@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
+use holdfast_net::equality::{self, Equality};
 use holdfast_net::go::duration;
 use holdfast_net::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
@@ -30,6 +31,8 @@ pub struct Probe {
     pub status: Result<StatusResponse, String>,
     /// Whether the status is from Holdfast, and not from etcd or a proxy.
     pub is_holdfast: bool,
+    /// `None`: the member does not follow etcd.
+    pub equality: Option<Equality>,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
     pub certificate_end_s: Option<i64>,
     /// `None`: the server does not send its time.
@@ -82,7 +85,17 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
     let (status, seen) = join!(status(client, &endpoint, tls.clone(), within), seen);
     let (certificate_end_s, clock) = seen.unwrap_or_default();
     let is_holdfast = status.as_ref().is_ok_and(|response| response.metadata().contains_key(VERSION_KEY));
-    Probe { endpoint, status: status.map(Response::into_inner), is_holdfast, certificate_end_s, clock }
+    let header =
+        status.as_ref().ok().and_then(|response| response.metadata().get(equality::HEADER)?.to_str().ok());
+    let equality = header.map(Equality::parse);
+    Probe {
+        endpoint,
+        status: status.map(Response::into_inner),
+        is_holdfast,
+        equality,
+        certificate_end_s,
+        clock,
+    }
 }
 
 async fn status(

@@ -21,6 +21,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::clock::WallClock;
+use crate::equality::Equality;
 use crate::proto::holdfast::v1::ClientsResponse;
 use crate::request_memory::RequestMemory;
 use crate::tokens::SignedTokens;
@@ -89,6 +90,7 @@ pub(crate) struct ServiceState {
     pub(crate) leader_known: bool,
     pub(crate) is_learner: bool,
     pub(crate) closing: bool,
+    equality: Option<Equality>,
 }
 
 /// Sends requests to the core loop; clones share its queue.
@@ -291,6 +293,15 @@ impl CoreHandle {
 
     pub fn is_learner(&self) -> bool {
         self.state().is_learner
+    }
+
+    /// Records how the data compares with that of etcd. `None`: the member does not follow etcd.
+    pub fn set_equality(&self, equality: Option<Equality>) {
+        self.shared.state.lock().expect("no thread panics while it holds the lock").equality = equality;
+    }
+
+    pub fn equality(&self) -> Option<Equality> {
+        self.state().equality
     }
 
     /// Records that the member is about to stop. Streams that would never end (watches, keep-alives) then end with

@@ -2,13 +2,15 @@
 //!
 //! etcd's database lags behind its log, and after a crash it lacks acknowledged writes. So the state comes from the
 //! database, and all later entries of the log are translated, also those that are not known to be committed. Raft decides
-//! about them, as it would in etcd.
+//! about them, as it would in etcd. `peers` then connects the member to those that still run etcd.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/bootstrap.go, server/storage/backend.go (RecoverSnapshotBackend).
 
 mod entry;
 mod log;
 mod messages;
+mod peers;
+mod proposal;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -19,7 +21,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::backup::{Backup, Restore};
-use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::base::{LogIndex, MemberId, Term};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::state::State;
 use holdfast_core::wal::{Entry, HardState, Identity};
@@ -31,6 +33,7 @@ use crate::backup::{ClusterRecords, ContentError, Snapshot};
 use crate::go::system::error_text;
 pub use entry::{Rules, UnknownEntry};
 pub use log::is_segment;
+pub use peers::{Client, EtcdPeers, Hash, RequestError, is_etcd};
 use tail::{Summary, Tail};
 
 /// The database in the member directory.
@@ -80,6 +83,8 @@ pub enum Unusable {
     OtherMembers,
     #[error("member {0:x} has been removed from its cluster")]
     Removed(MemberId),
+    #[error("its database is ahead of its snapshot, as for a moment after a restart")]
+    AheadOfSnapshot,
 }
 
 impl Unusable {
@@ -121,25 +126,74 @@ impl EtcdMember {
         let version = cluster_version(records, &database.contents().version)?;
         check_members(&backup, records, &summary)?;
         let Tail { term, hard, entries } = Tail::read(wal, &summary, &backup, rules)?;
-        let last = backup.revision;
-        let restore = Restore::from_etcd(Backup { term, ..backup }, version);
-        let mut restore = restore.map_err(Unusable::database(&path))?;
-        let loaded = database.for_each_record::<ContentError>(&mut |record| {
-            on_revision(record.main, last);
-            Ok(restore.record(record)?)
-        });
-        loaded.map_err(Unusable::database(&path))?;
-        Ok(EtcdMember { identity: summary.identity, state: restore.finish(), hard, entries })
+        let state = load(&database, Backup { term, ..backup }, version, on_revision);
+        Ok(EtcdMember {
+            identity: summary.identity,
+            state: state.map_err(Unusable::database(&path))?,
+            hard,
+            entries,
+        })
     }
+
+    /// Whether a member has keys of the v2 API. Its etcd may be running.
+    pub fn has_v2_keys(member: &Path, wal: &Path) -> bool {
+        matches!(
+            Summary::read(wal).and_then(|summary| check_no_v2_keys(member, &summary)),
+            Err(Unusable::V2Keys)
+        )
+    }
+}
+
+/// Reads the database that a leader has sent, with the other parts of its snapshot.
+fn read_received(
+    file: &File,
+    metadata: &messages::SnapshotMetadata,
+    v2_store: &[u8],
+) -> Result<State, Unusable> {
+    let name = Path::new("its database");
+    let database = Snapshot::read(file).map_err(Unusable::database(name))?;
+    let records = database.cluster();
+    let index = LogIndex(metadata.index);
+    let backup = Backup {
+        index,
+        term: Term(metadata.term),
+        removed: records.removed.clone(),
+        ..database.backup().clone()
+    };
+    if database.backup().index > index {
+        return Err(Unusable::AheadOfSnapshot);
+    }
+    if has_keys(v2_store) {
+        return Err(Unusable::V2Keys);
+    }
+    check_same_members(&backup, metadata.conf.clone().map(|conf| (conf.voters, conf.learners)))?;
+    let version = cluster_version(records, &database.contents().version)?;
+    load(&database, backup, version, &mut |_, _| {}).map_err(Unusable::database(name))
+}
+
+fn load(
+    database: &Snapshot<'_, File>,
+    backup: Backup,
+    version: ClusterVersion,
+    on_revision: &mut dyn FnMut(i64, i64),
+) -> Result<State, ContentError> {
+    let last = backup.revision;
+    let mut restore = Restore::from_etcd(backup, version)?;
+    database.for_each_stored_record::<ContentError>(&mut |record| {
+        on_revision(record.main, last);
+        Ok(restore.record_of_etcd(record)?)
+    })?;
+    Ok(restore.finish())
+}
+
+fn supported_version(text: &str) -> Option<ClusterVersion> {
+    ClusterVersion::parse(text).filter(|version| (EARLIEST..=ClusterVersion::OURS).contains(version))
 }
 
 /// `storage`: the version of the database, which etcd records from 3.6 on.
 fn cluster_version(records: &ClusterRecords, storage: &str) -> Result<ClusterVersion, Unusable> {
     let check = |text: &str| {
-        let is_supported = |version: &ClusterVersion| (EARLIEST..=ClusterVersion::OURS).contains(version);
-        ClusterVersion::parse(text)
-            .filter(is_supported)
-            .ok_or_else(|| Unusable::Version(text.escape_debug().to_string()))
+        supported_version(text).ok_or_else(|| Unusable::Version(text.escape_debug().to_string()))
     };
     let storage = if storage.is_empty() { EARLIEST } else { check(storage)? };
     // A new cluster has the version 3.0 until all its members have reported theirs.
@@ -161,6 +215,10 @@ fn check_members(backup: &Backup, records: &ClusterRecords, summary: &Summary) -
         Some(json) => serde_json::from_slice(json).ok().and_then(|conf: Value| voters_and_learners(&conf)),
         None => summary.snapshot.conf.clone().map(|conf| (conf.voters, conf.learners)),
     };
+    check_same_members(backup, of_raft)
+}
+
+fn check_same_members(backup: &Backup, of_raft: Option<(Vec<u64>, Vec<u64>)>) -> Result<(), Unusable> {
     let listed: BTreeSet<(u64, bool)> = backup.members.iter().map(|it| (it.id.0, it.is_learner)).collect();
     let agrees = of_raft.is_some_and(|(voters, learners)| {
         let voters = voters.into_iter().map(|id| (id, false));
@@ -185,8 +243,12 @@ fn check_no_v2_keys(member: &Path, summary: &Summary) -> Result<(), Unusable> {
         read => read.map_err(Unusable::read(&path))?,
     };
     let snapshot = messages::SnapshotFile::decode(&bytes[..]).ok().and_then(|file| file.snapshot);
-    let store: Value = snapshot.and_then(|it| serde_json::from_slice(&it.data).ok()).unwrap_or_default();
-    let has_keys =
-        store["Root"]["Children"]["1"]["Children"].as_object().is_some_and(|keys| !keys.is_empty());
-    if has_keys || summary.last_v2_write > summary.snapshot.index { Err(Unusable::V2Keys) } else { Ok(()) }
+    let is_used =
+        snapshot.is_some_and(|it| has_keys(&it.data)) || summary.last_v2_write > summary.snapshot.index;
+    if is_used { Err(Unusable::V2Keys) } else { Ok(()) }
+}
+
+fn has_keys(v2_store: &[u8]) -> bool {
+    let store: Value = serde_json::from_slice(v2_store).unwrap_or_default();
+    store["Root"]["Children"]["1"]["Children"].as_object().is_some_and(|keys| !keys.is_empty())
 }

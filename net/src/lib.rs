@@ -18,6 +18,7 @@ pub mod core_response;
 pub mod dial;
 #[cfg(not(madsim))]
 pub mod encoded;
+pub mod equality;
 #[cfg(not(madsim))]
 pub mod from_etcd;
 #[cfg(not(madsim))]
@@ -31,6 +32,7 @@ pub mod listen;
 pub mod peer;
 pub mod proto;
 pub mod request_memory;
+pub mod request_message;
 pub mod service;
 pub mod tls;
 pub mod tokens;

@@ -46,7 +46,7 @@ use crate::proto::holdfast::PeerFrame;
 const RECEIVED_BYTES_MAX: usize = 64 << 20;
 
 /// Bytes of messages in one frame. A larger message is sent in a frame of its own.
-const FRAME_BYTES_MAX: usize = 1 << 20;
+pub(crate) const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// Largest frame accepted: an append with one request at its limit, or the commands of one turn.
 pub(crate) const RECEIVE_BYTES_MAX: usize = 512 << 20;
@@ -117,6 +117,8 @@ pub enum PeerEvent {
     UnreachableFrom { from: MemberId, failure: Failure },
     /// Another member reports that this one was removed from the cluster.
     Removed,
+    /// An etcd has sent what this release cannot apply, so this member has to stop.
+    Unsupported { why: String },
     /// An event for the log.
     Note(PeerNote),
 }
@@ -136,6 +138,8 @@ pub enum PeerNote {
     RefusedBy { member: MemberId, url: String, why: String },
     /// The server at the peer URL of a member is an etcd, not a Holdfast member.
     RealEtcd { member: MemberId, url: String },
+    /// The member still ran etcd after the takeover, and was told to stop.
+    Dismissed { member: MemberId },
 }
 
 /// After how long without progress a connection is closed.
@@ -163,6 +167,9 @@ pub struct Shared {
     pub metrics: PeerMetrics,
     pub transport: PeerTransport,
     pub timeouts: PeerTimeouts,
+    /// `None`: no member may run etcd.
+    #[cfg(not(madsim))]
+    pub etcd: Option<Arc<crate::from_etcd::EtcdPeers>>,
     /// A permit for each byte of `RECEIVED_BYTES_MAX`.
     received_bytes: Arc<Semaphore>,
 }
@@ -177,7 +184,17 @@ impl Shared {
     ) -> Shared {
         let received_bytes = Arc::new(Semaphore::new(RECEIVED_BYTES_MAX));
         let identity = Arc::new(identity);
-        Shared { identity, roster, events, metrics, transport, timeouts: PeerTimeouts::MIN, received_bytes }
+        Shared {
+            identity,
+            roster,
+            events,
+            metrics,
+            transport,
+            timeouts: PeerTimeouts::MIN,
+            #[cfg(not(madsim))]
+            etcd: None,
+            received_bytes,
+        }
     }
 
     /// The first frame that this member sends on a connection.
@@ -196,29 +213,29 @@ impl Shared {
     }
 
     /// Updates the number of connections on which this member sends messages to the member `to`.
-    fn count_active(&self, to: MemberId, is_active: bool) {
+    pub(crate) fn count_active(&self, to: MemberId, is_active: bool) {
         let (local, remote) = (format!("{:x}", self.identity.member_id), format!("{to:x}"));
         let active = self.metrics.active.with_label_values(&[&local, &remote]);
         if is_active { active.inc() } else { active.dec() }
     }
 
     /// Counts the end of an active connection.
-    fn count_disconnected(&self, to: MemberId) {
+    pub(crate) fn count_disconnected(&self, to: MemberId) {
         let (local, remote) = (format!("{:x}", self.identity.member_id), format!("{to:x}"));
         self.metrics.disconnected.with_label_values(&[&local, &remote]).inc();
     }
 
     /// Sends an event to the core loop. If the loop has ended, the event is dropped: the connections end as well.
-    fn report(&self, event: PeerEvent) {
+    pub(crate) fn report(&self, event: PeerEvent) {
         self.events.send(event).ok();
     }
 
-    fn is_removed(&self, member: MemberId) -> bool {
+    pub(crate) fn is_removed(&self, member: MemberId) -> bool {
         self.roster.borrow().removed.contains(&member)
     }
 
     /// Waits until a message of `bytes` fits within `RECEIVED_BYTES_MAX`, and reserves its share.
-    async fn reserve_bytes(&self, bytes: usize) -> OwnedSemaphorePermit {
+    pub(crate) async fn reserve_bytes(&self, bytes: usize) -> OwnedSemaphorePermit {
         let permits =
             u32::try_from(bytes.clamp(1, RECEIVED_BYTES_MAX)).expect("the limit is less than 4 GiB");
         let permit = Arc::clone(&self.received_bytes).acquire_many_owned(permits).await;

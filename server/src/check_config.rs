@@ -4,6 +4,8 @@
 //! written, no port is opened for clients, and no other member is contacted. Some problems only show when a member
 //! runs: occupied ports, damaged data, and a cluster that cannot be reached.
 
+mod etcd_directory;
+
 use std::borrow::Cow;
 use std::fs;
 use std::io;
@@ -44,6 +46,7 @@ pub const USAGE: &str = "Usage:
     Validate the flags, ETCD_ variables or --config-file of a server, and report all problems.
     No server is started and no file is changed. The exit code is 0 if there are no problems, and 1 otherwise.
     --show-settings also prints each setting that differs from its default, and where it was set.
+    With --from-etcd and the directory of an etcd, it also checks the release and the size of that member.
 ";
 
 /// The result of a check.
@@ -207,6 +210,9 @@ fn check_data(config: &ServerConfig, report: &mut Report) {
     let survey = Survey::of(&config.storage.data_dir, wal_dir);
     let is_converted = matches!(survey, Err(Refusal::RealEtcd { .. }))
         && (config.storage.from_etcd || from_etcd::is_unfinished(&config.storage.data_dir));
+    if is_converted && !from_etcd::is_unfinished(&config.storage.data_dir) {
+        etcd_directory::check(config, report);
+    }
     let has_started = is_converted || survey.as_ref().is_ok_and(|survey| survey.newest_segment.is_some());
     let wal_dir_check = wal_dir.map_or(Ok(()), check_directory);
     match check_directory(&config.storage.data_dir) {

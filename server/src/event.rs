@@ -3,6 +3,7 @@
 use std::io;
 
 use holdfast_core::base::{LogIndex, Lsn};
+use holdfast_core::boundary::EtcdDifference;
 use holdfast_core::boundary::PastRevision;
 use holdfast_core::request::Secret;
 use thiserror::Error;
@@ -28,6 +29,8 @@ pub enum Event {
         fits: bool,
         entropy: u128,
     },
+    /// How this member differs from those that run etcd.
+    ComparedWithEtcd(Option<EtcdDifference>),
     /// Past revisions with their times, which the journal has recorded.
     Recalled(Vec<PastRevision>),
     /// The disk has failed. Nothing may be acknowledged after this event.

@@ -4,6 +4,8 @@ pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
 pub mod core_loop;
+#[cfg(not(madsim))]
+mod etcd_comparison;
 mod observed_node;
 pub mod passwords;
 mod recording;

@@ -9,6 +9,7 @@ pub mod process;
 pub(crate) mod requests;
 
 mod calls;
+mod etcd;
 mod idle;
 mod memory;
 mod old_names;
@@ -28,6 +29,7 @@ use prometheus::{
 use crate::metrics::process::ProcessStats;
 use calls::ScrapeMetrics;
 pub use calls::{GrpcMetrics, HealthMetrics};
+pub use etcd::EtcdMetrics;
 pub use memory::MemoryMetrics;
 pub use watch::WatchMetrics;
 pub use work::{Share, WorkMetrics, WorkTimes, success};
@@ -48,6 +50,7 @@ pub struct Metrics {
     pub health: HealthMetrics,
     pub work: WorkMetrics,
     pub memory: MemoryMetrics,
+    pub etcd: EtcdMetrics,
     scrapes: ScrapeMetrics,
 }
 
@@ -236,6 +239,7 @@ impl Metrics {
         registrar.register(crate::tls::ports::expiry::metric());
         let work = WorkMetrics::new(&registrar);
         let memory = MemoryMetrics::new(&registrar);
+        let etcd = EtcdMetrics::new(&registrar);
         let scrapes = ScrapeMetrics::new(&registrar);
         idle::register(&registrar);
         old_names::register(&registrar, &store);
@@ -251,6 +255,7 @@ impl Metrics {
             health,
             work,
             memory,
+            etcd,
             scrapes,
         }
     }

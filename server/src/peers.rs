@@ -145,9 +145,18 @@ impl Peers {
         self.metrics.known_peers.with_label_values(&labels).set(i64::from(is_known));
     }
 
+    /// Tells the connections what the state says about the other members.
+    pub fn update_members(&mut self, node: &Node) {
+        self.update_roster(node);
+        #[cfg(not(madsim))]
+        if let Some(etcd) = &self.shared.etcd {
+            etcd.observe(node);
+        }
+    }
+
     /// Publishes the list of members if it has changed. Closes connections to removed members for which there is no
     /// `Effect::Disconnect`, because a snapshot replaced the state.
-    pub fn update_members(&mut self, node: &Node) {
+    fn update_roster(&mut self, node: &Node) {
         let members = &node.state().members;
         if members.iter().next().is_none() {
             // This member is still joining, and uses the list that it received at its start.

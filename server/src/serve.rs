@@ -108,7 +108,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     let metrics_ports = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
     // A signal ends the process immediately until the member has started.
     signals.exit_immediately(true);
-    from_etcd::convert(config, &mut secured, &progress).await?;
+    from_etcd::convert(config, &progress).await?;
     // Holds the lock on the directory until the process ends.
     let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
     let host = new_host(open_disk(config, &mut directory)?, tokens, progress);

@@ -2,6 +2,8 @@
 
 mod crashes;
 mod history;
+mod mixed;
+mod rolling;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,6 +29,31 @@ fn start(server: &mut Server, program: &Program, flags: &[&str]) {
     server.set_flags(flags);
     server.spawn();
     server.wait_ready();
+}
+
+/// From its next start on, the member runs Holdfast with the same flags.
+fn become_holdfast(server: &mut Server) {
+    server.set_program(Program::holdfast());
+    server.set_variable("ETCD_FROM_ETCD", "true");
+}
+
+/// Compares the members at the revision that the first one has.
+async fn assert_equal_hashes(cluster: &ProcessCluster, token: Option<String>) {
+    let mut revision = None;
+    let mut hashes = Vec::new();
+    for member in &cluster.members {
+        let mut client = Client { token: token.clone(), ..Client::new(&member.endpoint()) };
+        until("the member has caught up", async || {
+            let range = client.request(pb::RangeRequest { key: "k".into(), ..Default::default() });
+            let header = client.kv.range(range).await.ok().and_then(|response| response.into_inner().header);
+            revision = revision.or(header.map(|header| header.revision));
+            header.is_some()
+        })
+        .await;
+        hashes.push(hash(&mut client, revision.expect("it was just set")).await.expect("served"));
+        assert!(!member.log().contains("differs from that of etcd"), "{}", member.log_tail());
+    }
+    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }
 
 /// Starts Holdfast, which must refuse to. Returns its last line.
@@ -138,9 +165,9 @@ async fn killed_cluster_keeps_all_acknowledged_writes() {
 }
 
 #[tokio::test]
-async fn member_of_a_running_cluster_is_refused_and_returns_as_etcd() {
+async fn directory_is_refused_while_etcd_uses_it_and_without_the_flag() {
     let Some((_, etcd)) = releases().pop() else { return };
-    let mut cluster = ProcessCluster::start(etcd.clone(), 3, &[]);
+    let mut cluster = ProcessCluster::start(etcd.clone(), 1, &[]);
     let mut second = Server::new(Program::holdfast(), cluster.members[0].directory(), "second");
     second.set_flags(&["--from-etcd"]);
     second.spawn();
@@ -150,7 +177,6 @@ async fn member_of_a_running_cluster_is_refused_and_returns_as_etcd() {
     let member = &mut cluster.members[0];
     member.kill();
     assert!(refusal(member, &[]).contains("start with --from-etcd"));
-    assert!(refusal(member, &["--from-etcd"]).contains("still runs etcd at"));
     start(member, &etcd, STEADY);
 }
 

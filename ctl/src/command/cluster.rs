@@ -1,6 +1,7 @@
 //! `cluster`: shows the state of all members on one screen, and what needs attention. etcdctl has no such command, but
 //! any etcd supports it.
 
+pub mod etcd_move;
 pub mod overview;
 pub mod problem;
 mod split;
@@ -37,7 +38,9 @@ pub static SPEC: Spec =
 
 The command reads the member list from the endpoints, and queries each member. A member that does not
 respond within --dial-timeout is reported as a problem, and so are endpoints that disagree on their cluster, its members,
-its leader or its data. The exit code is 1 if there is a problem.",
+its leader or its data. The exit code is 1 if there is a problem.
+
+While a cluster moves from etcd to Holdfast, the command also shows the next step.",
     )
     .group(Group::ClusterMaintenance)
     .flags(&[WATCH.spec]);

@@ -5,6 +5,7 @@
 mod backup_directory;
 mod backup_metrics;
 mod download;
+mod newest;
 mod partial_file;
 mod schedule;
 mod scheduled_backups;
@@ -59,6 +60,7 @@ const EVERY: Flag<Duration> =
 const KEEP: Flag<u64> = Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)");
 const METRICS_FILE: Flag<String> =
     Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter");
+const NEWEST: Flag<bool> = Flag::bool("newest", "use the endpoint that has applied the most entries");
 
 static SAVE: Spec =
     Spec::leaf("save <filename>", "Saves a snapshot of a member's database to a file", |parsed| {
@@ -70,13 +72,15 @@ static SAVE: Spec =
 Name exactly one endpoint. The filename - means standard output. The download has no timeout unless
 --command-timeout is set.
 
+With --newest, name several endpoints. They need no leader, so this saves what is left of a failed cluster.
+
 With --every, <filename> is an existing directory. Until it is interrupted, the command saves a snapshot
 there at each interval, from the first of the --endpoints that responds and has a quorum. The file gets
 the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to disk and verified.
 A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.",
     )
     .example(EXAMPLES)
-    .flags(&[EVERY.spec, KEEP.spec, METRICS_FILE.spec]);
+    .flags(&[EVERY.spec, KEEP.spec, METRICS_FILE.spec, NEWEST.spec]);
 
 async fn save(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
@@ -85,10 +89,13 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     };
     let path = PathBuf::from(path);
     check_flags(parsed, &path)?;
-    let config = globals::config(parsed).await?;
+    let mut config = globals::config(parsed).await?;
     parsed.printer()?;
     if parsed.is_on_command_line(EVERY) {
         return ScheduledBackups::new(parsed, config, &path)?.run_until_signal().await;
+    }
+    if parsed.get(NEWEST) {
+        config.endpoints = vec![newest::find(&config, parsed.get(globals::COMMAND_TIMEOUT)).await?];
     }
     if config.endpoints.len() != 1 {
         let all = config.endpoints.join(" ");
@@ -112,6 +119,9 @@ fn check_flags(parsed: &ParsedArgs, path: &Path) -> CommandResult {
     let mut scheduled_only = [KEEP.spec, METRICS_FILE.spec].into_iter().filter(|_| !is_scheduled);
     if let Some(flag) = scheduled_only.find(|flag| parsed.is_on_command_line(*flag)) {
         return Err(Exit::arguments(format!("--{} can only be used with --every", flag.name)));
+    }
+    if is_scheduled && parsed.get(NEWEST) {
+        return Err(Exit::arguments("--newest cannot be used with --every"));
     }
     if is_scheduled && parsed.get(EVERY) < EVERY_MIN {
         return Err(Exit::arguments("--every must be at least 1s"));

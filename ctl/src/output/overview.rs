@@ -2,6 +2,7 @@
 
 use super::screen::{Columns, list_item, plain};
 use super::{Lines, Printable, Style, Unsupported};
+use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::overview::{MemberView, Overview};
 use crate::command::cluster::problem::{Problem, quota_percent};
 use crate::command::journal::time_text;
@@ -99,6 +100,13 @@ impl Printable for Overview {
         let rows = self.members.iter().map(|view| self.row(view)).collect();
         out.raw(Columns { header: HEADER, rows, text_count: 4 }.lines());
         out.line("");
+        if let Some(etcd_move) = EtcdMove::of(self) {
+            out.line("Moving from etcd:");
+            let lines =
+                etcd_move.programs().into_iter().chain([etcd_move.tolerance(), etcd_move.next_step()]);
+            lines.for_each(|line| out.raw(list_item(&line)));
+            out.line("");
+        }
         if self.problems.is_empty() {
             out.line("Nothing needs attention.");
             return;
@@ -115,6 +123,11 @@ impl Printable for Overview {
             .raw("revision", self.revision)
             .raw("members", list(self.members.iter().map(|view| self.member_json(view))))
             .raw("problems", list(self.problems.iter().map(problem_json)));
-        Ok(object.to_string())
+        let Some(etcd_move) = EtcdMove::of(self) else { return Ok(object.to_string()) };
+        let from_etcd = Object::new()
+            .raw("programs", list(etcd_move.programs().iter().map(|line| string(line))))
+            .raw("tolerated_failures", etcd_move.tolerated_failures().0)
+            .raw("next_step", string(&etcd_move.next_step()));
+        Ok(object.raw("from_etcd", from_etcd).to_string())
     }
 }

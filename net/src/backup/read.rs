@@ -106,10 +106,16 @@ impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
         &self,
         visit: &mut dyn FnMut(Record) -> Result<(), E>,
     ) -> Result<(), E> {
+        self.for_each_stored_record(&mut |record| if record.key.is_empty() { Ok(()) } else { visit(record) })
+    }
+
+    /// Like `for_each_record`, but also visits the records without a key.
+    pub(crate) fn for_each_stored_record<E: From<ReadError>>(
+        &self,
+        visit: &mut dyn FnMut(Record) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.for_each_change(&mut |revision_key, key, value| {
-            let record =
-                records::read_history(revision_key, value).ok_or_else(|| record_error(bucket::KEY, key))?;
-            if record.key.is_empty() { Ok(()) } else { visit(record) }
+            visit(records::read_history(revision_key, value).ok_or_else(|| record_error(bucket::KEY, key))?)
         })
     }
 

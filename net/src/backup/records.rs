@@ -76,6 +76,9 @@ pub fn read_revision(bytes: &[u8]) -> Option<(i64, u32)> {
 pub fn history(record: &Record) -> (Vec<u8>, Vec<u8>) {
     let is_tombstone = record.is_tombstone();
     let key = RevisionKey { main: record.main, sub: record.sub, is_tombstone }.to_bytes();
+    if record.key.is_empty() {
+        return (key, Vec::new());
+    }
     let kv = match is_tombstone {
         false => record.as_ref().to_kv(),
         true => KeyValue { mod_revision: 0, ..record.as_ref().to_kv() },

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId, Term};
 use holdfast_core::cluster_version::ClusterVersion;
-use holdfast_core::command::{Action, AuthChange, Command, CommandHeader};
+use holdfast_core::command::{Action, AuthChange, Command, CommandHeader, RequestId};
 use holdfast_core::conf::{ConfChangeKind, ConfCommand};
 use holdfast_core::lease::effective_ttl;
 use holdfast_core::request::{Alarm, Secret};
@@ -19,6 +19,7 @@ use prost::Message;
 use serde_json::Value;
 use thiserror::Error;
 
+use super::Unusable;
 use super::messages::{self, Body, ConfChange, InternalRequest, V2Request};
 use crate::backup::read_member;
 use crate::convert;
@@ -60,8 +61,12 @@ pub enum UnknownEntry {
 }
 
 impl From<prost::DecodeError> for UnknownEntry {
-    fn from(_: prost::DecodeError) -> UnknownEntry {
-        UnknownEntry::Unknown
+    fn from(error: prost::DecodeError) -> UnknownEntry {
+        if error.to_string().ends_with("recursion limit reached") {
+            UnknownEntry::TooDeep
+        } else {
+            UnknownEntry::Unknown
+        }
     }
 }
 
@@ -80,6 +85,12 @@ pub fn translate(entry: messages::Entry, rules: Rules) -> Result<Entry, UnknownE
     Ok(Entry { index: LogIndex(entry.index), term: Term(entry.term), kind, data })
 }
 
+/// Like `translate`, with an error that names the entry.
+pub fn translate_or_name(entry: messages::Entry, rules: Rules) -> Result<Entry, Unusable> {
+    let index = LogIndex(entry.index);
+    translate(entry, rules).map_err(|why| Unusable::Entry { index, why })
+}
+
 pub fn writes_v2_key(entry: &messages::Entry) -> bool {
     let request = v2_request(&entry.data).filter(|_| entry.kind == NORMAL);
     request.is_some_and(|request| v2_action(&request) == Err(UnknownEntry::V2))
@@ -94,8 +105,10 @@ fn command(data: Bytes, rules: Rules) -> Result<Option<Command>, UnknownEntry> {
         return Ok(v2_action(&request)?.map(|action| Command { header: CommandHeader::default(), action }));
     }
     let InternalRequest { header, body } = InternalRequest::decode(data)?;
-    let messages::RequestHeader { user, auth_revision } = header.unwrap_or_default();
-    let header = CommandHeader { user, auth_revision, ..CommandHeader::default() };
+    let messages::RequestHeader { user, auth_revision, proposer, .. } = header.unwrap_or_default();
+    let messages::Proposer { member, epoch, counter } = proposer.unwrap_or_default();
+    let header =
+        CommandHeader { id: RequestId { member: MemberId(member), epoch, counter }, user, auth_revision };
     Ok(action(body.ok_or(UnknownEntry::Unknown)?, rules)?.map(|action| Command { header, action }))
 }
 

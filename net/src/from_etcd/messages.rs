@@ -1,4 +1,4 @@
-//! The messages in etcd's files, with the fields that Holdfast needs. They are declared here because no RPC uses them.
+//! The messages in etcd's files and between its members, with the fields that Holdfast needs. They are declared here because no RPC uses them.
 //!
 //! Source: etcd 3.7.4 `api/etcdserverpb/raft_internal.proto`, `server/storage/wal/walpb/record.proto`; raft 3.7.0
 //! `raftpb/raft.proto`; etcd 3.5.36 `api/etcdserverpb/etcdserver.proto`.
@@ -78,6 +78,58 @@ pub struct RaftSnapshot {
     /// The store of the v2 API, as JSON.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub metadata: Option<SnapshotMetadata>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct SnapshotMetadata {
+    #[prost(message, optional, tag = "1")]
+    pub conf: Option<ConfState>,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct RaftMessage {
+    #[prost(int32, tag = "1")]
+    pub kind: i32,
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+    #[prost(uint64, tag = "3")]
+    pub from: u64,
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    #[prost(uint64, tag = "5")]
+    pub log_term: u64,
+    #[prost(uint64, tag = "6")]
+    pub index: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub entries: Vec<Entry>,
+    #[prost(uint64, tag = "8")]
+    pub commit: u64,
+    #[prost(message, optional, tag = "9")]
+    pub snapshot: Option<RaftSnapshot>,
+    #[prost(bool, tag = "10")]
+    pub reject: bool,
+    #[prost(uint64, tag = "11")]
+    pub reject_hint: u64,
+    #[prost(bytes = "bytes", tag = "12")]
+    pub context: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseInternalRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: Option<pb::LeaseTimeToLiveRequest>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseInternalResponse {
+    #[prost(message, optional, tag = "1")]
+    pub response: Option<pb::LeaseTimeToLiveResponse>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -117,10 +169,26 @@ pub struct InternalRequest {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct RequestHeader {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
     #[prost(string, tag = "2")]
     pub user: String,
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
+    /// etcd does not know this field. It skips it, and passes the entry on as it is.
+    #[prost(message, optional, tag = "1866")]
+    pub proposer: Option<Proposer>,
+}
+
+/// The id by which a member of Holdfast recognizes its own proposal.
+#[derive(Clone, PartialEq, Message)]
+pub struct Proposer {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "3")]
+    pub counter: u64,
 }
 
 #[derive(Clone, PartialEq, Oneof)]

@@ -88,10 +88,7 @@ impl Tail {
         if term > hard.term {
             (hard.term, hard.vote) = (term, MemberId(0));
         }
-        let translate = |it: messages::Entry| {
-            let index = LogIndex(it.index);
-            entry::translate(it, rules).map_err(|why| Unusable::Entry { index, why })
-        };
+        let translate = |it| entry::translate_or_name(it, rules);
         Ok(Tail { term, hard, entries: entries.into_iter().map(translate).collect::<Result<_, _>>()? })
     }
 }

@@ -41,6 +41,10 @@ impl PeerService {
         PeerService { shared }
     }
 
+    pub fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
     /// Checks the first frame. Errors: the status that the other member receives.
     fn check_hello(&self, first: PeerFrame) -> Result<Hello, Status> {
         let identity = &self.shared.identity;

@@ -28,6 +28,8 @@ use super::{
     ConnectionKind, FRAME_BYTES_MAX, Failure, PeerEvent, PeerNote, RECEIVE_BYTES_MAX, REPORT_AFTER,
     REPORT_EVERY, Shared,
 };
+#[cfg(not(madsim))]
+use crate::from_etcd::{EtcdPeers, RequestError, is_etcd};
 use crate::proto::holdfast::peer_client::PeerClient;
 use crate::proto::holdfast::{PeerFrame, Unreachable};
 
@@ -172,7 +174,7 @@ impl Dial {
     async fn on_lost(&self, url: String, why: String, is_first: bool) {
         let member = self.member;
         #[cfg(not(madsim))]
-        if crate::listen::is_real_etcd(&self.shared.transport, &url).await {
+        if self.etcd().is_none() && is_etcd(&self.shared.transport, &url).await {
             return self.shared.report(PeerEvent::Note(PeerNote::RealEtcd { member, url }));
         }
         if is_first {
@@ -183,6 +185,10 @@ impl Dial {
 
     /// Opens a connection to `url` and uses it until it ends. Sets `is_connected` when it is open.
     async fn run_connection(&self, url: &str, is_connected: &mut bool) -> Ended {
+        #[cfg(not(madsim))]
+        if let Some(ended) = self.receive_from_etcd(url, is_connected).await {
+            return ended;
+        }
         // The lookup is not part of the timeout: if the first name server is down, each lookup takes longer than that.
         let target = match self.shared.transport.look_up(url).await {
             Ok(target) => target,
@@ -353,6 +359,36 @@ impl Dial {
             let round_trip = &self.shared.metrics.round_trip;
             round_trip.with_label_values(&[&hex(self.member)]).observe(took.as_secs_f64());
         }
+    }
+}
+
+#[cfg(not(madsim))]
+impl Dial {
+    /// `None`: this connection cannot be one to etcd.
+    fn etcd(&self) -> Option<&EtcdPeers> {
+        self.shared
+            .etcd
+            .as_deref()
+            .filter(|etcd| self.kind == ConnectionKind::Messages && !etcd.is_taken_over())
+    }
+
+    /// Like `run_connection`. `None`: the member does not run etcd.
+    async fn receive_from_etcd(&self, url: &str, is_connected: &mut bool) -> Option<Ended> {
+        let stream = match self.etcd()?.dial(self.member, url).await {
+            Ok(stream) => stream,
+            Err(RequestError::Holdfast) => return None,
+            Err(RequestError::Refused { status: http::StatusCode::GONE, .. }) => {
+                return Some(Ended::Refused(REMOVED.to_owned()));
+            }
+            Err(error @ RequestError::Version(_)) => return Some(Ended::Refused(error.to_string())),
+            Err(error) => return Some(Ended::Broken(reason(&error))),
+        };
+        *is_connected = true;
+        self.outbox.rely_on_accepted();
+        let note = PeerNote::Connected { member: self.member, url: url.to_owned(), kind: self.kind };
+        self.shared.report(PeerEvent::Note(note));
+        let Err(error) = stream.receive().await;
+        Some(Ended::Broken(reason(&error)))
     }
 }
 

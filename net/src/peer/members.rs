@@ -11,6 +11,8 @@ use holdfast_core::request::Member;
 use tokio::time::timeout;
 
 use super::transport::PeerTransport;
+#[cfg(not(madsim))]
+use crate::from_etcd::{Client, RequestError, is_etcd};
 use crate::proto::holdfast::MembersRequest;
 use crate::proto::holdfast::peer_client::PeerClient;
 
@@ -22,6 +24,8 @@ pub struct MemberList {
     pub members: Vec<Member>,
     /// Members that were removed from the cluster.
     pub removed: Vec<MemberId>,
+    /// Whether the list is from an etcd.
+    pub has_etcd: bool,
 }
 
 /// Requests the list of members from the member at `url`. The timeout `time_limit` begins when the addresses of its
@@ -38,9 +42,25 @@ pub async fn request_members(
         let response = response.map_err(|status| super::dial::reason(&status))?.into_inner();
         let members = decode(response.members).map_err(|error| error.0.to_owned())?;
         let removed = response.removed.into_iter().map(MemberId).collect();
-        Ok(MemberList { cluster_id: ClusterId(response.cluster_id), members, removed })
+        Ok(MemberList { cluster_id: ClusterId(response.cluster_id), members, removed, has_etcd: false })
+    };
+    #[cfg(not(madsim))]
+    let request = async {
+        match request.await {
+            Err(_) if is_etcd(transport, url).await => {
+                request_from_etcd(transport, url).await.map_err(|error| error.to_string())
+            }
+            result => result,
+        }
     };
     timeout(time_limit, request).await.unwrap_or_else(|_| Err("no response in time".to_owned()))
+}
+
+#[cfg(not(madsim))]
+async fn request_from_etcd(transport: &PeerTransport, url: &str) -> Result<MemberList, RequestError> {
+    let mut client = Client::connect(transport, url).await?;
+    client.version().await?;
+    client.members().await
 }
 
 pub fn encode(members: &[Member]) -> Bytes {

@@ -229,6 +229,11 @@ impl Outbox {
         is_cut_off
     }
 
+    /// Records that only a connection that the other member opens can send messages, until `begin_attempt`.
+    pub fn rely_on_accepted(&self) {
+        self.queue().is_down = true;
+    }
+
     fn take_failure(&self) -> Option<Failure> {
         self.queue().failure.take()
     }

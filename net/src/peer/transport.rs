@@ -61,7 +61,7 @@ mod real {
         }
 
         /// Host and port, as in the authority of a request.
-        fn authority(&self) -> String {
+        pub(crate) fn authority(&self) -> String {
             match self.url.scheme.is_socket_file() {
                 // A path is not a valid authority.
                 true => "localhost".to_owned(),
@@ -120,13 +120,13 @@ mod real {
             self.connect(&self.look_up(url).await?).await
         }
 
-        /// Opens a connection to `url` for one request over HTTP/1.1.
-        pub(crate) async fn connect_http1(&self, url: &str) -> io::Result<Stream> {
+        #[cfg(test)]
+        async fn connect_http1(&self, url: &str) -> io::Result<Stream> {
             self.stream(&self.look_up(url).await.map_err(io::Error::other)?, &[]).await
         }
 
         /// `protocols`: the protocols to offer in the TLS handshake (ALPN).
-        async fn stream(&self, target: &Target, protocols: &[&[u8]]) -> io::Result<Stream> {
+        pub(crate) async fn stream(&self, target: &Target, protocols: &[&[u8]]) -> io::Result<Stream> {
             let Target { url, addresses } = target;
             let is_tls = matches!(url.scheme, Scheme::Https | Scheme::Unixs);
             let connector = match (is_tls, &self.tls) {

@@ -113,6 +113,10 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
                 response
                     .metadata_mut()
                     .insert(VERSION_KEY, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
+                if let Some(equality) = self.core_handle.equality() {
+                    let value = equality.to_string().parse().expect("it consists of words and numbers");
+                    response.metadata_mut().insert(crate::equality::HEADER, value);
+                }
                 Ok(response)
             }
             other => mismatched("Status", &other),

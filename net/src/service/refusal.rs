@@ -12,13 +12,17 @@ pub fn refusal(status: status::Status) -> Status {
     Status::new(Code::from_i32(status.code() as i32), status.text())
 }
 
-/// Returns the conversion for the errors of a request. etcd has no errors for a lack of memory, so the node uses two
+/// Returns the conversion for the errors of a request. Where etcd has no error for a cause, the node uses one
 /// that these requests have for no other cause.
 pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
     match request {
         Request::Range(_) | Request::LeaseLeases | Request::LeaseTimeToLive { .. } => read_refusal,
         Request::Txn(request) if txn::is_read_only(request) => read_refusal,
         Request::Txn(_) | Request::DeleteRange(_) => write_refusal,
+        Request::MemberAdd { .. }
+        | Request::MemberRemove { .. }
+        | Request::MemberUpdate { .. }
+        | Request::MemberPromote { .. } => membership_refusal,
         _ => refusal,
     }
 }
@@ -37,6 +41,15 @@ fn write_refusal(status: status::Status) -> Status {
     match status {
         WRITE_WITHOUT_MEMORY => Status::resource_exhausted(
             "holdfast: the request was applied, but the member has no memory for its response (--client-memory-bytes)",
+        ),
+        other => refusal(other),
+    }
+}
+
+fn membership_refusal(status: status::Status) -> Status {
+    match status {
+        status::Status::NotCapable => Status::failed_precondition(
+            "holdfast: the cluster is moving from etcd; send changes of the membership to a member that runs etcd",
         ),
         other => refusal(other),
     }

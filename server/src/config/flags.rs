@@ -336,8 +336,8 @@ pub const FLAGS: &[Flag] = flags! {
             "Keep a journal of the times of revisions, slow requests, administrative actions, elections and expired \
              leases, which `holdfastctl` can query. etcd does not have this flag."
         "from-etcd" Bool, "false", Supported;
-            "Convert the data directory if it is one of etcd 3.5 to 3.7, and continue as the same member. All members of \
-             its cluster must be stopped first. etcd does not have this flag."
+            "Work in a cluster of etcd 3.5 to 3.7: convert the data directory if it is one of etcd, and follow the members \
+             that still run etcd. etcd does not have this flag."
         "recording-dir" Text, "", Supported;
             "Directory in which to record the member's data and all its inputs, including passwords, so that \
              holdfast-sim can repeat the run exactly. The last three runs are kept. etcd does not have this flag."

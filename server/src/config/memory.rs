@@ -81,8 +81,12 @@ impl MemorySettings {
 
     /// The quota with which the data fits into the memory.
     pub fn quota_bytes(&self) -> Option<u64> {
-        let fitting_bytes = self.limit_bytes().map(|limit_bytes| limit_bytes / 3 * 2);
-        [self.quota_backend_bytes, fitting_bytes].into_iter().flatten().min()
+        [self.quota_backend_bytes, self.fitting_bytes()].into_iter().flatten().min()
+    }
+
+    /// How much data fits into the memory.
+    pub fn fitting_bytes(&self) -> Option<u64> {
+        self.limit_bytes().map(|limit_bytes| limit_bytes / 3 * 2)
     }
 
     /// Lowers the limits for the log in memory, so that it fits beside the data.

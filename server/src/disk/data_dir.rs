@@ -33,7 +33,7 @@ use crate::logs::List;
 use survey::ETCD_SNAPSHOTS;
 
 /// Paths in the data directory.
-pub(super) const MEMBER: &str = "member";
+pub(crate) const MEMBER: &str = "member";
 const LINK: &str = "member/wal";
 const NEW_LINK: &str = "member/wal.tmp";
 

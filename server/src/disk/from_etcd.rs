@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use holdfast_core::checkpoint;
+use holdfast_core::lease::ttl_min_s;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, Layout, LayoutConfig, Resume};
 use holdfast_net::from_etcd::{DATABASE, EtcdMember, Rules, Unusable, is_segment};
@@ -24,6 +25,7 @@ use super::RealDisk;
 use super::data_dir::{MEMBER, Refusal, create_private, flush_directory, lock, names};
 use super::durable::FlushMethod;
 use super::restore::{perform, write_checkpoint};
+use crate::config::ServerConfig;
 use crate::host::Progress;
 
 /// The data directory in which the new member directory is built, and which then contains etcd's.
@@ -50,11 +52,6 @@ pub enum NotConverted {
         .0.display()
     )]
     Link(PathBuf),
-    #[error(
-        "--from-etcd: member {name} still runs etcd at {url}, and the two programs cannot be members of one cluster; stop \
-         all members first; this directory is not changed, so etcd can continue with it"
-    )]
-    EtcdRuns { name: String, url: String },
     #[error("--from-etcd: {0}; etcd can continue with its files")]
     Directory(#[from] Refusal),
 }
@@ -73,10 +70,7 @@ impl EtcdDirectory {
         let member = dir.join(MEMBER);
         let own_log = member.join(wal::segment::DIR);
         let locks = [lock_for_reading(dir, dir)?, lock_for_reading(dir, &member.join(DATABASE))?];
-        // The exchange would move the data to the disk of the link.
-        if let Some(link) = [&member, &own_log].into_iter().find(|path| path.is_symlink()) {
-            return Err(NotConverted::Link(link.clone()));
-        }
+        check_no_links(&member)?;
         let wal_dir = wal_dir.filter(|wal_dir| !super::data_dir::is_same(wal_dir, &own_log));
         Ok(EtcdDirectory { dir: dir.to_owned(), wal_dir: wal_dir.map(Path::to_owned), _locks: locks })
     }
@@ -156,6 +150,18 @@ impl EtcdDirectory {
         };
         write.await.map_err(Refusal::io("write in", staged))
     }
+}
+
+/// The exchange of the member directories would move the data to the disk of a link.
+pub fn check_no_links(member: &Path) -> Result<(), NotConverted> {
+    let link = [member.to_owned(), member.join(wal::segment::DIR)].into_iter().find(|path| path.is_symlink());
+    link.map_or(Ok(()), |link| Err(NotConverted::Link(link)))
+}
+
+/// The rules by which an etcd with these flags applies entries.
+pub fn rules(config: &ServerConfig) -> Rules {
+    let heartbeat_ns = u64::try_from(config.raft.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX);
+    Rules::new(ttl_min_s(config.raft.election_ticks().into(), heartbeat_ns), config.cluster.max_learners)
 }
 
 fn lock_for_reading(dir: &Path, path: &Path) -> Result<Option<File>, Refusal> {

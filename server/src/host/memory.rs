@@ -46,8 +46,7 @@ pub fn lock() -> Result<(), LockError> {
 
 /// Applies the memory limit of this process, which only Linux has, and warns if it lowers the quota.
 pub fn apply_limit(memory: &mut MemorySettings) {
-    let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    memory.set_system_limit(limit_bytes(&group, Path::new("/sys/fs/cgroup")));
+    memory.set_system_limit(own_limit_bytes());
     let quota_bytes = memory.quota_bytes();
     if quota_bytes != memory.quota_backend_bytes {
         tracing::warn!(
@@ -57,6 +56,19 @@ pub fn apply_limit(memory: &mut MemorySettings) {
             "lowered the quota to two thirds of the memory limit, because all data is kept in memory"
         );
     }
+}
+
+/// The memory limit of this process, or else the memory of the machine. Both are known only on Linux.
+pub fn available_bytes() -> Option<u64> {
+    own_limit_bytes().or_else(|| {
+        let figures = std::fs::read_to_string("/proc/meminfo").ok()?;
+        let kilobytes: u64 = figures.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
+        Some(kilobytes * 1024)
+    })
+}
+
+fn own_limit_bytes() -> Option<u64> {
+    limit_bytes(&std::fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
 }
 
 /// The smallest memory limit of the process's control groups; `None` if there is no limit.

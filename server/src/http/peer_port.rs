@@ -46,6 +46,11 @@ impl PeerEndpoints {
             "/members" => self.members(),
             "/version" => self.versions.respond(),
             _ if path == "/raft" || path.starts_with("/raft/") => self.refuse_etcd(path, sender),
+            // With 404, etcd would tell its client that the lease has expired.
+            "/leases" | "/leases/internal" if method == "POST" => {
+                let headers = vec![("connection", "close".to_owned())];
+                HttpResponse { headers, ..HttpResponse::error(503, "holdfast does not lead etcd") }
+            }
             _ => HttpResponse::error(404, "404 page not found"),
         };
         response.headers.push(("x-holdfast-peer-protocol", PROTOCOL.to_string()));
@@ -60,7 +65,7 @@ impl PeerEndpoints {
         HttpResponse::ok("application/json", format!("[{}]\n", members.join(",")))
     }
 
-    /// Refuses a request of etcd's raft transport, because etcd cannot be a member of a Holdfast cluster. etcd retries
+    /// Refuses a request of etcd's raft transport, which is served only with `--from-etcd`. etcd retries
     /// twenty times per second, and logs the text of the response.
     /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/stream.go (dial).
     fn refuse_etcd(&self, path: &str, sender: RequestSender<'_>) -> HttpResponse {
@@ -71,7 +76,7 @@ impl PeerEndpoints {
             "remote-peer-id" = sender.member,
             "remote-server-version" = sender.version,
             path,
-            "a real etcd tries to connect as a peer and is refused: etcd and holdfast cannot be members of one cluster"
+            "a real etcd tries to connect as a peer and is refused: holdfast follows etcd only with --from-etcd"
         );
         HttpResponse::error(412, "incompatible version")
     }
@@ -148,5 +153,7 @@ mod tests {
         assert_eq!(status("GET", "/health"), 404);
         assert_eq!(status("GET", "/raft/stream/message/1"), 412);
         assert_eq!(status("POST", "/raft"), 412);
+        assert_eq!(status("POST", "/leases"), 503);
+        assert_eq!(status("GET", "/members/hashkv"), 404);
     }
 }

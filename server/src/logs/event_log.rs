@@ -200,7 +200,13 @@ pub fn write_peer(note: &PeerNote, identity: &ServerInfo) {
             "local-member-id" = local,
             "remote-peer-id" = format!("{member:x}"),
             url,
-            "the server at a peer URL is an etcd: etcd and holdfast cannot be members of the same cluster"
+            "the server at a peer URL is an etcd: holdfast follows etcd only with --from-etcd, and only until it has taken over"
+        ),
+        PeerNote::Dismissed { member } => warn!(
+            "local-member-id" = local,
+            "remote-peer-id" = format!("{member:x}"),
+            "told a member to stop that still runs etcd after the takeover; keep its data directory, and start holdfast \
+             --from-etcd with it"
         ),
     }
 }

@@ -168,7 +168,7 @@ pub async fn open<D: Disk, C>(
         Stored::Member(opened) => return Ok(*opened),
         Stored::Nothing(recovered) => *recovered,
     };
-    let first = first_start(&config.cluster, transport).await?;
+    let first = first_start(config, transport).await?;
     match &recovered.found {
         Some(found) if found.identity != first.identity => {
             return Err(BootError::BootstrapChanged { member_id: found.identity.member_id }.into());
@@ -216,13 +216,13 @@ struct FirstStart {
 
 /// Determines the identity and the cluster of a member that has no data.
 /// Errors: the flags contradict each other or the cluster, or the cluster does not respond.
-async fn first_start(
-    settings: &ClusterSettings,
-    transport: &PeerTransport,
-) -> Result<FirstStart, StartError> {
-    let settings = &*with_initial_members(settings).await?;
+async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result<FirstStart, StartError> {
+    let settings = &*with_initial_members(&config.cluster).await?;
     if settings.initial_cluster_state == ClusterState::Existing {
-        let Joined { identity, members } = join::join(settings, transport).await?;
+        let Joined { identity, members, has_etcd } = join::join(settings, transport).await?;
+        if has_etcd && !config.storage.from_etcd {
+            return Err(join::Refusal::Etcd.into());
+        }
         return Ok(FirstStart { identity, start: Start::Join, known: members });
     }
     let cluster = settings.check_bootstrap()?;
@@ -232,7 +232,7 @@ async fn first_start(
     let bootstrap = Bootstrap { token, members, name: settings.name.clone() };
     let name = settings.name.clone();
     let member_id = bootstrap.member_id().ok_or(BootError::NameNotInCluster { name })?;
-    join::check_not_bootstrapped(settings, &cluster, member_id, transport).await?;
+    join::check_not_bootstrapped(settings, &cluster, member_id, transport, config.storage.from_etcd).await?;
     let identity = Identity { cluster_id: bootstrap.cluster_id(), member_id };
     Ok(FirstStart { identity, start: Start::New(bootstrap), known: Vec::new() })
 }

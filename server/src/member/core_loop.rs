@@ -220,11 +220,14 @@ impl<C: MemberClock> CoreLoop<C> {
                     self.inputs.push(Input::PasswordChecked { job, fits, entropy });
                 }
                 Event::Recalled(moments) => self.inputs.push(Input::Recalled { moments }),
+                Event::ComparedWithEtcd(difference) => {
+                    self.node.pass(FurtherInput::ComparedWithEtcd(difference))
+                }
                 Event::DiskFailed(failure) => return Err(failure.into()),
                 Event::Stop => return Ok(true),
             }
         }
-        self.collect_peers();
+        self.collect_peers()?;
         while self.inbound.len() < BATCH_MAX
             && let Ok(inbound) = self.parts.inbox.try_recv()
         {
@@ -267,7 +270,7 @@ impl<C: MemberClock> CoreLoop<C> {
         if has_served { Ok(()) } else { Err(ExitReason::Removed) }
     }
 
-    fn collect_peers(&mut self) {
+    fn collect_peers(&mut self) -> Result<(), ExitReason> {
         while self.peer_events.len() < BATCH_MAX
             && let Ok(event) = self.parts.peer_events.try_recv()
         {
@@ -296,8 +299,10 @@ impl<C: MemberClock> CoreLoop<C> {
                 PeerEvent::Removed => {
                     self.removal_reported_at.get_or_insert(self.parts.clock.ticking_now());
                 }
+                PeerEvent::Unsupported { why } => return Err(ExitReason::Halted(why)),
             }
         }
+        Ok(())
     }
 
     fn on_inbound(&mut self, inbound: Inbound) {
@@ -451,6 +456,7 @@ impl<C: MemberClock> CoreLoop<C> {
             Note::Published { .. } => {
                 event_log::initial_cluster_version(self.node.state().versions.cluster);
                 self.parts.journal.begin();
+                self.parts.peers.update_members(&self.node);
                 if let Some(publish) = self.parts.publish.take() {
                     // The receiver is gone if the process is shutting down.
                     publish.send(()).ok();

@@ -12,6 +12,8 @@ use holdfast_incident::event::Run;
 use holdfast_incident::recording::Opening;
 use holdfast_net::clock::WallClock;
 use holdfast_net::core_handle::{self, CoreHandle};
+#[cfg(not(madsim))]
+use holdfast_net::from_etcd::EtcdPeers;
 use holdfast_net::peer::{Dial, PeerEvent, PeerIdentity, PeerService, Roster, Shared};
 use holdfast_net::tokens::SignedTokens;
 use tokio::sync::{mpsc, watch};
@@ -39,6 +41,8 @@ use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
 use crate::peers::unreachable_reporter::UnreachableReporter;
 use crate::peers::{Peers, dial_all};
+#[cfg(not(madsim))]
+use crate::{disk::data_dir::MEMBER, disk::from_etcd::rules, member::etcd_comparison};
 
 /// A running member. Clients reach it through `core_handle`.
 pub struct Member {
@@ -123,6 +127,10 @@ pub async fn start_from<D: Disk, C: MemberClock>(
         .map_err(StartError::Thread)?;
     let watermark = worker::start("watermark", move || watermark.run()).map_err(StartError::Thread)?;
     worker::start("checkpoint", move || checkpoints.run()).map_err(StartError::Thread)?;
+    #[cfg(not(madsim))]
+    let published =
+        etcd_comparison::start(links.service.shared(), &core_handle, &events, &metrics, published)
+            .map_err(StartError::Thread)?;
     let peer_core_handle = core_handle.clone();
     worker::start_with_sockets("peers", move || async move {
         let PeerLinks { peer_listener, service, endpoints, dials } = links;
@@ -175,7 +183,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         metrics: metrics.disk.clone(),
     };
     let spares = Spares { disk, requests, log: work.downgrade() };
-    let (peers, links, peer_events) = new_peer_links(config, identity, known, &metrics, peer_listener);
+    let (peers, links, peer_events) = new_peer_links(config, &node, identity, known, &metrics, peer_listener);
     let parts = CoreLoopParts {
         core_handle: core_handle.clone(),
         inbox,
@@ -256,6 +264,7 @@ struct PeerLinks {
 /// Creates the core loop's end of the connections to other members, the worker's end, and the queue of their events.
 fn new_peer_links(
     config: &ServerConfig,
+    #[cfg_attr(madsim, expect(unused_variables, reason = "ring 2 has no etcd"))] node: &Node,
     identity: Identity,
     known: Vec<request::Member>,
     metrics: &Metrics,
@@ -270,6 +279,11 @@ fn new_peer_links(
     let mut shared =
         Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), peer_listener.transport());
     shared.timeouts = config.machine.peer_timeouts;
+    #[cfg(not(madsim))]
+    if config.storage.from_etcd {
+        let directory = config.storage.data_dir.join(MEMBER);
+        shared.etcd = Some(EtcdPeers::new(shared.clone(), node, rules(config), directory));
+    }
     let versions = Versions::of_cluster();
     let links = PeerLinks {
         peer_listener,

@@ -37,6 +37,8 @@ pub struct Joined {
     pub identity: Identity,
     /// All members, including this one.
     pub members: Vec<Member>,
+    /// Whether one of them has responded as an etcd.
+    pub has_etcd: bool,
 }
 
 /// Why the flags, or the lists that have arrived, do not allow this member to start.
@@ -59,6 +61,11 @@ pub enum Refusal {
          remove the member and add it again under a new id"
     )]
     AlreadyStarted(MemberId),
+    #[error(
+        "another member runs etcd; to join its cluster, run `member add --learner`, and start with --from-etcd and \
+         --initial-cluster-state=existing"
+    )]
+    Etcd,
 }
 
 /// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by member,
@@ -146,7 +153,11 @@ fn choose(name: &str, cluster: &MemberUrls, mut lists: Vec<&MemberList>) -> Resu
             return Err(Refusal::AlreadyStarted(member_id));
         }
         let identity = Identity { cluster_id: list.cluster_id, member_id };
-        Ok(Joined { identity, members: list.members.clone() })
+        Ok(Joined {
+            identity,
+            members: list.members.clone(),
+            has_etcd: lists.iter().any(|list| list.has_etcd),
+        })
     });
     results.min_by_key(Result::is_err).unwrap_or(Err(Refusal::NoList))
 }
@@ -182,11 +193,16 @@ pub async fn check_not_bootstrapped(
     cluster: &MemberUrls,
     member_id: MemberId,
     transport: &PeerTransport,
+    follows_etcd: bool,
 ) -> Result<(), Refusal> {
     let urls = other_urls(cluster, &settings.name);
     let responses = join_all(urls.iter().map(|url| request_members(transport, url, OBJECTION_TIMEOUT))).await;
     if responses.iter().flatten().any(|list| has_started(list, member_id)) {
         return Err(Refusal::AlreadyStarted(member_id));
+    }
+    // The two programs do not begin their logs with the same entries.
+    if follows_etcd && responses.iter().flatten().any(|list| list.has_etcd) {
+        return Err(Refusal::Etcd);
     }
     Ok(())
 }

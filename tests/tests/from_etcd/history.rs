@@ -49,6 +49,19 @@ async fn hashes_of_revisions_and_of_compactions_are_those_of_etcd() {
     }
 }
 
+/// Whether a history for this release of etcd may contain the call.
+pub fn is_suitable(call: &Call, minor: u32) -> bool {
+    match call {
+        Call::Keys(Request::Compact(compact)) => compact.revision != 0,
+        Call::Keys(request) => minor >= 7 || !crashes_old_etcd(request),
+        // `view` logs in as root.
+        Call::UserPassword(pb::AuthUserChangePasswordRequest { name, .. })
+        | Call::UserDelete(pb::AuthUserDeleteRequest { name })
+        | Call::UserRevoke(pb::AuthUserRevokeRoleRequest { name, .. }) => name != "root",
+        _ => true,
+    }
+}
+
 /// Sends random requests of several users, and changes the members.
 async fn make_history(server: &Server, minor: u32, seed: u64) {
     let mut client = Client::new(&server.endpoint());
@@ -73,16 +86,7 @@ async fn make_history(server: &Server, minor: u32, seed: u64) {
     let mut script = AuthScript::new(seed);
     for _ in 0..2500 {
         let (by, call) = script.draw();
-        let is_skipped = match &call {
-            Call::Keys(Request::Compact(compact)) => compact.revision == 0,
-            Call::Keys(request) => minor < 7 && crashes_old_etcd(request),
-            // `view` logs in as root.
-            Call::UserPassword(pb::AuthUserChangePasswordRequest { name, .. })
-            | Call::UserDelete(pb::AuthUserDeleteRequest { name })
-            | Call::UserRevoke(pb::AuthUserRevokeRoleRequest { name, .. }) => name == "root",
-            _ => false,
-        };
-        if is_skipped {
+        if !is_suitable(&call, minor) {
             continue;
         }
         let response = callers.request(&by, call.clone()).await;
@@ -100,7 +104,7 @@ async fn make_history(server: &Server, minor: u32, seed: u64) {
 }
 
 /// The client has no token if the history has disabled authentication.
-async fn log_in_as_root(server: &Server) -> Client {
+pub async fn log_in_as_root(server: &Server) -> Client {
     let mut client = Client::new(&server.endpoint());
     let login = pb::AuthenticateRequest { name: "root".to_owned(), password: "root-0".to_owned() };
     client.token = client.auth.authenticate(login).await.ok().map(|response| response.into_inner().token);
@@ -108,7 +112,7 @@ async fn log_in_as_root(server: &Server) -> Client {
 }
 
 /// Everything that clients can see of a member.
-async fn view(server: &Server) -> String {
+pub async fn view(server: &Server) -> String {
     let mut client = log_in_as_root(server).await;
     macro_rules! call {
         ($service:ident.$method:ident($message:expr)) => {{

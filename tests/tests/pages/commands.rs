@@ -195,6 +195,11 @@ fn lab_prints_what_it_shows() {
 }
 
 #[test]
+fn standby_prints_what_it_shows() {
+    Page::new("standby.md").check();
+}
+
+#[test]
 fn clustering_prints_what_it_shows() {
     Page::new("clustering.md").check();
 }

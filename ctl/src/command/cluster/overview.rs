@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_net::equality::Equality;
 use holdfast_net::proto::etcdserverpb as pb;
 
 use super::problem::{Problem, problems};
@@ -39,6 +40,8 @@ pub struct Report {
     pub status: pb::StatusResponse,
     /// Holdfast counts only its data against the quota. etcd counts its whole file, until it is defragmented.
     pub is_holdfast: bool,
+    /// `None`: the member does not follow etcd.
+    pub equality: Option<Equality>,
     /// Number of committed entries that the member has not applied.
     pub lag: u64,
     /// Days until the certificate expires; less than 0 if it has expired. `None`: no TLS.
@@ -119,6 +122,7 @@ impl Report {
         Some(Report {
             endpoint: probe.endpoint.clone(),
             is_holdfast: probe.is_holdfast,
+            equality: probe.equality,
             // Releases before 3.4 do not report the applied entry.
             lag: match status.raft_applied_index {
                 0 => newest.saturating_sub(status.raft_index),

@@ -1,5 +1,7 @@
+use holdfast_net::equality::Equality;
 use holdfast_net::proto::etcdserverpb as pb;
 
+use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::overview::Overview;
 use crate::output::screen::WIDTH;
 use crate::output::{Lines, Printable as _, Style};
@@ -40,6 +42,7 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
         endpoint: url(id),
         status,
         is_holdfast: false,
+        equality: None,
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
         clock,
     }
@@ -182,4 +185,37 @@ fn json_has_a_field_for_each_fact() {
         ]
         .concat()
     );
+}
+
+#[test]
+fn moving_cluster_shows_its_tolerance_and_the_next_step() {
+    // The first member leads. E: etcd; H: Holdfast; ?: Holdfast before a comparison; !: with other data; -: down.
+    for (programs, tolerated, next) in [
+        ("EEH", (0, 1), "Now stop m2"),
+        ("EHH", (1, 1), "Save a backup, stop m1"),
+        ("EH-", (0, 0), "Repair"),
+        ("EH?", (1, 1), "Wait until m3"),
+        ("EE!", (0, 1), "Do not continue"),
+        ("EEEEH", (1, 2), "Now stop m2"),
+        ("EHHEE", (0, 2), "Now stop m4"),
+        ("EHHHE", (1, 2), "Now stop m5"),
+        ("EHHHH", (2, 2), "Save a backup"),
+    ] {
+        let probes = (1..).zip(programs.chars()).map(|(id, program)| {
+            let equality = match program {
+                '-' => return probe(id, Err("down".to_owned())),
+                'E' => None,
+                'H' => Some(Equality::Equal { seconds: 60, writes: 7 }),
+                '!' => Some(Equality::Different),
+                _ => Some(Equality::Unknown),
+            };
+            assert_eq!(equality.map(|it| Equality::parse(&it.to_string())), equality);
+            Probe { is_holdfast: equality.is_some(), equality, ..probe(id, Ok(status(id))) }
+        });
+        let members = (1..=programs.len() as u64).map(|id| member(id, &format!("m{id}"))).collect();
+        let overview = look(members, &probes.collect::<Vec<_>>());
+        let etcd_move = EtcdMove::of(&overview).expect("a member follows etcd");
+        assert_eq!(etcd_move.tolerated_failures(), tolerated, "{programs}");
+        assert!(etcd_move.next_step().starts_with(next), "{programs}: {}", etcd_move.next_step());
+    }
 }

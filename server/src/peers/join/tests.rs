@@ -20,6 +20,7 @@ fn list(at_c: Option<(u64, bool)>, removed: &[u64]) -> Result<MemberList, String
     let mut members = vec![member("a", (1, STARTED)), member("b", (2, STARTED))];
     members.extend(at_c.map(|at_c| member("c", at_c)));
     Ok(MemberList {
+        has_etcd: false,
         cluster_id: ClusterId(7),
         members,
         removed: removed.iter().copied().map(MemberId).collect(),

@@ -1,0 +1,133 @@
+//! How far a cluster has moved from etcd, and what to do next.
+
+use std::time::Duration;
+
+use holdfast_net::equality::Equality;
+use holdfast_net::go::duration;
+
+use super::overview::{MemberView, Overview};
+
+/// The earliest patch release of each minor version with which the move is tested.
+const TESTED: [(&str, u32); 3] = [("3.5.", 36), ("3.6.", 17), ("3.7.", 4)];
+
+/// A cluster in which members of Holdfast follow etcd.
+pub struct EtcdMove<'a> {
+    overview: &'a Overview,
+    /// The members that respond, by their programs.
+    etcd: Vec<&'a MemberView>,
+    holdfast: Vec<(&'a MemberView, Equality)>,
+}
+
+impl EtcdMove<'_> {
+    pub fn of(overview: &Overview) -> Option<EtcdMove<'_>> {
+        let reports = || overview.members.iter().filter_map(|view| Some((view, view.report.as_ref().ok()?)));
+        let etcd = reports().filter(|(_, report)| !report.is_holdfast).map(|(view, _)| view).collect();
+        let holdfast: Vec<_> =
+            reports().filter_map(|(view, report)| Some((view, report.equality?))).collect();
+        (!holdfast.is_empty()).then_some(EtcdMove { overview, etcd, holdfast })
+    }
+
+    /// The program of each member, and what is known about its data.
+    pub fn programs(&self) -> Vec<String> {
+        let of_etcd = self.etcd.iter().map(|view| {
+            let is_untested = view.report.as_ref().is_ok_and(|report| is_untested(&report.status.version));
+            let advice = if is_untested {
+                " Its release is older than the tested ones; upgrade it first."
+            } else {
+                ""
+            };
+            format!("{} runs etcd.{advice}", self.name(view))
+        });
+        let of_holdfast = self.holdfast.iter().map(|(view, equality)| {
+            let data = match *equality {
+                Equality::Equal { seconds, writes } => {
+                    let time = duration::format(Duration::from_secs(seconds));
+                    format!("has been equal to that of etcd for {time} and {writes} writes")
+                }
+                Equality::Different => "differs from that of etcd".to_owned(),
+                _ => "has not been compared with that of etcd yet".to_owned(),
+            };
+            format!("{} runs Holdfast. Its data {data}.", self.name(view))
+        });
+        of_etcd.chain(of_holdfast).collect()
+    }
+
+    /// How many more voters may fail: any of them, and followers only. An election is certain only if one program has a
+    /// majority, because Holdfast does not lead etcd, and votes for no etcd that lags behind it.
+    pub fn tolerated_failures(&self) -> (usize, usize) {
+        let (etcd, holdfast, majority) = self.voters();
+        let followers = (etcd + holdfast).saturating_sub(majority);
+        let without_leader = etcd.saturating_sub(1).max(holdfast);
+        ((without_leader + 1).saturating_sub(majority).min(followers), followers)
+    }
+
+    pub fn tolerance(&self) -> String {
+        match self.tolerated_failures() {
+            (_, 0) => "The cluster tolerates no failure of a voter.".to_owned(),
+            (any, followers) if any == followers => {
+                format!("The cluster tolerates the failure of any {any} of its voters.")
+            }
+            (0, followers) => format!(
+                "The cluster tolerates the failure of {followers} of its followers. If the leader fails, writes may stop \
+                 until it returns, so do not pause here."
+            ),
+            (any, followers) => {
+                format!(
+                    "The cluster tolerates the failure of any {any} of its voters, or of {followers} followers."
+                )
+            }
+        }
+    }
+
+    pub fn next_step(&self) -> String {
+        let with = |wanted| {
+            self.holdfast.iter().find(|(_, equality)| *equality == wanted).map(|(view, _)| self.name(view))
+        };
+        if let Some(name) = with(Equality::Different) {
+            return format!("Do not continue. Save a backup of {name} and of an etcd, and remove {name}.");
+        }
+        let is_urgent =
+            |kind| ["no_leader", "no_reply", "unstarted", "alarm", "error", "lag"].contains(&kind);
+        if self.overview.problems.iter().any(|problem| is_urgent(problem.kind)) {
+            return "Repair what needs attention before you stop another member.".to_owned();
+        }
+        if let Some(name) = with(Equality::Unknown) {
+            return format!("Wait until {name} has compared its data.");
+        }
+        let swap = |view| format!("stop {}, and start holdfast --from-etcd with its flags", self.name(view));
+        let (_, holdfast, _) = self.voters();
+        match self
+            .etcd
+            .iter()
+            .min_by_key(|view| (view.member.id == self.overview.leader, !view.member.is_learner))
+        {
+            None => "Wait for the takeover.".to_owned(),
+            Some(leader) if leader.member.id == self.overview.leader => {
+                format!("Save a backup, {}. Holdfast then takes over, and etcd cannot return.", swap(leader))
+            }
+            Some(follower) if holdfast == 0 => {
+                format!("When you trust the trial, save a backup, {}.", swap(follower))
+            }
+            Some(follower) => format!("Now {}.", swap(follower)),
+        }
+    }
+
+    /// The responding voters of etcd and of Holdfast, and the majority of all voters.
+    fn voters(&self) -> (usize, usize, usize) {
+        let is_voter = |view: &MemberView| !view.member.is_learner;
+        (
+            self.etcd.iter().filter(|view| is_voter(view)).count(),
+            self.holdfast.iter().filter(|(view, _)| is_voter(view)).count(),
+            self.overview.members.iter().filter(|view| is_voter(view)).count() / 2 + 1,
+        )
+    }
+
+    fn name(&self, view: &MemberView) -> String {
+        self.overview.name_of(view.member.id)
+    }
+}
+
+fn is_untested(version: &str) -> bool {
+    let patch = |minor| version.strip_prefix(minor)?.parse::<u32>().ok();
+    TESTED.into_iter().any(|(minor, tested)| patch(minor).is_some_and(|patch| patch < tested))
+}

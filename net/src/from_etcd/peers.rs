@@ -1,0 +1,167 @@
+//! The connections to the members that still run etcd.
+//!
+//! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So `dial`
+//! receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have requests of their
+//! own. The node sees only its usual messages, within the limits of `holdfast_core::etcd_peer`.
+//!
+//! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
+
+mod client;
+mod dial;
+mod frames;
+mod leases;
+mod routes;
+mod send;
+mod snapshot;
+mod translation;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::etcd_peer::may_come_from_etcd;
+use holdfast_core::node::Node;
+use holdfast_core::peer::PeerMessage;
+use tokio::sync::watch;
+
+use super::messages::RaftMessage;
+use super::{Rules, Unusable};
+use crate::peer::{PeerEvent, Shared};
+pub use client::{Client, Hash, RequestError, is_etcd};
+use snapshot::Snapshots;
+use translation::Translation;
+
+/// How long etcd's members may stay after the takeover. A leader that has handed over stops by itself meanwhile.
+const DISMISS_AFTER: Duration = Duration::from_secs(1);
+
+/// What all connections to members of etcd share.
+#[derive(Debug)]
+pub struct EtcdPeers {
+    shared: Shared,
+    translation: Translation,
+    snapshots: Snapshots,
+    /// The commit index at the start of this member.
+    replay_end: LogIndex,
+    stage: watch::Sender<Stage>,
+    /// The members from which this one receives.
+    connected: Mutex<BTreeMap<MemberId, Connected>>,
+}
+
+/// How far the move has come, according to the state of this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The log is being replayed, or the data is from a backup. The member may have left etcd's cluster, which its messages
+    /// would then disturb.
+    Unknown,
+    Following {
+        cluster: ClusterVersion,
+    },
+    TakenOver {
+        at: Instant,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct Connected {
+    url: String,
+    version: ClusterVersion,
+}
+
+impl EtcdPeers {
+    /// `node` has not taken a turn yet. `directory` is where snapshots are stored while they arrive.
+    pub fn new(shared: Shared, node: &Node, rules: Rules, directory: PathBuf) -> Arc<EtcdPeers> {
+        Arc::new(EtcdPeers {
+            translation: Translation::new(shared.identity.member_id, rules),
+            snapshots: Snapshots::new(directory),
+            replay_end: LogIndex(node.gauges().committed),
+            stage: watch::Sender::new(Stage::Unknown),
+            connected: Mutex::default(),
+            shared,
+        })
+    }
+
+    /// Follows the state of the node. Call it after the roster has been updated.
+    pub fn observe(&self, node: &Node) {
+        let state = node.state();
+        let is_joining = state.kv.revision() == 1;
+        let stage = match self.stage() {
+            Stage::TakenOver { .. } => return,
+            _ if state.applied < self.replay_end => return,
+            _ if !state.seen.is_empty() => Stage::TakenOver { at: Instant::now() },
+            _ if state.follows_etcd() || is_joining => Stage::Following { cluster: state.versions.cluster },
+            _ => return,
+        };
+        self.stage.send_if_modified(|known| std::mem::replace(known, stage) != stage);
+    }
+
+    /// Waits until no etcd can lead any more.
+    pub async fn takeover(&self) {
+        let mut stage = self.stage.subscribe();
+        stage
+            .wait_for(|stage| matches!(stage, Stage::TakenOver { .. }))
+            .await
+            .expect("`self` has the sender");
+    }
+
+    pub(crate) fn is_taken_over(&self) -> bool {
+        matches!(self.stage(), Stage::TakenOver { .. })
+    }
+
+    /// The members of etcd to which this one is connected.
+    pub fn members(&self) -> Vec<MemberId> {
+        self.connected().keys().copied().collect()
+    }
+
+    /// Opens a further connection to one of `members`.
+    pub async fn client(&self, member: MemberId) -> Result<Client, RequestError> {
+        let url = self.connected().get(&member).ok_or(RequestError::NotConnected)?.url.clone();
+        Client::connect(&self.shared.transport, &url).await
+    }
+
+    fn stage(&self) -> Stage {
+        *self.stage.borrow()
+    }
+
+    fn connected(&self) -> MutexGuard<'_, BTreeMap<MemberId, Connected>> {
+        self.connected.lock().expect("no thread panics while it holds the lock")
+    }
+
+    /// Whether this member exchanges messages with that one, which runs etcd.
+    fn follows(&self, member: MemberId) -> bool {
+        matches!(self.stage(), Stage::Following { .. }) && !self.shared.is_removed(member)
+    }
+
+    /// Whether this etcd must stop, so that its clients use other members. A removed member is never told so: after
+    /// `--force-new-cluster` on a learner, the removed ones are a healthy cluster.
+    fn dismisses(&self, member: MemberId) -> bool {
+        matches!(self.stage(), Stage::TakenOver { at } if at.elapsed() >= DISMISS_AFTER)
+            && self.shared.roster.borrow().members.iter().any(|known| known.id == member)
+    }
+
+    /// Translates a message of etcd, and passes it to the node.
+    async fn receive(&self, from: MemberId, message: RaftMessage) {
+        match self.translation.incoming(message) {
+            Ok(Some(message)) => self.deliver(from, message).await,
+            Ok(None) => {}
+            Err(why) => self.give_up(from, &why),
+        }
+    }
+
+    async fn deliver(&self, from: MemberId, message: PeerMessage) {
+        if self.follows(from) && may_come_from_etcd(&message) {
+            let permit = self.shared.reserve_bytes(message.size_hint()).await;
+            self.shared.report(PeerEvent::Message { from, message, permit });
+        }
+    }
+
+    /// Stops this member, which must not skip anything that etcd sends.
+    fn give_up(&self, from: MemberId, why: &Unusable) {
+        if self.follows(from) {
+            let why = format!("cannot follow member {from:x}, which runs etcd: {why}");
+            self.shared.report(PeerEvent::Unsupported { why });
+        }
+    }
+}
