@@ -166,7 +166,7 @@ fn every_check_has_a_canary() {
 fn every_guarantee_names_existing_checks() {
     let folders = [workspace().join("sim/src"), workspace()];
     let table = include_str!("../../../docs/checks.md").replace("\n  ", " ");
-    for number in 1..=69 {
+    for number in 1..=71 {
         let start = format!("- G{number}: ");
         let rows: Vec<&str> = table.lines().filter(|line| line.starts_with(&start)).collect();
         let [row] = rows[..] else { panic!("G{number} has {} rows", rows.len()) };
