@@ -174,7 +174,7 @@ impl Dial {
     async fn on_lost(&self, url: String, why: String, is_first: bool) {
         let member = self.member;
         #[cfg(not(madsim))]
-        if self.etcd().is_none() && is_etcd(&self.shared.transport, &url).await {
+        if self.shared.etcd.is_none() && is_etcd(&self.shared.transport, &url).await {
             return self.shared.report(PeerEvent::Note(PeerNote::RealEtcd { member, url }));
         }
         if is_first {
@@ -374,8 +374,8 @@ impl Dial {
 
     /// Like `run_connection`. `None`: the member does not run etcd.
     async fn receive_from_etcd(&self, url: &str, is_connected: &mut bool) -> Option<Ended> {
-        let stream = match self.etcd()?.dial(self.member, url).await {
-            Ok(stream) => stream,
+        let streams = match self.etcd()?.dial(self.member, url).await {
+            Ok(streams) => streams,
             Err(RequestError::Holdfast) => return None,
             Err(RequestError::Refused { status: http::StatusCode::GONE, .. }) => {
                 return Some(Ended::Refused(REMOVED.to_owned()));
@@ -387,7 +387,7 @@ impl Dial {
         self.outbox.rely_on_accepted();
         let note = PeerNote::Connected { member: self.member, url: url.to_owned(), kind: self.kind };
         self.shared.report(PeerEvent::Note(note));
-        let Err(error) = stream.receive().await;
+        let Err(error) = streams.receive().await;
         Some(Ended::Broken(reason(&error)))
     }
 }

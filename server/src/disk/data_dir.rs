@@ -159,6 +159,9 @@ impl DataDir {
 /// Whether this program creates this path in the data directory.
 fn is_own_path(path: &Path) -> bool {
     let path = path.to_string_lossy();
+    if path.starts_with(super::from_etcd::ASIDE) {
+        return true;
+    }
     let Some(path) = path.strip_prefix("member/") else { return matches!(&*path, MEMBER | "fixtures") };
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
     let replaced = [watermark::FILE, SIZE_FILE, owner::FILE];

@@ -32,7 +32,7 @@ use crate::host::Progress;
 const STAGING: &str = "from-etcd.tmp";
 
 /// The name of the directory with etcd's files, in the data directory and in a `--wal-dir`.
-const ASIDE: &str = "before-holdfast";
+pub(super) const ASIDE: &str = "before-holdfast";
 
 /// A file in the place where etcd needs a directory. Until its segments have left a `--wal-dir`, etcd could otherwise
 /// rebuild its database from them, and acknowledge writes that this member would never see.

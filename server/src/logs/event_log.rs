@@ -200,7 +200,7 @@ pub fn write_peer(note: &PeerNote, identity: &ServerInfo) {
             "local-member-id" = local,
             "remote-peer-id" = format!("{member:x}"),
             url,
-            "the server at a peer URL is an etcd: holdfast follows etcd only with --from-etcd, and only until it has taken over"
+            "the server at a peer URL is an etcd: holdfast follows etcd only with --from-etcd"
         ),
         PeerNote::Dismissed { member } => warn!(
             "local-member-id" = local,

@@ -227,6 +227,25 @@ async fn etcd_that_remains_after_the_takeover_is_dismissed_and_converted() {
     }
 }
 
+/// etcd hands over only to a member that it counts as active.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_etcd_hands_over_when_it_stops() {
+    for (_, etcd) in releases() {
+        let mut cluster = ProcessCluster::start(etcd, 3, &FLAGS);
+        let leader = cluster.leader().await;
+        cluster.members.swap(0, leader);
+        cluster.members[1..].iter_mut().for_each(swap);
+        until("the members have followed for some seconds", async || {
+            fill(&cluster.members[1], 1, 10).await;
+            metric(&cluster.members[2], "holdfast_etcd_equal_writes") > 0
+        })
+        .await;
+        let last = &mut cluster.members[0];
+        last.terminate();
+        assert!(last.log().contains("leadership transfer finished"), "{}", last.log_tail());
+    }
+}
+
 /// Sends the same calls of several users to a follower of etcd and to a single member of Holdfast.
 async fn compare_responses(follower: &Server, minor: u32, seed: u64, count: u64) {
     let scratch = tempfile::tempdir().expect("a scratch directory");

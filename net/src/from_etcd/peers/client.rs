@@ -103,6 +103,11 @@ impl Client {
                 u64::from_str_radix(response.headers().get(CLUSTER_HEADER)?.to_str().ok()?, 16).ok()?;
             let members = list.as_array()?.iter().map(|member| read_member(member.to_string().as_bytes()));
             let mut members: Vec<_> = members.collect::<Option<_>>()?;
+            // etcd knows the names of the initial members before they start. Here, a name means that a member has.
+            members
+                .iter_mut()
+                .filter(|member| member.client_urls.is_empty())
+                .for_each(|member| member.name.clear());
             members.sort_by_key(|member| member.id);
             Some(MemberList {
                 cluster_id: ClusterId(cluster_id),

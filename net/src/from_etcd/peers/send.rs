@@ -65,8 +65,7 @@ impl SendingStream {
 
     /// Keeps the stream for entries open, although it never has any. Otherwise etcd would count this member as inactive.
     pub async fn send_no_entries(self) {
-        const HEARTBEAT: Bytes = Bytes::from_static(&[0]);
-        while self.write(HEARTBEAT).await {
+        while self.write(Bytes::from_static(&[frames::kind::HEARTBEAT])).await {
             tokio::time::sleep(HEARTBEAT_EVERY).await;
         }
     }
