@@ -289,12 +289,7 @@ impl Checks {
                 self.on_auto_compaction(env, machines, m, *revision, *counter)
             }
             Note::SnapshotInstalled { .. } => self.on_snapshot_installed(env, machines, m),
-            Note::PeerRefused { from, what } => {
-                // Notes of a forged and of a misdirected message from the same sender are equal.
-                if self.runs[m].forged.has_unrefused() || !self.is_misdirected(m, *from) {
-                    self.on_refused(env, m, format!("from {from:x}: {what}"));
-                }
-            }
+            Note::PeerRefused { from, what } => self.on_refused(env, m, *from, what),
             note => self.observe_member_note(env, machines, m, note),
         }
     }

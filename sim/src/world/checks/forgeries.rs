@@ -16,13 +16,9 @@ use crate::world::machines::Machines;
 pub struct Forged {
     received: u64,
     refused: u64,
-}
-
-impl Forged {
-    /// Whether the member has to refuse more messages in this turn.
-    pub fn has_unrefused(&self) -> bool {
-        self.refused < self.received
-    }
+    /// Refusals of a sender whose messages may have been meant for another member. Their notes do not say whether the
+    /// message was forged or misdirected.
+    maybe_refused: u64,
 }
 
 impl Checks {
@@ -46,24 +42,32 @@ impl Checks {
         self.runs[m].forged.received = inputs.iter().filter(must_be_refused).count() as u64;
     }
 
-    pub fn on_refused(&mut self, env: &mut Environment, m: usize, what: String) {
+    pub fn on_refused(&mut self, env: &mut Environment, m: usize, from: MemberId, what: &str) {
+        let run = &mut self.runs[m];
+        if run.misdirected_from.contains(&from) && run.forged.refused + run.forged.maybe_refused < run.forged.received {
+            run.forged.maybe_refused += 1;
+            return;
+        }
+        if self.is_misdirected(m, from) {
+            return;
+        }
         self.runs[m].forged.refused += 1;
         env.marks.hit(Mark::InvalidMessageRefused);
         if self.runs[m].forged.refused > self.runs[m].forged.received {
-            env.fail("peer", format!("m{m} refuses a valid message: {what}"));
+            env.fail("peer", format!("m{m} refuses a valid message: from {from:x}: {what}"));
         }
     }
 
     /// Checks after a turn that the member refused all forged messages.
     pub fn check_forged(&self, env: &mut Environment, m: usize) {
-        let Forged { received, refused } = self.runs[m].forged;
-        if self.runs[m].forged.has_unrefused() {
+        let Forged { received, refused, maybe_refused } = self.runs[m].forged;
+        if refused + maybe_refused < received {
             env.fail("peer", format!("m{m} received {received} forged messages and refused {refused}"));
         }
     }
 
     /// Whether a member reports a message that was meant for another one.
-    pub fn is_misdirected(&mut self, m: usize, from: MemberId) -> bool {
+    fn is_misdirected(&mut self, m: usize, from: MemberId) -> bool {
         let senders = &mut self.runs[m].misdirected_from;
         let index = senders.iter().position(|stray| *stray == from);
         index.map(|index| senders.remove(index)).is_some()
