@@ -31,8 +31,11 @@ impl Formulas {
         let raising = || {
             history.log.iter().zip(1..).filter(|(entry, _)| raises(&entry.payload)).map(|(_, index)| index)
         };
+        // In a cluster that moves from etcd, the first command raises the version.
+        let of_etcd =
+            history.log.iter().zip(1..).find(|(entry, _)| entry.is_from_etcd()).map(|(_, index)| index);
         // An entry has no effect if its member has restarted since it proposed it, and then there is another one.
-        let last = raising().last().unwrap_or(u64::MAX);
+        let last = of_etcd.or(raising().last()).unwrap_or(u64::MAX);
         let mut changed = BTreeMap::new();
         for op in &history.ops {
             if let Some(response) = op.response.as_ref().filter(|response| response.applied >= last) {
@@ -40,7 +43,7 @@ impl Formulas {
                 *at = response.at.min(*at);
             }
         }
-        Formulas { index: raising().next().unwrap_or(u64::MAX), changed }
+        Formulas { index: of_etcd.or(raising().next()).unwrap_or(u64::MAX), changed }
     }
 
     pub fn of_response(&self, op: &Op) -> Formula {
