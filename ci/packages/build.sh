@@ -45,6 +45,7 @@ stage() {
         done
     done
     cp LICENSE docs/install/* "$share/doc/holdfast"
+    cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
 
 # write_notices: writes the licences of all packages in the programs, and their list (SBOM).

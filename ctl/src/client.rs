@@ -286,7 +286,12 @@ impl Client {
         let members = self.member_list(pb::MemberListRequest { linearizable: true }).await?.members;
         let members = members.into_iter().filter(|member| !member.name.is_empty() && !member.is_learner);
         let endpoints: Vec<String> = members.flat_map(|member| member.client_ur_ls).collect();
-        self.pool.set_endpoints(&endpoints).map_err(CallError::Own)
+        self.set_endpoints(&endpoints)
+    }
+
+    /// Replaces the endpoints of this client and its clones. Errors: none of them is usable.
+    pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), CallError> {
+        self.pool.set_endpoints(endpoints).map_err(CallError::Own)
     }
 
     /// The endpoints that are in use.

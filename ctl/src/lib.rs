@@ -8,6 +8,7 @@
 pub mod cli;
 pub mod client;
 pub mod command;
+pub mod console;
 mod diagnosis;
 pub mod exit;
 pub mod go;

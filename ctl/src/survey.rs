@@ -15,11 +15,12 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::cli::globals;
-use crate::cli::parsed_args::ParsedArgs;
+use crate::cli::globals::Timeouts;
 use crate::client::{CallError, Client};
 use crate::exit::Exit;
 use crate::probe::channel;
+
+pub const NO_TIMELINE: &str = "no member has returned a timeline";
 
 /// The members of a cluster, and how to reach them.
 pub struct Survey<'a> {
@@ -27,9 +28,7 @@ pub struct Survey<'a> {
     /// Those that the user has given, and those that the members advertise.
     endpoints: BTreeSet<String>,
     members: Vec<pb::Member>,
-    /// Timeouts for the first response of a member, and for the requested one.
-    dial_timeout: Duration,
-    call_timeout: Duration,
+    timeouts: Timeouts,
 }
 
 /// The response of a member.
@@ -49,14 +48,11 @@ struct Contact {
 
 impl Survey<'_> {
     /// Reads the member list, which needs no leader. Errors: no endpoint responds.
-    pub async fn new<'a>(parsed: &ParsedArgs, client: &'a Client) -> Result<Survey<'a>, Exit> {
-        let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
-        let dial_timeout =
-            Some(parsed.get(globals::DIAL_TIMEOUT)).filter(|it| !it.is_zero()).unwrap_or(call_timeout);
+    pub async fn new(client: &Client, timeouts: Timeouts) -> Result<Survey<'_>, Exit> {
         let members = client.member_list(pb::MemberListRequest { linearizable: false }).await?.members;
         let advertised = members.iter().flat_map(|member| &member.client_ur_ls);
         let endpoints = client.config().endpoints.iter().chain(advertised).cloned().collect();
-        Ok(Survey { client, endpoints, members, dial_timeout, call_timeout })
+        Ok(Survey { client, endpoints, members, timeouts })
     }
 
     /// Returns the responses of the members, and those members that have none.
@@ -81,7 +77,7 @@ impl Survey<'_> {
                 ));
             };
             let sent_unix_ms = Utc::now().timestamp_millis();
-            let response = self.call(contact.channel.clone(), path, request, self.call_timeout).await;
+            let response = self.call(contact.channel.clone(), path, request, self.timeouts.call).await;
             let received_unix_ms = Utc::now().timestamp_millis();
             match response {
                 Ok(response) => Ok(Ok(Reply { member: member.id, response, sent_unix_ms, received_unix_ms })),
@@ -122,11 +118,11 @@ impl Survey<'_> {
 
     /// Finds out which member is at an endpoint. Errors: why it does not respond.
     async fn contact(&self, endpoint: &str) -> Result<Contact, String> {
-        let connected = timeout(self.dial_timeout, channel(endpoint, self.client.tls())).await;
-        let channel = connected.map_err(|_| no_response(self.dial_timeout).to_string())??;
+        let connected = timeout(self.timeouts.dial, channel(endpoint, self.client.tls())).await;
+        let channel = connected.map_err(|_| no_response(self.timeouts.dial).to_string())??;
         let path = "/etcdserverpb.Maintenance/Status";
         let status: Result<pb::StatusResponse, _> =
-            self.call(channel.clone(), path, &pb::StatusRequest {}, self.dial_timeout).await;
+            self.call(channel.clone(), path, &pb::StatusRequest {}, self.timeouts.dial).await;
         match status {
             Ok(status) => Ok(Contact { header: status.header.unwrap_or_default(), channel }),
             Err(CallError::Connection { why, .. }) => Err(why),
@@ -158,7 +154,7 @@ fn no_response(within: Duration) -> CallError {
 pub fn no_timeline(incident: &Incident) -> Exit {
     let gaps = incident.missing.iter().map(|missing| format!("{} {}", missing.name, missing.why));
     let gaps = holdfast_incident::words::printable(&gaps.collect::<Vec<_>>().join("; "));
-    Exit::error(format!("no member has returned a timeline: {gaps}"))
+    Exit::error(format!("{NO_TIMELINE}: {gaps}"))
 }
 
 fn is_denied(error: &CallError) -> bool {

@@ -34,6 +34,15 @@ pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> St
     )
 }
 
+/// The picture of an answer as an SVG file. `None`: nothing has happened.
+pub fn image(incident: &Incident, answer: &Answer) -> Option<String> {
+    let (view, shapes) = picture::draw(incident, answer.subject.as_ref()?);
+    Some(format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"{view}\" font-family=\"system-ui, sans-serif\">\
+         <style>{STYLE}</style>{shapes}</svg>"
+    ))
+}
+
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -51,13 +60,17 @@ fn section(incident: &Incident, answer: &Answer) -> String {
         What::Lease { id, .. } => format!("Why did lease {} end?", words::lease(id)),
     };
     let remedy = answer.remedy.as_ref().map(|text| format!("<p><b>What to do.</b> {}</p>\n", escape(text)));
+    let (view, shapes) = picture::draw(incident, subject);
+    let figure = format!(
+        "<figure>\n<svg viewBox=\"{view}\" role=\"img\" aria-label=\"The members over time\">\n{shapes}\n</svg>\n</figure>\n"
+    );
     let rows = answer.evidence.iter().map(|(at_ms, text)| vec![time(*at_ms), text.clone()]);
     format!(
         "<section>\n<h2>{question}</h2>\n<p class=\"answer\">{}</p>\n{}{}{}{}</section>\n",
         escape(&answer.sentences.join(" ")),
         remedy.unwrap_or_default(),
         gaps(answer),
-        picture::draw(incident, subject),
+        figure,
         details("Evidence", &["Time", "Entry"], rows)
     )
 }

@@ -15,6 +15,7 @@ mod control_client;
 mod disk;
 mod error;
 mod history;
+mod journal;
 mod links;
 mod member;
 mod requests;

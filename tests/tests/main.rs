@@ -8,6 +8,7 @@ mod clients;
 mod cluster;
 mod compaction;
 mod concurrency;
+mod console;
 mod data_dir;
 mod differential;
 mod differential_auth;

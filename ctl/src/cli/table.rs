@@ -3,9 +3,9 @@
 use super::globals;
 use super::spec::{Group, Spec};
 use crate::command::{
-    alarm, auth, check, cluster, compaction, completion, defrag, del, diff, downgrade, elect, endpoint, get,
-    history, incident, journal, lease, lock, make_mirror, member, move_leader, put, role, snapshot, top, txn,
-    user, version, watch, why,
+    alarm, auth, check, cluster, compaction, completion, console, defrag, del, diff, downgrade, elect,
+    endpoint, get, history, incident, journal, lease, lock, make_mirror, member, move_leader, put, role,
+    snapshot, top, txn, user, version, watch, why,
 };
 
 pub static ROOT: Spec = Spec {
@@ -49,6 +49,7 @@ const COMMANDS: &[&Spec] = &[
     &top::SPEC,
     &why::SPEC,
     &incident::SPEC,
+    &console::SPEC,
     &OPTIONS,
     &HELP,
 ];

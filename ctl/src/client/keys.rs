@@ -29,6 +29,11 @@ pub fn range_from(key: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
     (if key.is_empty() { vec![0] } else { key }, vec![0])
 }
 
+/// The smallest key after this one.
+pub fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

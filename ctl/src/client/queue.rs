@@ -23,7 +23,7 @@ pub struct QueueEntry {
 }
 
 /// The key of a lease: `prefix`, followed by the lease id in hexadecimal. So each session has one key.
-fn entry_key(prefix: &[u8], lease: i64) -> Vec<u8> {
+pub(crate) fn entry_key(prefix: &[u8], lease: i64) -> Vec<u8> {
     let sign = if lease < 0 { "-" } else { "" };
     [prefix, format!("{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat()
 }

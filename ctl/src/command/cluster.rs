@@ -16,10 +16,10 @@ use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep_until};
 
 use self::overview::Overview;
-use crate::cli::globals;
+use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::{Client, Config};
+use crate::client::Client;
 use crate::diagnosis;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, Printer, print, print_error_line};
@@ -56,8 +56,7 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     }
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let client = Client::new(config.clone()).await?;
-    let mut observer = Observer::new(parsed, config, client);
+    let mut observer = Observer::new(Client::new(config).await?, Timeouts::of(parsed));
     observer.compares_data = true;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {
@@ -99,62 +98,73 @@ async fn watch(
 
 /// Finds the members of a cluster and checks them.
 pub struct Observer {
-    config: Config,
-    /// The endpoints that the user has given. Members may advertise URLs that do not work from here.
-    given: Vec<String>,
-    call_timeout: Duration,
-    probe_timeout: Duration,
-    /// Kept between two checks, so that a user does not log in each time.
-    client: Option<Client>,
+    /// After each check, it and its clones use only the endpoints that can serve them best.
+    client: Client,
+    timeouts: Timeouts,
+    /// The endpoints that the user has given, and those that the members advertised last.
+    endpoints: BTreeSet<String>,
+    /// That of the last check.
+    cluster_id: Option<u64>,
     /// Whether the next check compares the hashes of the data, which is too much work for each refresh.
     compares_data: bool,
 }
 
 impl Observer {
-    pub fn new(parsed: &ParsedArgs, config: Config, client: Client) -> Observer {
-        let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
-        let probe_timeout = match parsed.get(globals::DIAL_TIMEOUT) {
-            Duration::ZERO => call_timeout,
-            dial_timeout => dial_timeout,
-        };
-        let given = config.endpoints.clone();
-        Observer { config, given, call_timeout, probe_timeout, client: Some(client), compares_data: false }
+    pub fn new(client: Client, timeouts: Timeouts) -> Observer {
+        let endpoints = client.config().endpoints.iter().cloned().collect();
+        Observer { client, timeouts, endpoints, cluster_id: None, compares_data: false }
     }
 
     /// Errors: no endpoint responds, or the user may not see the state.
     pub async fn observe(&mut self) -> Result<Overview, Exit> {
-        let client = match self.client.take() {
-            Some(client) => client,
-            None => Client::new(self.config.clone()).await?,
+        let list = match self.members().await {
+            Err(_) if self.endpoints.len() > 1 && self.select_endpoints(&self.probe().await) => {
+                self.members().await?
+            }
+            list => list?,
         };
-        let list = self.members(&client).await?;
-        let advertised = list.members.iter().flat_map(|member| member.client_ur_ls.iter().cloned());
-        let endpoints: BTreeSet<String> = self.given.iter().cloned().chain(advertised).collect();
-        let probes = endpoints.iter().map(|endpoint| probe(&client, endpoint.clone(), self.probe_timeout));
-        let probes: Vec<Probe> = join_all(probes).await;
+        let advertised = list.members.iter().flat_map(|member| &member.client_ur_ls);
+        self.endpoints = self.client.config().endpoints.iter().chain(advertised).cloned().collect();
+        let probes = self.probe().await;
         let mut overview = Overview::new(Utc::now().timestamp_millis(), &list, &probes);
         let compares_data = std::mem::take(&mut self.compares_data);
         let opinions =
-            split::ask(&client, overview.cluster_id, &probes, self.probe_timeout, compares_data).await;
+            split::ask(&self.client, overview.cluster_id, &probes, self.timeouts.dial, compares_data).await;
         overview.problems.splice(..0, split::problems(&overview, &probes, &opinions));
-        let responding = probes.iter().filter(|probe| probe.status.is_ok()).map(|probe| &probe.endpoint);
-        let new: Vec<String> =
-            responding.filter(|endpoint| !self.config.endpoints.contains(endpoint)).cloned().collect();
-        if new.is_empty() {
-            self.client = Some(client);
-        } else {
-            // The next client can use any of them, if the given endpoints fail.
-            self.config.endpoints.extend(new);
-        }
+        self.cluster_id = Some(overview.cluster_id);
+        self.select_endpoints(&probes);
         Ok(overview)
     }
 
+    async fn probe(&self) -> Vec<Probe> {
+        let probes =
+            self.endpoints.iter().map(|endpoint| probe(&self.client, endpoint.clone(), self.timeouts.dial));
+        join_all(probes).await
+    }
+
+    /// Prefers voters that know the latest leader, and among them the endpoints that the user has given. Returns false
+    /// if none responds.
+    fn select_endpoints(&self, probes: &[Probe]) -> bool {
+        let rank = |probe: &Probe| {
+            let status = probe.status.as_ref().ok()?;
+            let is_given = self.client.config().endpoints.contains(&probe.endpoint);
+            // An advertised URL, such as localhost, may lead to another cluster from here.
+            let is_own = status.header.map(|header| header.cluster_id) == self.cluster_id;
+            let term = (status.leader != 0).then_some(status.raft_term);
+            (is_own || is_given).then_some((is_own, !status.is_learner, term, is_given))
+        };
+        let Some(best) = probes.iter().filter_map(rank).max() else { return false };
+        let selected =
+            probes.iter().filter(|probe| rank(probe) == Some(best)).map(|probe| probe.endpoint.clone());
+        self.client.set_endpoints(&selected.collect::<Vec<_>>()).is_ok()
+    }
+
     /// The members on which a majority agrees or, without one, those that a single member knows.
-    async fn members(&self, client: &Client) -> Result<pb::MemberListResponse, Exit> {
-        let client = client.clone().until(Instant::now() + self.call_timeout);
+    async fn members(&self) -> Result<pb::MemberListResponse, Exit> {
+        let client = self.client.clone().until(Instant::now() + self.timeouts.call);
         let status = client.status(pb::StatusRequest {}).await?;
         if status.leader != 0 {
-            let client = client.clone().until(Instant::now() + self.probe_timeout);
+            let client = client.clone().until(Instant::now() + self.timeouts.dial);
             if let Ok(list) = client.member_list(pb::MemberListRequest { linearizable: true }).await {
                 return Ok(list);
             }

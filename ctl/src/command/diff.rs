@@ -1,7 +1,6 @@
 //! `diff`: shows the differences between two revisions. etcdctl has no such command, but any etcd supports it.
 //!
-//! The keys are listed without their values at both revisions, in pages. Values are read only for keys that differ. The
-//! list of the first revision is kept in memory.
+//! The keys are listed without their values at both revisions, in pages. Values are read only for keys that differ.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::prefix_range;
+use crate::client::keys::{prefix_range, successor};
 use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Changed, Difference};
@@ -58,51 +57,54 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
         }
     };
     let (client, printer) = parsed.connect_bounded().await?;
-    let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-    let mut left = BTreeMap::new();
-    each_key(&client, &range, from, |kv| {
-        left.insert(kv.key.clone(), kv.mod_revision);
-    })
-    .await?;
-    let mut differing = Vec::new();
-    let header = each_key(&client, &range, to, |kv| {
-        if left.remove(&kv.key) != Some(kv.mod_revision) {
-            differing.push(kv.key.clone());
+    let mut range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
+    let mut changes = Vec::new();
+    loop {
+        let page = compare_page(&client, &range, [from, to]).await?;
+        for key in page.keys.keys() {
+            changes
+                .push(Changed { before: at(&client, key, from).await?, after: at(&client, key, to).await? });
         }
-    })
-    .await?;
-    differing.extend(left.into_keys());
-    differing.sort();
-    let mut changes = Vec::with_capacity(differing.len());
-    for key in differing {
-        let key = Bytes::copy_from_slice(&key);
-        let before = at(&client, &key, from).await?;
-        let after = at(&client, &key, to).await?;
-        changes.push(Changed { before, after });
+        match page.next {
+            Some(next) => range.key = next,
+            None => return printer.print(&Difference { header: page.header, changes }),
+        }
     }
-    printer.print(&Difference { header, changes })
 }
 
-/// Visits all keys of a range at a revision, without their values.
-async fn each_key(
+/// The keys at the start of a range that differ between two revisions.
+pub(crate) struct Page {
+    header: Option<pb::ResponseHeader>,
+    /// With their `mod_revision` at both revisions, which is 0 where the key does not exist.
+    pub keys: BTreeMap<Bytes, [i64; 2]>,
+    /// Where the rest of the range starts, if there is a rest.
+    pub next: Option<Bytes>,
+}
+
+pub(crate) async fn compare_page(
     client: &Client,
     range: &pb::RangeRequest,
-    revision: i64,
-    mut visit: impl FnMut(&KeyValue),
-) -> Result<Option<pb::ResponseHeader>, CallError> {
-    let mut page = pb::RangeRequest { revision, limit: PAGE_KEYS, keys_only: true, ..range.clone() };
-    loop {
-        let response = client.range(page.clone()).await?;
-        response.kvs.iter().for_each(|kv| visit(kv));
-        match response.kvs.last().filter(|_| response.more) {
-            // The smallest key after the last one.
-            Some(last) => page.key = [&last.key[..], &[0]].concat().into(),
-            None => return Ok(response.header),
+    revisions: [i64; 2],
+) -> Result<Page, CallError> {
+    let list = |revision| {
+        client.range(pb::RangeRequest { revision, limit: PAGE_KEYS, keys_only: true, ..range.clone() })
+    };
+    let lists = [list(revisions[0]).await?, list(revisions[1]).await?];
+    // Both lists are complete up to this key.
+    let last =
+        lists.iter().filter(|list| list.more).filter_map(|list| list.kvs.last()).map(|kv| &kv.key).min();
+    let mut keys: BTreeMap<Bytes, [i64; 2]> = BTreeMap::new();
+    for (side, list) in lists.iter().enumerate() {
+        for kv in list.kvs.iter().take_while(|kv| last.is_none_or(|last| kv.key <= *last)) {
+            keys.entry(Bytes::copy_from_slice(&kv.key)).or_default()[side] = kv.mod_revision;
         }
     }
+    keys.retain(|_, [before, after]| before != after);
+    Ok(Page { header: lists[1].header, keys, next: last.map(|last| successor(last).into()) })
 }
 
-async fn at(client: &Client, key: &Bytes, revision: i64) -> Result<Option<KeyValue>, CallError> {
+/// A key as it was at a revision.
+pub(crate) async fn at(client: &Client, key: &Bytes, revision: i64) -> Result<Option<KeyValue>, CallError> {
     let response =
         client.range(pb::RangeRequest { key: key.clone(), revision, ..Default::default() }).await?;
     Ok(response.kvs.first().map(|kv| (**kv).clone()))

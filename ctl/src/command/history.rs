@@ -80,8 +80,17 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
 
 /// Reads all changes of a range that the cluster still has.
 pub async fn read(client: &Client, range: pb::RangeRequest) -> Result<History, CallError> {
+    read_latest(client, range, usize::MAX).await
+}
+
+/// Reads the latest changes of a range, up to its revision if it has one.
+pub async fn read_latest(
+    client: &Client,
+    range: pb::RangeRequest,
+    count_max: usize,
+) -> Result<History, CallError> {
     let header = client.range(pb::RangeRequest { count_only: true, ..range.clone() }).await?.header;
-    let newest = header.map_or(0, |header| header.revision);
+    let newest = if range.revision > 0 { range.revision } else { header.map_or(0, |header| header.revision) };
     let mut compact_revision = 0;
     loop {
         let mut events = Vec::new();
@@ -102,21 +111,26 @@ pub async fn read(client: &Client, range: pb::RangeRequest) -> Result<History, C
             }));
             events.sort_by_key(|event| event.kv.mod_revision);
         }
-        match watch(client, &range, compact_revision + 1, newest, &mut events).await? {
+        let add = |new| {
+            events.extend(new);
+            events.drain(..events.len().saturating_sub(count_max));
+            true
+        };
+        match watch(client, &range, compact_revision + 1, newest, add).await? {
             Some(compacted) => compact_revision = compacted,
             None => return Ok(History { header, compact_revision, events }),
         }
     }
 }
 
-/// Adds the changes of the revisions `from` to `until`. If the first ones have been compacted, returns the compact
+/// Visits the changes of the revisions `from` to `until`. If the first ones have been compacted, returns the compact
 /// revision.
 async fn watch(
     client: &Client,
     range: &pb::RangeRequest,
     from: i64,
     until: i64,
-    events: &mut Vec<Event>,
+    visit: impl FnMut(Vec<Event>) -> bool,
 ) -> Result<Option<i64>, CallError> {
     if from > until {
         return Ok(None);
@@ -127,11 +141,7 @@ async fn watch(
         start_revision: from,
         ..pb::WatchCreateRequest::default()
     };
-    follow(&mut Watcher::new(client, create), until, |new| {
-        events.extend(new);
-        true
-    })
-    .await
+    follow(&mut Watcher::new(client, create), until, visit).await
 }
 
 /// Passes the events up to the revision `until` to `visit`, until it returns false. If the first ones have been

@@ -13,6 +13,7 @@ use holdfast_net::proto::holdfast::v1::TimelineRequest;
 
 use super::journal::parse_time;
 use super::why::lease_id;
+use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
 use crate::exit::{CommandResult, Exit};
@@ -133,7 +134,8 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     let path = path_of(parsed)?;
     let selection = Selection::of(parsed)?;
     let (client, _) = parsed.connect_bounded().await?;
-    selection.save(Survey::new(parsed, &client).await?.incident(&selection.request()).await?, path)
+    selection
+        .save(Survey::new(&client, Timeouts::of(parsed)).await?.incident(&selection.request()).await?, path)
 }
 
 fn write(path: &Path, text: &str) -> CommandResult {

@@ -8,6 +8,7 @@ use holdfast_net::proto::holdfast::v1::{
 };
 use tonic::Code;
 
+use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::{CallError, Client};
@@ -42,7 +43,7 @@ async fn journal(parsed: &ParsedArgs) -> CommandResult {
             expired_until_unix_ms: i64::MAX,
             ..Default::default()
         };
-        let mut incident = Survey::new(parsed, &client).await?.incident(&request).await?;
+        let mut incident = Survey::new(&client, Timeouts::of(parsed)).await?.incident(&request).await?;
         incident.cut(since_unix_ms, i64::MAX);
         printer.print(&incident)?;
         why::gaps(&incident, 0, true).iter().for_each(|gap| print_error_line(&format!("Warning: {gap}")));
@@ -51,7 +52,7 @@ async fn journal(parsed: &ParsedArgs) -> CommandResult {
     let request = EventsRequest { since_unix_ms };
     let asked = client.events(request).await.map_err(explained)?;
     let asked_member = asked.header.map_or(0, |header| header.member_id);
-    let survey = Survey::new(parsed, &client).await?;
+    let survey = Survey::new(&client, Timeouts::of(parsed)).await?;
     let (replies, missing) = survey.ask("/holdfast.v1.Journal/Events", &request).await?;
     let others = replies.into_iter().filter(|reply| reply.member != asked_member).map(|reply| reply.response);
     let journals = Journals([asked].into_iter().chain(others).map(MemberJournal).collect());

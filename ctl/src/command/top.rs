@@ -5,6 +5,8 @@ pub mod client_use;
 pub mod prefixes;
 mod sample;
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::Instant;
@@ -15,7 +17,7 @@ use self::sample::Reader;
 pub use self::sample::{Changes, Sample};
 use super::cluster::Observer;
 use super::cluster::overview::{Overview, is_unstarted};
-use crate::cli::globals;
+use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::Client;
@@ -72,10 +74,22 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     };
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let timeout = parsed.get(globals::COMMAND_TIMEOUT);
-    let client = Client::new(config.clone()).await?;
-    let overview = Observer::new(parsed, config, client.clone()).observe().await?;
-    let members = member_clients(&client, &overview).await;
+    let timeouts = Timeouts::of(parsed);
+    let client = Client::new(config).await?;
+    let overview = Observer::new(client.clone(), timeouts).observe().await?;
+    let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
+    printer.print(&measure(&client, &overview, prefix, timeouts.call, count_max).await?)
+}
+
+/// `timeout`: that of each request. `count_max`: the limit for the prefixes, and for the clients.
+pub async fn measure(
+    client: &Client,
+    overview: &Overview,
+    prefix: Vec<u8>,
+    timeout: Duration,
+    count_max: usize,
+) -> Result<Top, Exit> {
+    let members = member_clients(client, overview).await;
     let mut prefixes = Prefixes::default();
     for (_, clients) in &members {
         if let MemberClients::Known(clients) = clients {
@@ -87,13 +101,12 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let leases = bounded.lease_leases(pb::LeaseLeasesRequest {}).await?.leases;
     let (key, range_end) = prefix_range(prefix.clone());
     let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-    let reader = Reader { client: &client, range, timeout };
+    let reader = Reader { client, range, timeout };
     let changes = reader.changes(&mut prefixes).await?;
     let sample = reader.keys(&mut prefixes).await?;
     let unused = || leases.iter().filter(|lease| !sample.leases.contains(&lease.id)).count();
     let is_complete = prefix.is_empty() && sample.value_count == prefixes.total().keys;
     let leases = Leases { count: leases.len(), unused: is_complete.then(unused) };
-    let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
     let mut top = Top {
         total: prefixes.total(),
         rows: prefixes.heaviest(count_max),
@@ -103,10 +116,10 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
         clients: client_use::sum(&members),
         clients_since_unix_ms: since(&members),
         watcher_count: watcher_count(&members),
-        missing: missing(&overview, members),
+        missing: missing(overview, members),
     };
     top.clients.truncate(count_max);
-    printer.print(&top)
+    Ok(top)
 }
 
 /// The reports of all members that respond, with their names.

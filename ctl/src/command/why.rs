@@ -13,6 +13,7 @@ use holdfast_net::proto::holdfast::v1::TimelineRequest;
 
 use super::history;
 use super::journal::parse_time;
+use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::client::Client;
@@ -54,7 +55,8 @@ async fn leader(parsed: &ParsedArgs) -> CommandResult {
         text => parse_time(text, Utc::now()).map_err(Exit::arguments)?,
     };
     let (client, printer) = parsed.connect_bounded().await?;
-    let incident = Survey::new(parsed, &client).await?.incident(&TimelineRequest::default()).await?;
+    let incident =
+        Survey::new(&client, Timeouts::of(parsed)).await?.incident(&TimelineRequest::default()).await?;
     printer.print(&why::leader(&incident, before_ms))
 }
 
@@ -68,20 +70,28 @@ async fn lease(parsed: &ParsedArgs) -> CommandResult {
     let [id] = &parsed.texts()[..] else { return Err(Exit::arguments("why lease command needs 1 argument")) };
     let id = lease_id(id)?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let survey = Survey::new(parsed, &client).await?;
+    printer.print(&explain_lease(&client, Timeouts::of(parsed), id).await?.0)
+}
+
+/// An answer, and the timelines if it has needed them.
+pub(crate) type Explanation = (Answer, Option<Incident>);
+
+pub(crate) async fn explain_lease(client: &Client, timeouts: Timeouts, id: i64) -> Result<Explanation, Exit> {
+    let survey = Survey::new(client, timeouts).await?;
     let incident =
         survey.incident(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() }).await?;
     let answer = why::lease(&incident, id);
     if answer.happened_at_ms().is_none()
-        && let Some(ttl_s) = time_to_live(&client, id).await
+        && let Some(ttl_s) = time_to_live(client, id).await
     {
         let name = words::lease(id);
-        return printer.print(&Answer::plain(match ttl_s {
+        let sentence = match ttl_s {
             0.. => format!("Lease {name} has not ended; {ttl_s} s remain."),
             _ => format!("Lease {name} has run out, and the leader is about to revoke it. Ask again then."),
-        }));
+        };
+        return Ok((Answer::plain(sentence), None));
     }
-    printer.print(&answer)
+    Ok((answer, Some(incident)))
 }
 
 /// The remaining seconds of a lease; `None` if it does not exist, or the cluster has no leader to ask.
@@ -93,10 +103,18 @@ async fn time_to_live(client: &Client, id: i64) -> Option<i64> {
 async fn key(parsed: &ParsedArgs) -> CommandResult {
     let [key] = &parsed.words()[..] else { return Err(Exit::arguments("why key command needs 1 argument")) };
     let (client, printer) = parsed.connect_bounded().await?;
+    printer.print(&explain_key(&client, Timeouts::of(parsed), key).await?.0)
+}
+
+pub(crate) async fn explain_key(
+    client: &Client,
+    timeouts: Timeouts,
+    key: &[u8],
+) -> Result<Explanation, Exit> {
     // A serializable read needs no leader.
     let range =
-        pb::RangeRequest { key: key.clone().into(), serializable: true, ..pb::RangeRequest::default() };
-    let history = client.bounded(history::read(&client, range)).await??;
+        pb::RangeRequest { key: key.to_vec().into(), serializable: true, ..pb::RangeRequest::default() };
+    let history = client.bounded(history::read_latest(client, range, 2)).await??;
     let name = quoted(key);
     let (last, earlier) = match history.events.split_last() {
         Some((last, earlier)) => (Some(last), earlier),
@@ -105,16 +123,16 @@ async fn key(parsed: &ParsedArgs) -> CommandResult {
     if let Some(put) = last.filter(|last| last.kind == EventKind::Put) {
         let sentence =
             format!("The key {name} exists. It was last written at revision {}.", put.kv.mod_revision);
-        return printer.print(&Answer::plain(sentence));
+        return Ok((Answer::plain(sentence), None));
     }
     let revision = last.map(|delete| delete.kv.mod_revision);
     let lease = earlier.last().map(|put| put.kv.lease.0);
     let request = TimelineRequest {
         leases: lease.into_iter().collect(),
-        key: key.clone().into(),
+        key: key.to_vec().into(),
         ..Default::default()
     };
-    let incident = Survey::new(parsed, &client).await?.incident(&request).await?;
+    let incident = Survey::new(client, timeouts).await?.incident(&request).await?;
     let answer = match (ended_lease(&incident, key, revision), revision) {
         (Some(id), _) => {
             let mut answer = why::lease(&incident, id);
@@ -129,7 +147,7 @@ async fn key(parsed: &ParsedArgs) -> CommandResult {
             );
             answer
         }
-        (None, Some(revision)) => deleted_without_lease(&client, &incident, &name, revision, lease).await,
+        (None, Some(revision)) => deleted_without_lease(client, &incident, &name, revision, lease).await,
         (None, None) if history.compact_revision == 0 => {
             Answer::plain(format!("The key {name} has never existed."))
         }
@@ -139,7 +157,7 @@ async fn key(parsed: &ParsedArgs) -> CommandResult {
             history.compact_revision
         )),
     };
-    printer.print(&answer)
+    Ok((answer, Some(incident)))
 }
 
 /// The lease whose end has deleted a key at `revision`. If that is unknown, the latest lease that had the key at its end.

@@ -41,8 +41,18 @@ impl Top {
         rows.chain([self.prefix_row("all".to_owned(), self.total, false)]).collect()
     }
 
+    /// The table of the prefixes, and that of the clients if any are known.
+    pub(crate) fn tables(&self) -> Vec<Columns> {
+        let clients = self.clients.iter().map(client_row).collect();
+        let tables = [(PREFIX_HEADER, self.prefix_rows()), (CLIENT_HEADER, clients)].into_iter();
+        tables
+            .filter(|(_, rows)| !rows.is_empty())
+            .map(|(header, rows)| Columns { header, rows, text_count: 1 })
+            .collect()
+    }
+
     /// What was read, and what is missing.
-    fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<String> {
         let (sample, keys) = (&self.sample, self.total.keys);
         let sizes = match self.is_estimate() {
             true => format!("estimated from {} of {keys} values", sample.value_count),
@@ -109,11 +119,8 @@ fn client_json(client: &ClientUse) -> Object {
 
 impl Printable for Top {
     fn simple(&self, out: &mut Lines) {
-        out.raw(Columns { header: PREFIX_HEADER, rows: self.prefix_rows(), text_count: 1 }.lines());
-        out.line("");
-        if !self.clients.is_empty() {
-            let rows = self.clients.iter().map(client_row).collect();
-            out.raw(Columns { header: CLIENT_HEADER, rows, text_count: 1 }.lines());
+        for table in self.tables() {
+            out.raw(table.lines());
             out.line("");
         }
         self.notes().iter().for_each(|note| out.raw(list_item(note)));

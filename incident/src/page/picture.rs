@@ -25,7 +25,8 @@ struct Picture<'a> {
     shapes: Vec<String>,
 }
 
-pub fn draw(incident: &Incident, subject: &Subject) -> String {
+/// Returns the attribute `viewBox` of the picture, and its shapes.
+pub fn draw(incident: &Incident, subject: &Subject) -> (String, String) {
     // A trouble that lasts for hours must not squeeze the part that matters.
     let until_ms = subject.until_ms.min(subject.at_ms + 3 * (subject.at_ms - subject.from_ms).max(2000));
     let margin_ms = ((until_ms - subject.from_ms) / 8).max(500);
@@ -47,10 +48,7 @@ pub fn draw(incident: &Incident, subject: &Subject) -> String {
         picture.lane(*member, TOP + LANE * f64::from(lane), &troubles);
     }
     picture.subject(subject, TOP + LANE * members.len() as f64, height);
-    format!(
-        "<figure>\n<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"The members over time\">\n{}\n</svg>\n</figure>\n",
-        picture.shapes.join("\n")
-    )
+    (format!("0 0 {WIDTH} {height}"), picture.shapes.join("\n"))
 }
 
 impl Picture<'_> {

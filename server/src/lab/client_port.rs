@@ -37,6 +37,7 @@ pub struct Served {
     pub config: ServerConfig,
     pub core_handle: CoreHandle,
     pub metrics: Metrics,
+    pub journal: Journal,
     pub requests: Arc<Requests>,
     /// Resolves when the member can serve clients.
     pub published: oneshot::Receiver<()>,
@@ -95,7 +96,6 @@ fn run(
     let gateway = Gateway::new((), access, served.config.clients.enable_grpc_gateway, &served.core_handle);
     // Snapshots are written to files without a name, which disappear with the process.
     let snapshots = Snapshots::new(std::env::temp_dir());
-    let journal = Journal::default();
     let mut ready = Some(ready);
     loop {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -110,7 +110,7 @@ fn run(
             let router = HttpRouter::new(
                 &served.core_handle.with_batcher(),
                 &snapshots,
-                &journal,
+                &served.journal,
                 Arc::clone(&plain),
             );
             let services = Observed {

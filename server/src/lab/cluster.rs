@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::clock::LabTime;
 use super::error::{ActionError, OpenError};
 use super::history::History;
+use super::journal::LabJournal;
 use super::links::Links;
 use super::member::{LabMember, Surroundings};
 use super::requests::Requests;
@@ -60,10 +61,14 @@ impl Lab {
     /// `data_dir`: the directory of all members; `None`: their data is in memory.
     /// Errors: one line.
     pub async fn start(configs: Vec<ServerConfig>, data_dir: Option<&Path>) -> Result<Lab, String> {
-        Lab::open(configs, data_dir).await.map_err(|error| error.to_string())
+        Lab::open(configs, data_dir, None).await.map_err(|error| error.to_string())
     }
 
-    pub(super) async fn open(configs: Vec<ServerConfig>, data_dir: Option<&Path>) -> Result<Lab, OpenError> {
+    pub(super) async fn open(
+        configs: Vec<ServerConfig>,
+        data_dir: Option<&Path>,
+        journal_dir: Option<&Path>,
+    ) -> Result<Lab, OpenError> {
         let links = Links::open(configs.len()).map_err(OpenError::Listen)?;
         let requests = Arc::new(Requests::default());
         let peer_urls = (0..configs.len()).map(peer_url).collect();
@@ -79,7 +84,9 @@ impl Lab {
         let mut members = Vec::new();
         for (index, config) in configs.into_iter().enumerate() {
             let directory = data_dir.map(|directory| directory.join(&config.cluster.name));
-            members.push(LabMember::new(index, config, directory.as_deref())?);
+            let journal = journal_dir.map(|directory| LabJournal::open(&config, directory));
+            let journal = journal.transpose().map_err(OpenError::Thread)?.unwrap_or_default();
+            members.push(LabMember::new(index, config, directory.as_deref(), journal)?);
         }
         let started = join_all(members.iter_mut().map(|member| member.start(&surroundings))).await;
         started.into_iter().collect::<Result<(), OpenError>>()?;

@@ -1,9 +1,12 @@
 //! The subcommands of `holdfast lab`.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
+use holdfast_ctl::command::console::WRITE;
+use holdfast_ctl::console::Console;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::{print, print_line};
 use holdfast_ctl::signals::Signals;
@@ -34,6 +37,8 @@ const DATA_DIR: Flag<String> =
     Flag::text("data-dir", "", "directory for the data, which is otherwise kept in memory");
 const CLIENT_PORT: Flag<u64> =
     Flag::uint("client-port", "0", "first of the members' consecutive client ports; 0 selects free ports");
+const CONSOLE: Flag<bool> =
+    Flag::bool("console", "serve a page that shows the cluster and has buttons for its faults");
 pub const REPEAT: Flag<bool> =
     Flag::bool("repeat", "run the command again until the scenario ends or the command fails");
 
@@ -42,7 +47,7 @@ static START: Spec = Spec::leaf(
     "Starts a cluster, prints its environment variables, and runs until Ctrl-C",
     |parsed| Box::pin(start(parsed)),
 )
-.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec]);
+.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, CONSOLE.spec, WRITE.spec]);
 
 static NEW: Spec = Spec::leaf(
     "new [flags]",
@@ -92,12 +97,13 @@ pub async fn open(
     parsed: &ParsedArgs,
     member_count: usize,
     flags: Vec<String>,
+    journal_dir: Option<PathBuf>,
 ) -> Result<(Arc<Lab>, String), Exit> {
     let client_port = u16::try_from(parsed.get(CLIENT_PORT));
     let client_port = client_port.map_err(|_| Exit::error("--client-port: the highest port is 65535"))?;
     let data_dir = parsed.os_text(DATA_DIR);
     let data_dir = (!data_dir.is_empty()).then(|| data_dir.into());
-    let settings = LabSettings { member_count, data_dir, client_port, flags };
+    let settings = LabSettings { member_count, data_dir, journal_dir, client_port, flags };
     logs::init(&settings.configs().map_err(Exit::error)?.0[0].logs).map_err(Exit::error)?;
     tracing::warn!("{NOTICE}");
     control::start(settings).await.map_err(Exit::error)
@@ -122,9 +128,20 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
     huge_pages::disable();
     let mut signals =
         Signals::new().map_err(|error| Exit::error(format!("cannot catch signals: {error}")))?;
-    let (lab, control_url) = open(parsed, member_count(parsed), parsed.texts()).await?;
+    if parsed.get(WRITE) && !parsed.get(CONSOLE) {
+        return Err(Exit::arguments("--write needs --console"));
+    }
+    let journals = parsed.get(CONSOLE).then(|| tempfile::TempDir::with_prefix("holdfast-lab-")).transpose();
+    let journals =
+        journals.map_err(|error| Exit::error(format!("cannot create a temporary directory: {error}")))?;
+    let journal_dir = journals.as_ref().map(|directory| directory.path().to_owned());
+    let (lab, control_url) = open(parsed, member_count(parsed), parsed.texts(), journal_dir).await?;
     print_line(&format!("# {NOTICE}; Ctrl-C ends it"))?;
     print_variables(&lab.endpoints().join(","), &control_url)?;
+    if parsed.get(CONSOLE) {
+        let console = Console::of_lab(lab.endpoints().to_vec(), control_url, parsed.get(WRITE)).await?;
+        print_line(&format!("# open the console in a browser: {}", console.serve(0).await?))?;
+    }
     tokio::select! {
         biased;
         () = signals.recv() => {}

@@ -27,7 +27,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// Starts a cluster with a control port on the loopback interface. Returns the URL of the port.
 pub async fn start(settings: LabSettings) -> Result<(Arc<Lab>, String), OpenError> {
     let (configs, reservations) = settings.configs()?;
-    let mut lab = Lab::open(configs, settings.data_dir.as_deref()).await?;
+    let mut lab = Lab::open(configs, settings.data_dir.as_deref(), settings.journal_dir.as_deref()).await?;
     lab.reservations = reservations;
     let lab = Arc::new(lab);
     let watching = Arc::clone(&lab);
@@ -104,7 +104,8 @@ impl Control {
             members => (members.as_u64().and_then(|count| usize::try_from(count).ok()))
                 .ok_or_else(|| OpenError::MembersField(members.clone()))?,
         };
-        let settings = LabSettings { member_count, data_dir: None, client_port: 0, ..self.settings };
+        let settings =
+            LabSettings { member_count, data_dir: None, journal_dir: None, client_port: 0, ..self.settings };
         let (lab, url) = start(settings).await?;
         Ok(json!({ "endpoints": lab.endpoints().join(","), "lab": url }))
     }

@@ -15,6 +15,7 @@ use super::client_port::{ClientPort, PortCommand, Served};
 use super::clock::{LabClock, LabTime, Pause};
 use super::disk::{DiskFaults, LabDisk, MemoryFiles, Storage};
 use super::error::OpenError;
+use super::journal::LabJournal;
 use super::links::Links;
 use super::requests::Requests;
 use crate::config::{ServerConfig, Url};
@@ -24,7 +25,6 @@ use crate::disk::durable::FlushMethod;
 use crate::event::Event;
 use crate::host::Progress;
 use crate::http::ports::Port;
-use crate::journal::JournalWriter;
 use crate::member::run::{Host, Member, start};
 use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
@@ -56,6 +56,7 @@ pub struct LabMember {
     /// The member is cut off from its clients, whose connections stay open.
     client_cut: Arc<Pause>,
     storage: Storage,
+    journal: LabJournal,
     /// Holds the lock on the data directory.
     _directory: Option<DataDir>,
     /// `None`: the member was killed.
@@ -71,7 +72,12 @@ struct Run {
 
 impl LabMember {
     /// `directory`: where the data is; `None`: in memory.
-    pub fn new(index: usize, config: ServerConfig, directory: Option<&Path>) -> Result<LabMember, OpenError> {
+    pub fn new(
+        index: usize,
+        config: ServerConfig,
+        directory: Option<&Path>,
+        journal: LabJournal,
+    ) -> Result<LabMember, OpenError> {
         let (storage, directory) = match directory {
             None => (Storage::Memory(MemoryFiles::default()), None),
             Some(path) => {
@@ -88,6 +94,7 @@ impl LabMember {
             pause,
             client_cut,
             storage,
+            journal,
             _directory: directory,
             run: None,
         })
@@ -127,7 +134,7 @@ impl LabMember {
             layout: LAYOUT,
             seed: rand::random(),
             tokens: None,
-            journal: JournalWriter::default(),
+            journal: self.journal.writer(Arc::clone(&is_killed)),
             progress: Progress::default(),
         };
         let limits = Limits { checkpoint_log_bytes_min: CHECKPOINT_LOG_BYTES_MIN, ..Limits::default() };
@@ -138,6 +145,7 @@ impl LabMember {
             config: self.config.clone(),
             core_handle: member.core_handle.clone(),
             metrics: member.metrics.clone(),
+            journal: self.journal.reader.clone(),
             requests: Arc::clone(&surroundings.requests),
             published: std::mem::replace(&mut member.published, tokio::sync::oneshot::channel().1),
         };

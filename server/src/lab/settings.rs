@@ -29,6 +29,8 @@ pub struct LabSettings {
     pub member_count: usize,
     /// `None`: the data is in memory.
     pub data_dir: Option<PathBuf>,
+    /// `None`: the members have no journals.
+    pub journal_dir: Option<PathBuf>,
     /// The client port of the first member; the others have the following ones. 0: any free ports.
     pub client_port: u16,
     /// Flags of `holdfast` for all members.

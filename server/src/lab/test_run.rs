@@ -51,7 +51,7 @@ pub async fn run(parsed: &ParsedArgs) -> CommandResult {
     let (lab, control_url) = tokio::select! {
         biased;
         signal = signals.next() => return Err(Exit::silent(signal_code(signal.as_raw()))),
-        opened = open(parsed, count, flags) => opened?,
+        opened = open(parsed, count, flags, None) => opened?,
     };
     let mut name = String::new();
     if let Some(scenario) = scenario {

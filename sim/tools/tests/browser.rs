@@ -1,17 +1,10 @@
 //! Loads pages in a real browser.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-/// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
-pub fn chromium() -> Result<PathBuf, &'static str> {
-    let names = ["chromium", "chromium-browser", "google-chrome"];
-    std::env::var_os("HOLDFAST_CHROMIUM")
-        .map(PathBuf::from)
-        .or_else(|| names.into_iter().find_map(|name| holdfast_report::on_path(name).ok()))
-        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path")
-}
+pub use holdfast_report::chromium;
 
 /// The document of a page after a browser has loaded it.
 pub fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {

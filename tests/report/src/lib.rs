@@ -7,7 +7,7 @@ mod records;
 pub mod rings;
 mod skips;
 
-pub use skips::{is_installed, is_linux, on_path, or_skip, skip};
+pub use skips::{chromium, is_installed, is_linux, on_path, or_skip, skip};
 
 /// Returns the closing lines. Removes the records of this run, and those of aborted runs.
 pub fn take_closing_lines() -> Vec<String> {

@@ -70,6 +70,15 @@ pub fn on_path(program: &str) -> Result<PathBuf, String> {
     found.ok_or_else(|| format!("{program} is not in the PATH; install {}", package_of(program)))
 }
 
+/// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
+pub fn chromium() -> Result<PathBuf, &'static str> {
+    let names = ["chromium", "chromium-browser", "google-chrome"];
+    std::env::var_os("HOLDFAST_CHROMIUM")
+        .map(PathBuf::from)
+        .or_else(|| names.into_iter().find_map(|name| on_path(name).ok()))
+        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path")
+}
+
 /// What to install for a program.
 fn package_of(program: &str) -> &str {
     match program {

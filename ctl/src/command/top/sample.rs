@@ -16,6 +16,7 @@ use pb::response_op::Response as Done;
 use tokio::time::{Instant, timeout};
 
 use super::prefixes::{Prefixes, Usage};
+use crate::client::keys::successor;
 use crate::client::queue::op;
 use crate::client::watch::Watcher;
 use crate::client::{CallError, Client};
@@ -154,8 +155,7 @@ impl Reader<'_> {
                 (step, bytes) = (step * 2, 0);
             }
             match response.kvs.last().filter(|_| response.more) {
-                // The smallest key after the last one.
-                Some(last) => page.key = [&last.key[..], &[0]].concat().into(),
+                Some(last) => page.key = successor(&last.key).into(),
                 None => return Ok(sample),
             }
         }

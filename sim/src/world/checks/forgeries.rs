@@ -44,7 +44,9 @@ impl Checks {
 
     pub fn on_refused(&mut self, env: &mut Environment, m: usize, from: MemberId, what: &str) {
         let run = &mut self.runs[m];
-        if run.misdirected_from.contains(&from) && run.forged.refused + run.forged.maybe_refused < run.forged.received {
+        if run.misdirected_from.contains(&from)
+            && run.forged.refused + run.forged.maybe_refused < run.forged.received
+        {
             run.forged.maybe_refused += 1;
             return;
         }

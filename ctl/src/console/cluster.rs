@@ -1,0 +1,127 @@
+//! The state of the members as `cluster` finds it, their counters for the plots, and the tables of `top`.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
+
+use super::{Answer, Console};
+use crate::cli::globals::Timeouts;
+use crate::client::Client;
+use crate::client::page::page;
+use crate::command::cluster::Observer;
+use crate::command::cluster::etcd_move::EtcdMove;
+use crate::command::cluster::overview::{MemberView, Overview};
+use crate::command::top;
+use crate::exit::Exit;
+
+/// For this long, all tabs of the browser share one check of the members.
+const SHARED: Duration = Duration::from_millis(1900);
+const SHARED_IN_LAB: Duration = Duration::from_millis(200);
+
+/// Number of prefixes, and of clients, in the tables of `top`.
+const USAGE_ROWS: usize = 10;
+
+/// The latest check of the members.
+pub struct Members {
+    observer: Observer,
+    latest: Option<(Instant, Result<Overview, Exit>)>,
+}
+
+impl Members {
+    pub fn new(client: Client, timeouts: Timeouts) -> Members {
+        Members { observer: Observer::new(client, timeouts), latest: None }
+    }
+}
+
+async fn overview(console: &Console) -> Result<Overview, Exit> {
+    let shared = if console.lab.is_some() { SHARED_IN_LAB } else { SHARED };
+    let mut members = console.members.lock().await;
+    if let Some((_, overview)) = members.latest.as_ref().filter(|(at, _)| at.elapsed() < shared) {
+        return overview.clone();
+    }
+    let overview = members.observer.observe().await;
+    console.is_leaderless.set(overview.as_ref().is_ok_and(|overview| overview.leader == 0));
+    members.latest = Some((Instant::now(), overview.clone()));
+    overview
+}
+
+pub async fn state(console: &Console) -> Answer {
+    let overview = overview(console).await?;
+    let etcd_move =
+        EtcdMove::of(&overview).map(|it| [it.programs(), vec![it.tolerance(), it.next_step()]].concat());
+    Ok(json!({
+        "id": format!("{:x}", overview.cluster_id),
+        "leader": (overview.leader != 0).then(|| overview.name_of(overview.leader)),
+        "revision": overview.revision,
+        "members": Value::from_iter(overview.members.iter().map(|view| member(&overview, view))),
+        "problems": Value::from_iter(overview.problems.iter().map(|problem| problem.text.as_str())),
+        "etcd_move": etcd_move,
+    }))
+}
+
+fn member(overview: &Overview, view: &MemberView) -> Value {
+    let report = view.report.as_ref().ok().map(|report| {
+        json!({
+            "endpoint": report.endpoint,
+            "is_holdfast": report.is_holdfast,
+            "version": report.status.version,
+            "term": report.status.raft_term,
+            "lag": report.lag,
+            "used_bytes": report.quota_used_bytes(),
+            "quota_bytes": report.status.db_size_quota,
+        })
+    });
+    let id = view.member.id;
+    json!({ "id": format!("{id:x}"), "name": overview.name_of(id), "role": view.role(overview.leader), "report": report })
+}
+
+/// The counters of each member, from which the page computes rates.
+pub async fn counters(console: &Console) -> Answer {
+    let overview = overview(console).await?;
+    let tls = console.client.tls();
+    let metrics = async |view: &MemberView| {
+        let endpoint = &view.report.as_ref().ok()?.endpoint;
+        timeout(console.timeouts.dial, page(endpoint, tls.as_deref(), "/metrics")).await.ok()?.ok()
+    };
+    let each = overview.members.iter().map(async |view| {
+        let metrics = metrics(view).await.unwrap_or_default();
+        // The requests with which the console checks the members are not counted.
+        let methods = [
+            "=\"Range\"",
+            "=\"RangeStream\"",
+            "=\"Put\"",
+            "=\"DeleteRange\"",
+            "=\"Txn\"",
+            "=\"ReadonlyTxn\"",
+        ];
+        json!({
+            "name": overview.name_of(view.member.id),
+            "seconds": chrono::Utc::now().timestamp_millis() as f64 / 1000.0,
+            "requests": sum(&metrics, "grpc_server_started_total", &methods),
+            "timed_requests": sum(&metrics, "etcd_server_request_duration_seconds_count", &methods),
+            "request_seconds": sum(&metrics, "etcd_server_request_duration_seconds_sum", &methods),
+            "flushes": sum(&metrics, "etcd_disk_wal_fsync_duration_seconds_count", &[""]),
+            "flush_seconds": sum(&metrics, "etcd_disk_wal_fsync_duration_seconds_sum", &[""]),
+        })
+    });
+    Ok(join_all(each).await.into())
+}
+
+/// Adds up the series of a metric whose labels contain one of the texts. `None`: the member lacks the metric.
+fn sum(metrics: &str, name: &str, texts: &[&str]) -> Option<f64> {
+    let series = metrics.lines().filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '));
+    let values = series.filter_map(|(labels, value)| {
+        if texts.iter().any(|text| labels.contains(text)) { value.parse().ok() } else { Some(0.0) }
+    });
+    values.reduce(|sum, value| sum + value)
+}
+
+pub async fn usage(console: &Console, prefix: &[u8]) -> Answer {
+    let overview = overview(console).await?;
+    let top =
+        top::measure(&console.client, &overview, prefix.to_vec(), console.timeouts.call, USAGE_ROWS).await?;
+    let tables = top.tables().into_iter().map(|table| json!({ "header": table.header, "rows": table.rows }));
+    Ok(json!({ "tables": Value::from_iter(tables), "notes": top.notes() }))
+}

@@ -1,0 +1,97 @@
+//! The history of a key and the difference between two moments, as `history` and `diff` find them.
+
+use holdfast_core::base::KeyValue;
+use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_net::proto::holdfast::v1::TimelineRequest;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::text::{Name, escaped, excerpt};
+use super::{Answer, Console, keys};
+use crate::command::{diff, history, journal};
+use crate::exit::Exit;
+
+/// Number of changes on a page of a history.
+const PAGE_CHANGES: usize = 30;
+
+/// The changes of a prefix between two revisions, from the key `start` on.
+#[derive(Debug, Deserialize)]
+pub struct Span {
+    prefix: Name,
+    start: Name,
+    pub from: i64,
+    pub to: i64,
+}
+
+impl Span {
+    pub fn is_fixed(&self) -> bool {
+        self.from > 0 && self.to > 0
+    }
+
+    pub async fn first_page(&self, console: &Console) -> Result<diff::Page, Exit> {
+        let range = console.prefix_request(&self.prefix, &self.start);
+        Ok(diff::compare_page(&console.client(), &range, [self.from, self.to]).await?)
+    }
+}
+
+/// The latest changes of a key up to a revision or, with 0, until now. The newest comes first.
+pub async fn history(console: &Console, key: &[u8], until: i64) -> Answer {
+    let client = console.client();
+    let request = pb::RangeRequest { revision: until, ..console.key_request(key) };
+    let mut found = client.bounded(history::read_latest(&client, request, PAGE_CHANGES + 1)).await??;
+    found.events.reverse();
+    let page = &found.events[..found.events.len().min(PAGE_CHANGES)];
+    let before = |index: usize| found.events.get(index + 1).map_or(&[][..], |event| &event.kv.value);
+    let changes = page.iter().enumerate().map(|(index, event)| keys::change(event, before(index)));
+    Ok(json!({
+        "changes": Value::from_iter(changes),
+        "times": times(console, page.iter().map(|event| event.kv.mod_revision).collect()).await,
+        "compact_revision": found.compact_revision,
+        "has_more": found.events.len() > PAGE_CHANGES,
+    }))
+}
+
+/// When a member reached these revisions; 0 where it does not know. Empty for etcd, and for users other than root.
+pub async fn times(console: &Console, revisions: Vec<i64>) -> Vec<i64> {
+    if revisions.is_empty() {
+        return Vec::new();
+    }
+    let response = console.client().timeline(&TimelineRequest { revisions, ..Default::default() }).await;
+    response.map(|response| response.revision_unix_ms).unwrap_or_default()
+}
+
+/// The revisions of two moments. Each is a revision, a time, or empty for now.
+pub async fn revisions(console: &Console, prefix: &[u8], from: &str, to: &str) -> Answer {
+    let revision = async |moment: &str| match moment.parse::<i64>() {
+        Ok(revision @ 1..) => Ok(revision),
+        Ok(_) => Err(Exit::error("the first revision is 1")),
+        Err(_) if moment.is_empty() || moment == "now" => console.revision(prefix).await,
+        Err(_) => Ok(journal::revision_at(&console.client(), moment).await?.revision),
+    };
+    Ok(json!({ "from": revision(from.trim()).await?, "to": revision(to.trim()).await? }))
+}
+
+/// Counts the differences in the first page of a span, and describes `wanted` of them.
+pub async fn difference(console: &Console, span: &Span, wanted: usize) -> Answer {
+    let page = span.first_page(console).await?;
+    let mut rows = Vec::new();
+    for key in page.keys.keys().take(wanted) {
+        let before = diff::at(&console.client(), key, span.from).await?;
+        let after = diff::at(&console.client(), key, span.to).await?;
+        let side = |own: &Option<KeyValue>, other: &Option<KeyValue>| {
+            Some(excerpt(&own.as_ref()?.value, other.as_ref().map_or(&[], |other| &other.value)))
+        };
+        rows.push(
+            json!({ "key": escaped(key), "before": side(&before, &after), "after": side(&after, &before) }),
+        );
+    }
+    let created = page.keys.values().filter(|[before, _]| *before == 0).count();
+    let deleted = page.keys.values().filter(|[_, after]| *after == 0).count();
+    Ok(json!({
+        "rows": rows,
+        "created": created,
+        "deleted": deleted,
+        "changed": page.keys.len() - created - deleted,
+        "next": page.next.as_deref().map(escaped),
+    }))
+}
