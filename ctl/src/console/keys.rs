@@ -21,7 +21,7 @@ use crate::exit::Exit;
 /// Number of entries on a page of a folder.
 const PAGE_ENTRIES: usize = 100;
 /// After this time, a page is returned with the entries that it has. etcd visits all keys of a range in each request.
-const PAGE_TIME: Duration = Duration::from_millis(150);
+const PAGE_TIME: Duration = Duration::from_millis(100);
 /// Number of changes in an update of a watch. Earlier ones are only counted.
 const CHANGES_MAX: usize = 100;
 
