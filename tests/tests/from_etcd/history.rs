@@ -106,8 +106,14 @@ async fn make_history(server: &Server, minor: u32, seed: u64) {
 /// The client has no token if the history has disabled authentication.
 pub async fn log_in_as_root(server: &Server) -> Client {
     let mut client = Client::new(&server.endpoint());
-    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: "root-0".to_owned() };
-    client.token = client.auth.authenticate(login).await.ok().map(|response| response.into_inner().token);
+    // The script chooses one of these.
+    for password in ["root-0", "root-1"] {
+        let login = pb::AuthenticateRequest { name: "root".to_owned(), password: password.to_owned() };
+        if let Ok(response) = client.auth.authenticate(login).await {
+            client.token = Some(response.into_inner().token);
+            break;
+        }
+    }
     client
 }
 
