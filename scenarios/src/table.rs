@@ -457,6 +457,7 @@ fn units_ns(number: &str, unit: &str) -> Option<u64> {
         "s" => 1_000_000_000,
         "m" => 60_000_000_000,
         "h" => 3_600_000_000_000,
+        "d" => 86_400_000_000_000,
         _ => return None,
     };
     match number.split_once('.') {

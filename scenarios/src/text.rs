@@ -125,6 +125,7 @@ mod tests {
             ("heal", Action::Heal(None)),
             ("compact", Action::CompactAll(MemberRef::Leader)),
             ("lose replies 3", Action::LoseReplies(3)),
+            ("advance 2d1h", Action::Advance(49 * 3600 * second)),
             ("advance 1h30m", Action::Advance(5400 * second)),
             (
                 "wall clock n1 behind=3s",
