@@ -514,3 +514,55 @@ fn ready_scenarios_have_the_same_outcome_as_in_the_simulator() {
         }
     });
 }
+
+#[tokio::test]
+async fn reset_undoes_all_faults_and_a_full_quota() {
+    let lab = Lab::start(&[&STABLE_LEADER[..], &["--quota-backend-bytes=1000000"]].concat());
+    let mut client = lab.client(0);
+    let lease = client.grant(3600).await.expect("there is a leader");
+    put_with_lease(&mut client, "lock", lease).await;
+    while client.put("large", vec![0; 200_000]).await.is_ok() {}
+    for fault in ["freeze", "lose replies 5", "fill disk n1", "drop quorum", "pause n2", "kill n3"] {
+        lab.act(fault);
+    }
+    lab.act("reset");
+    assert_eq!(lab.act("save now"), "saved as now: 0 keys, 0 leases, 0 users\n");
+    for member in 0..3 {
+        let mut client = lab.client(member);
+        assert!(!exists(&mut client, "lock").await);
+        client.put("large", vec![0; 200_000]).await.expect("the member serves, and has space");
+    }
+}
+
+#[tokio::test]
+async fn control_port_refuses_web_pages() {
+    let lab = Lab::start(&["--members=1"]);
+    let port = lab.control_url.rsplit(':').next().and_then(|port| port.parse().ok()).expect("it has a port");
+    for (header, status) in
+        [(("host", "localhost"), 200), (("host", "rebound.invalid"), 403), (("origin", "null"), 403)]
+    {
+        assert_eq!(
+            holdfast_tests::http::send(port, "GET", "/", &[header], "").await.status,
+            status,
+            "{header:?}"
+        );
+    }
+}
+
+#[test]
+fn run_passes_flags_to_the_members_and_explains_the_incident() {
+    let page = tempfile::NamedTempFile::new().expect("a scratch file");
+    let script = "$HOLDFAST lab do kill leader && $HOLDFAST lab do compact; exit 3";
+    assert_run(
+        run_scenario(
+            "",
+            &format!("--incident={} --server-flags=--election-timeout=2050", page.path().display()),
+            script,
+        ),
+        3,
+        &[],
+    );
+    let text = std::fs::read_to_string(page).expect("the lab has written it");
+    assert!(text.contains("Why did we lose the leader?") && text.contains("election-timeout=2050"), "{text}");
+    assert_run(run_scenario("", "--incident=missing/page.html", "exit 0"), 1, &["write missing/page.html"]);
+}

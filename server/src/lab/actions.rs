@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_core::base::LeaseId;
+use holdfast_core::base::{Alarm, LeaseId};
 use holdfast_core::node::AutoCompaction;
 use holdfast_core::request::{CompactRequest, DeleteRangeRequest, Request, Response};
+use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT};
+use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT, start_all};
 use super::error::{ActionError, OpenError};
 use super::member::{LabMember, Surroundings};
 use super::saved::Saved;
@@ -47,6 +48,7 @@ impl Lab {
             Action::Run => self.set_frozen(false),
             Action::Save(name) => self.save(&self.members.lock().await, name).await?,
             Action::Load(name) => self.load(&self.members.lock().await, &name).await?,
+            Action::Reset => self.reset(&mut self.members.lock().await).await?,
             Action::End => self.end().await?,
         };
         self.history.record(&done);
@@ -61,6 +63,43 @@ impl Lab {
         self.has_ended.send_replace(true);
         passed?;
         Ok("the cluster has ended".to_owned())
+    }
+
+    /// Undoes what a test has done. The restart ends its requests, so that none is applied after the deletion.
+    async fn reset(&self, members: &mut [LabMember]) -> Result<String, ActionError> {
+        self.heal(members);
+        join_all(members.iter_mut().map(|member| member.kill(&self.surroundings))).await;
+        self.surroundings.time.set_frozen(false);
+        self.surroundings.time.begin_first_election();
+        start_all(members, &self.surroundings).await?;
+        self.surroundings.requests.hold().await;
+        let emptied = self.empty(members).await;
+        self.surroundings.requests.release();
+        emptied.map(|()| "the cluster is empty and has no faults".to_owned())
+    }
+
+    /// Deletes all keys, leases, users, roles and alarms.
+    async fn empty(&self, members: &[LabMember]) -> Result<(), ActionError> {
+        let leader = &members[self.leader(members).await?];
+        let Response::AlarmList { alarms, .. } =
+            call(leader, Request::AlarmList { alarm: Alarm::None }).await?
+        else {
+            return Err(ActionError::OtherResponse);
+        };
+        for (member, alarm) in alarms.iter().copied() {
+            call(leader, Request::AlarmSet { activate: false, member, alarm }).await?;
+        }
+        // Unlike the transactions of `load`, this request is accepted above the quota.
+        let everything =
+            DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        call(leader, Request::DeleteRange(everything)).await?;
+        if alarms.iter().any(|(_, alarm)| *alarm == Alarm::NoSpace) {
+            match self.compact(leader).await {
+                Ok(_) | Err(ActionError::Refused(Status::Compacted)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Saved::default().load(leader.core_handle().ok_or(ActionError::LeaderEnded)?, self.txn_ops_max).await
     }
 
     /// Ends all faults, except that killed members stay down.

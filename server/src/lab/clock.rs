@@ -56,6 +56,11 @@ impl LabTime {
         LabTime(Arc::new(Mutex::new(Dials { node: Dial::new(1), ticks: Dial::new(FIRST_TICKS_RATE) })))
     }
 
+    /// Lets ticks run fast again, while no member runs.
+    pub fn begin_first_election(&self) {
+        self.dials().ticks.set_rate(FIRST_TICKS_RATE);
+    }
+
     /// Lets ticks run at their usual rate.
     pub fn end_first_election(&self) {
         self.dials().ticks.set_rate(1);

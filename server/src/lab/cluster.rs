@@ -79,7 +79,6 @@ impl Lab {
         }
         let auto_compaction = configs[0].store.auto_compaction;
         let tick = configs[0].raft.heartbeat_interval;
-        let election_timeout = configs[0].raft.election_timeout;
         let txn_ops_max = usize::try_from(configs[0].clients.max_txn_ops).unwrap_or(usize::MAX);
         let mut members = Vec::new();
         for (index, config) in configs.into_iter().enumerate() {
@@ -88,26 +87,7 @@ impl Lab {
             let journal = journal.transpose().map_err(OpenError::Thread)?.unwrap_or_default();
             members.push(LabMember::new(index, config, directory.as_deref(), journal)?);
         }
-        let started = join_all(members.iter_mut().map(|member| member.start(&surroundings))).await;
-        started.into_iter().collect::<Result<(), OpenError>>()?;
-        let metrics: Vec<Metrics> = members.iter().filter_map(LabMember::metrics).cloned().collect();
-        let ready = async {
-            let ready = pin!(join_all(members.iter_mut().map(LabMember::wait_ready)));
-            match select(ready, pin!(end_first_election(&metrics, &surroundings.time, election_timeout)))
-                .await
-            {
-                Either::Left((ready, _)) => {
-                    surroundings.time.end_first_election();
-                    ready
-                }
-                Either::Right(((), ready)) => ready.await,
-            }
-        };
-        match timeout(PROGRESS_TIMEOUT, ready).await {
-            Ok(ready) if ready.iter().all(|is_ready| *is_ready) => {}
-            Ok(_) => return Err(OpenError::Ended("a member".to_owned())),
-            Err(_) => return Err(OpenError::NoLeader),
-        }
+        start_all(&mut members, &surroundings).await?;
         let endpoints = members.iter().map(LabMember::endpoint).collect();
         let surroundings = Arc::new(surroundings);
         let members = Mutex::new(members);
@@ -268,6 +248,35 @@ impl Lab {
 /// The error for a word that names no member.
 pub(super) fn unknown_member(why: String, members: &[LabMember]) -> ActionError {
     ActionError::UnknownMember { why, names: members.iter().map(|member| member.name().to_owned()).collect() }
+}
+
+/// Starts all members, of which none is running, and waits until they serve clients.
+pub(super) async fn start_all(
+    members: &mut [LabMember],
+    surroundings: &Surroundings,
+) -> Result<(), OpenError> {
+    let election_timeout = members[0].config.raft.election_timeout;
+    let started = join_all(members.iter_mut().map(|member| member.start(surroundings))).await;
+    if let Err(error) = started.into_iter().collect::<Result<(), OpenError>>() {
+        surroundings.time.end_first_election();
+        return Err(error);
+    }
+    let metrics: Vec<Metrics> = members.iter().filter_map(LabMember::metrics).cloned().collect();
+    let ready = async {
+        let ready = pin!(join_all(members.iter_mut().map(LabMember::wait_ready)));
+        match select(ready, pin!(end_first_election(&metrics, &surroundings.time, election_timeout))).await {
+            Either::Left((ready, _)) => {
+                surroundings.time.end_first_election();
+                ready
+            }
+            Either::Right(((), ready)) => ready.await,
+        }
+    };
+    match timeout(PROGRESS_TIMEOUT, ready).await {
+        Ok(ready) if ready.iter().all(|is_ready| *is_ready) => Ok(()),
+        Ok(_) => Err(OpenError::Ended("a member".to_owned())),
+        Err(_) => Err(OpenError::NoLeader),
+    }
 }
 
 /// Lets ticks run at their usual rate once there is a leader. With faster ticks, a busy machine would soon lose it again.

@@ -1,6 +1,5 @@
 //! The subcommands of `holdfast lab`.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
@@ -11,6 +10,7 @@ use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::{print, print_line};
 use holdfast_ctl::signals::Signals;
 use holdfast_scenarios::{READY_SCENARIOS, ReadyScenario};
+use tempfile::TempDir;
 
 use super::cluster::Lab;
 use super::settings::LabSettings;
@@ -41,6 +41,10 @@ const CONSOLE: Flag<bool> =
     Flag::bool("console", "serve a page that shows the cluster and has buttons for its faults");
 pub const REPEAT: Flag<bool> =
     Flag::bool("repeat", "run the command again until the scenario ends or the command fails");
+pub const SERVER_FLAGS: Flag<String> =
+    Flag::text("server-flags", "", "flags for all members, separated by spaces");
+pub const INCIDENT: Flag<String> =
+    Flag::text("incident", "", "write a page to this file that explains the last election and expired lease");
 
 static START: Spec = Spec::leaf(
     "start [flags] [-- SERVER FLAGS]",
@@ -90,23 +94,29 @@ SCENARIO is a file that ends in .toml, or a name from `holdfast lab scenarios`. 
 The exit code is that of the command. If the command succeeds, but a step of the scenario has failed or was not
 reached, the exit code is 125.",
 )
-.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, REPEAT.spec]);
+.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, REPEAT.spec, SERVER_FLAGS.spec, INCIDENT.spec]);
 
 /// Starts a lab with the flags of a command, and its control port. `flags`: those of the members.
 pub async fn open(
     parsed: &ParsedArgs,
     member_count: usize,
     flags: Vec<String>,
-    journal_dir: Option<PathBuf>,
+    journals: Option<&TempDir>,
 ) -> Result<(Arc<Lab>, String), Exit> {
     let client_port = u16::try_from(parsed.get(CLIENT_PORT));
     let client_port = client_port.map_err(|_| Exit::error("--client-port: the highest port is 65535"))?;
     let data_dir = parsed.os_text(DATA_DIR);
     let data_dir = (!data_dir.is_empty()).then(|| data_dir.into());
+    let journal_dir = journals.map(|directory| directory.path().to_owned());
     let settings = LabSettings { member_count, data_dir, journal_dir, client_port, flags };
     logs::init(&settings.configs().map_err(Exit::error)?.0[0].logs).map_err(Exit::error)?;
     tracing::warn!("{NOTICE}");
     control::start(settings).await.map_err(Exit::error)
+}
+
+pub fn journal_directory() -> Result<TempDir, Exit> {
+    TempDir::with_prefix("holdfast-lab-")
+        .map_err(|error| Exit::error(format!("cannot create a temporary directory: {error}")))
 }
 
 pub fn member_count(parsed: &ParsedArgs) -> usize {
@@ -131,11 +141,8 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
     if parsed.get(WRITE) && !parsed.get(CONSOLE) {
         return Err(Exit::arguments("--write needs --console"));
     }
-    let journals = parsed.get(CONSOLE).then(|| tempfile::TempDir::with_prefix("holdfast-lab-")).transpose();
-    let journals =
-        journals.map_err(|error| Exit::error(format!("cannot create a temporary directory: {error}")))?;
-    let journal_dir = journals.as_ref().map(|directory| directory.path().to_owned());
-    let (lab, control_url) = open(parsed, member_count(parsed), parsed.texts(), journal_dir).await?;
+    let journals = parsed.get(CONSOLE).then(journal_directory).transpose()?;
+    let (lab, control_url) = open(parsed, member_count(parsed), parsed.texts(), journals.as_ref()).await?;
     print_line(&format!("# {NOTICE}; Ctrl-C ends it"))?;
     print_variables(&lab.endpoints().join(","), &control_url)?;
     if parsed.get(CONSOLE) {

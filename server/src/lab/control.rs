@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use holdfast_net::listen::{Bound, Incoming, Options, Security, serve};
+use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use serde_json::{Value, json};
@@ -63,6 +64,10 @@ impl Control {
         if request.headers().contains_key(header::ORIGIN) {
             return refuse(StatusCode::FORBIDDEN, "web pages cannot control a lab".to_owned());
         }
+        // A page can also let its own name resolve to this machine. Its GET requests then have no origin.
+        if !request.headers().get(header::HOST).is_none_or(is_own_host) {
+            return refuse(StatusCode::FORBIDDEN, "the host of a lab is 127.0.0.1 or localhost".to_owned());
+        }
         match (request.method().clone(), request.uri().path()) {
             (Method::GET, "/") => (StatusCode::OK, self.lab.state().await),
             (Method::POST, path @ ("/do" | "/new")) => {
@@ -109,6 +114,10 @@ impl Control {
         let (lab, url) = start(settings).await?;
         Ok(json!({ "endpoints": lab.endpoints().join(","), "lab": url }))
     }
+}
+
+fn is_own_host(host: &HeaderValue) -> bool {
+    Authority::try_from(host.as_bytes()).is_ok_and(|host| ["127.0.0.1", "localhost"].contains(&host.host()))
 }
 
 /// The words in a body: the field `do` of a JSON object, or else the whole text.

@@ -1,4 +1,4 @@
-//! The journal of a member of a lab, from which the console explains incidents.
+//! The journal of a member of a lab, from which incidents are explained.
 
 use std::io;
 use std::path::Path;
@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdfast_net::journal::{Journal, JournalOwner};
+use holdfast_incident::{Incident, Missing, Timeline, page, why};
+use holdfast_net::clock::WallClock;
+use holdfast_net::journal::{Journal, JournalOwner, JournalRequest};
+use holdfast_net::proto::holdfast::v1::TimelineRequest;
 use tokio::sync::mpsc;
 
+use super::member::LabMember;
 use crate::config::ServerConfig;
 use crate::journal::{self, JournalEntry, JournalWriter};
 
@@ -45,4 +49,21 @@ impl LabJournal {
         });
         JournalWriter::new(sender, self.slow)
     }
+}
+
+/// The page of `holdfastctl incident explain`, with the timelines of killed members too.
+pub async fn incident_page(members: &[LabMember]) -> String {
+    let mut timelines = Vec::new();
+    let mut missing = Vec::new();
+    for member in members {
+        let request = TimelineRequest { expired_until_unix_ms: i64::MAX, ..TimelineRequest::default() };
+        match member.journal.reader.request(|reply| JournalRequest::Timeline { request, reply }).await {
+            Some(response) => timelines.push(Timeline::read(member.id.0, &response.entries, Some(0))),
+            None => {
+                missing.push(Missing::new(member.id.0, member.name().to_owned(), "has no journal".to_owned()))
+            }
+        }
+    }
+    let incident = Incident::new(WallClock::TRUE.unix_ms(), timelines, missing);
+    page::write(&incident, &why::all(&incident, None), &[])
 }

@@ -56,7 +56,7 @@ pub struct LabMember {
     /// The member is cut off from its clients, whose connections stay open.
     client_cut: Arc<Pause>,
     storage: Storage,
-    journal: LabJournal,
+    pub journal: LabJournal,
     /// Holds the lock on the data directory.
     _directory: Option<DataDir>,
     /// `None`: the member was killed.

@@ -16,7 +16,10 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::oneshot;
 
 use super::cluster::Lab;
-use super::command::{LAB_VARIABLE, MEMBERS, REPEAT, member_count, open};
+use super::command::{
+    INCIDENT, LAB_VARIABLE, MEMBERS, REPEAT, SERVER_FLAGS, journal_directory, member_count, open,
+};
+use super::journal::incident_page;
 use super::scenario_file::Scenario;
 use super::scenario_run::StepError;
 use crate::config::suggest::{did_you_mean, nearest};
@@ -47,11 +50,16 @@ pub async fn run(parsed: &ParsedArgs) -> CommandResult {
     // Only the output of the command and errors matter here.
     let mut flags = vec!["--log-level=error".to_owned()];
     flags.extend(scenario.iter().flat_map(|scenario| scenario.flags.clone()));
+    flags.extend(parsed.get(SERVER_FLAGS).split_whitespace().map(str::to_owned));
+    let page = Some(parsed.os_text(INCIDENT)).filter(|path| !path.is_empty());
+    // A wrong path is refused before the tests run.
+    page.as_ref().map_or(Ok(()), |path| write(path, ""))?;
+    let journals = page.is_some().then(journal_directory).transpose()?;
     let count = scenario.as_ref().map_or_else(|| member_count(parsed), |scenario| scenario.member_count);
     let (lab, control_url) = tokio::select! {
         biased;
         signal = signals.next() => return Err(Exit::silent(signal_code(signal.as_raw()))),
-        opened = open(parsed, count, flags, None) => opened?,
+        opened = open(parsed, count, flags, journals.as_ref()) => opened?,
     };
     let mut name = String::new();
     if let Some(scenario) = scenario {
@@ -74,8 +82,16 @@ pub async fn run(parsed: &ParsedArgs) -> CommandResult {
     };
     let passed = stop_scenario(&lab, &name, &mut signals).await;
     print_error_line(&format!("\nWhat has happened in the lab:\n{}", lab.history.report().trim_end()));
+    if let Some(path) = page {
+        write(&path, &incident_page(&lab.members.lock().await).await)?;
+    }
     // If the command has failed, the history shows how far the scenario has come.
     if code == 0 { passed } else { Err(Exit::silent(code)) }
+}
+
+fn write(path: &OsStr, text: &str) -> CommandResult {
+    std::fs::write(path, text)
+        .map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))
 }
 
 /// Runs the command, and returns its exit code.

@@ -24,6 +24,7 @@ pub enum Action {
     Run,
     Save(String),
     Load(String),
+    Reset,
     End,
 }
 
@@ -46,7 +47,7 @@ pub enum WordsError {
 }
 
 /// The name, the arguments and the meaning of each action.
-const ACTIONS: [(&str, &str, &str); 19] = [
+const ACTIONS: [(&str, &str, &str); 20] = [
     ("isolate", "MEMBER", "cuts a member off from all others; clients still reach it"),
     ("drop quorum", "", "cuts all members off from each other"),
     ("kill", "MEMBER", "stops a member at once, like SIGKILL"),
@@ -65,6 +66,7 @@ const ACTIONS: [(&str, &str, &str); 19] = [
     ("run", "", "starts the clock again"),
     ("save", "NAME", "saves a copy of all keys, leases, users and roles"),
     ("load", "NAME", "restores a copy; `load empty` deletes everything"),
+    ("reset", "", "ends all faults, restarts all members, and deletes everything"),
     ("end", "", "stops the cluster"),
 ];
 
@@ -89,6 +91,7 @@ pub fn parse(text: &str) -> Result<Action, WordsError> {
         ["freeze"] => Action::Freeze,
         ["run"] => Action::Run,
         ["save", name] => Action::Save((*name).to_owned()),
+        ["reset"] => Action::Reset,
         ["end"] => Action::End,
         ["load", name] => Action::Load((*name).to_owned()),
         _ => match parse_step(text, &known(MEMBERS_MAX, &words)) {
