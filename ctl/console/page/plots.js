@@ -44,7 +44,8 @@ export function Plots({ everyMs }) {
   return h("div", { class: "columns" }, RATIOS.map((ratio) => {
     const isMissing = answer.length > 0 && answer.every((member) => member[ratio.of] === null);
     return card(ratio.title, note(ratio.unit), isMissing
-      ? note("No member reports this at /metrics of its client port, or not yet.")
+      ? note("No member reports this at /metrics of its client port.",
+        ratio.of === "request_seconds" && " Before 3.7, etcd needs --metrics=extensive for it.")
       : h(Plot, { ratio, names: answer.map((member) => member.name) }));
   }));
 }

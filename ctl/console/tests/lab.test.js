@@ -14,6 +14,8 @@ const { page, go, see, press } = tab;
 after(stopAll);
 
 test("a newcomer isolates the leader, watches the election, and asks why", async () => {
+  // Two members have not received any request yet.
+  assert.ok((await ask(lab.url, { counters: {} })).every((it) => it.flushes === null || it.timed_requests !== null));
   await go("cluster");
   const isolated = await isolateLeader(tab);
   await visit(tab, views.keys);

@@ -106,7 +106,7 @@ export async function startServer() {
       server.child = start(TEST_ETCD ?? HOLDFAST, [
         "--name=m1", `--data-dir=${scratch}/m1`, `--initial-cluster=m1=${peer}`, "--bcrypt-cost=4",
         `--listen-client-urls=${endpoint}`, `--advertise-client-urls=${endpoint}`,
-        `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`,
+        `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`, "--metrics=extensive",
       ]);
       server.ctl("get started");
     },

@@ -40,8 +40,7 @@ test("the cluster shows its member, its requests, and an alarm with the remedy",
   const [now] = await ask(url, { counters: {} });
   assert.equal(now.requests - before.requests, 1);
   assert.ok(now.flushes > before.flushes && now.flush_seconds > before.flush_seconds);
-  if (now.timed_requests === null && isEtcd) await see("No member reports this");
-  else assert.equal(now.timed_requests - before.timed_requests, 1);
+  assert.equal(now.timed_requests - before.timed_requests, 1);
   await server.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID: header.member_id });
   await see("alarm disarm");
   ctl("alarm disarm");

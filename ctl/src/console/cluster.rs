@@ -96,14 +96,22 @@ pub async fn counters(console: &Console) -> Answer {
             "=\"Txn\"",
             "=\"ReadonlyTxn\"",
         ];
+        // Holdfast has all these metrics, but some appear only with the first request.
+        let has_all = !metrics.is_empty() && view.report.as_ref().is_ok_and(|report| report.is_holdfast);
+        let total = |name: &str, texts: &[&str]| sum(&metrics, name, texts).or(has_all.then_some(0.0));
+        // Before 3.7, etcd has only the second metric, and only with `--metrics=extensive`.
+        let latency = |part| {
+            total(&format!("etcd_server_request_duration_seconds_{part}"), &methods)
+                .or_else(|| total(&format!("grpc_server_handling_seconds_{part}"), &methods))
+        };
         json!({
             "name": overview.name_of(view.member.id),
             "seconds": chrono::Utc::now().timestamp_millis() as f64 / 1000.0,
-            "requests": sum(&metrics, "grpc_server_started_total", &methods),
-            "timed_requests": sum(&metrics, "etcd_server_request_duration_seconds_count", &methods),
-            "request_seconds": sum(&metrics, "etcd_server_request_duration_seconds_sum", &methods),
-            "flushes": sum(&metrics, "etcd_disk_wal_fsync_duration_seconds_count", &[""]),
-            "flush_seconds": sum(&metrics, "etcd_disk_wal_fsync_duration_seconds_sum", &[""]),
+            "requests": total("grpc_server_started_total", &methods),
+            "timed_requests": latency("count"),
+            "request_seconds": latency("sum"),
+            "flushes": total("etcd_disk_wal_fsync_duration_seconds_count", &[""]),
+            "flush_seconds": total("etcd_disk_wal_fsync_duration_seconds_sum", &[""]),
         })
     });
     Ok(join_all(each).await.into())
