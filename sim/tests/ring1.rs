@@ -8,7 +8,7 @@ use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{SeedResults, SeedRunner};
 
 /// Number of seeds of each profile. `HOLDFAST_SIM_SEEDS` sets another total for all profiles together.
-const SEEDS: [(Profile, u64); 20] = [
+const SEEDS: [(Profile, u64); 21] = [
     (Profile::Standard, 700),
     (Profile::TargetedCrashes, 440),
     (Profile::SlowDisk, 100),
@@ -29,6 +29,7 @@ const SEEDS: [(Profile, u64); 20] = [
     (Profile::Maintenance, 60),
     (Profile::Divergence, 140),
     (Profile::Large, 12),
+    (Profile::FromEtcd, 130),
 ];
 
 /// A number from the environment; decimal, or hexadecimal with 0x.
