@@ -199,6 +199,12 @@ pub struct History {
 }
 
 impl History {
+    /// Whether the cluster comes from etcd, and its first `count` entries contain no takeover.
+    pub fn follows_etcd_at(&self, count: usize) -> bool {
+        let is_own = |entry: &LogEntry| matches!(entry.payload, Payload::Command(_)) && !entry.is_from_etcd();
+        self.log.iter().any(LogEntry::is_from_etcd) && !self.log.iter().take(count).any(is_own)
+    }
+
     /// From when on no fault has any effect.
     pub fn settled_ns(&self) -> u64 {
         if self.bounds.is_undisturbed { 0 } else { self.recovery_since.at_ns + self.bounds.progress_slack_ns }

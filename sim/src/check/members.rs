@@ -188,6 +188,7 @@ fn check_refusal(
             is_strict && holds_at_some_position(&|member_table| member_table.may_be_unhealthy(change))
         }
         Err(Status::LearnerNotReady) => is_promotion,
+        Err(Status::NotCapable) => history.follows_etcd_at((*floor).min(end)),
         Err(Status::MemberNotFound) => {
             is_promotion && holds_at_some_position(&|member_table| member_table.get(change.id()).is_none())
         }
