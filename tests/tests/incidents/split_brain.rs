@@ -25,7 +25,8 @@ fn member_that_was_forced_into_a_new_cluster_is_found() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let forced = &mut cluster.members[2];
     forced.terminate();
-    forced.set_flags(&["--force-new-cluster"]);
+    // Members that reach it learn that they were removed, and stop. The split lasts only while they cannot.
+    forced.set_flags(&["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"]);
     forced.spawn();
     forced.wait_ready();
     ctl(forced, &["put", "k", "of the minority"]);
