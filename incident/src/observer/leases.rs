@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 
 use ahash::HashMap;
@@ -15,11 +16,21 @@ use crate::event::{Event, Id, LeaseEnd, Renewals, shortened};
 const EXPIRED_MAX: usize = 4096;
 
 /// Invariant: each lease in `leases` exists, or is in `expired`. So clients cannot fill it with invented ids.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Holders {
     leases: HashMap<LeaseId, Holder>,
     /// The latest leases that have expired, oldest first.
     expired: VecDeque<LeaseId>,
+}
+
+impl Default for Holders {
+    fn default() -> Holders {
+        // Clients choose the ids, so the hash needs secret keys.
+        let random = RandomState::new();
+        let [a, b, c, d] = [0, 1, 2, 3].map(|number| random.hash_one(number));
+        let leases = HashMap::with_hasher(ahash::RandomState::with_seeds(a, b, c, d));
+        Holders { leases, expired: VecDeque::new() }
+    }
 }
 
 /// Times are in milliseconds by the monotonic clock.

@@ -130,7 +130,8 @@ impl<C: MemberClock> CoreLoop<C> {
         CoreLoop {
             node,
             parts,
-            waiters: HashMap::default(),
+            // The member chooses the ids, so the keys of the hash need not be secret.
+            waiters: HashMap::with_hasher(ahash::RandomState::with_seeds(0, 0, 0, 0)),
             responses: ReplyBatch::default(),
             streams,
             clients: Clients::default(),
