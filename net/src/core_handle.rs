@@ -24,6 +24,7 @@ use crate::clock::WallClock;
 use crate::equality::Equality;
 use crate::proto::holdfast::v1::ClientsResponse;
 use crate::request_memory::RequestMemory;
+use crate::service::LeaseWitness;
 use crate::tokens::SignedTokens;
 
 /// What services send to the core loop.
@@ -101,6 +102,7 @@ pub struct CoreHandle {
     batcher: Option<Arc<CallBatcher>>,
     /// The origin of calls that do not name another one.
     origin: Origin,
+    pub(crate) lease_witness: Option<LeaseWitness>,
 }
 
 #[derive(Debug)]
@@ -134,7 +136,15 @@ impl CoreHandle {
         let next_id = AtomicU64::new(1);
         let request_memory = RequestMemory::default();
         let shared = Shared { inbound, next_id, state, changed, identity, signed_tokens, request_memory };
-        (CoreHandle { shared: Arc::new(shared), batcher: None, origin: Origin::Member }, inbox)
+        (
+            CoreHandle {
+                shared: Arc::new(shared),
+                batcher: None,
+                origin: Origin::Member,
+                lease_witness: None,
+            },
+            inbox,
+        )
     }
 
     /// Returns a handle for callers that all run on the same single-threaded runtime. Their calls and responses are
@@ -146,6 +156,11 @@ impl CoreHandle {
     /// Returns a handle whose requests all have this origin. It is used for calls that consist of several requests.
     pub fn with_origin(&self, origin: Origin) -> CoreHandle {
         CoreHandle { origin, ..self.clone() }
+    }
+
+    /// Returns a handle for services that report the grants and renewals of their clients.
+    pub fn with_lease_witness(self, witness: LeaseWitness) -> CoreHandle {
+        CoreHandle { lease_witness: Some(witness), ..self }
     }
 
     pub fn identity(&self) -> &ServerInfo {

@@ -1,6 +1,6 @@
 //! What the workers of a member report to its core loop.
 
-use std::io;
+use std::{fmt, io};
 
 use holdfast_core::base::{LogIndex, Lsn};
 use holdfast_core::boundary::EtcdDifference;
@@ -35,8 +35,20 @@ pub enum Event {
     Recalled(Vec<PastRevision>),
     /// The disk has failed. Nothing may be acknowledged after this event.
     DiskFailed(DiskFailure),
+    /// A lab turns its clock.
+    Jump(Jump),
     /// The process is shutting down.
     Stop,
+}
+
+/// Turns the clock and queues renewals, between two turns. The next turn receives all of these renewals, so their leases
+/// survive, as they do after a long turn.
+pub struct Jump(pub(crate) Box<dyn FnOnce() + Send + Sync>);
+
+impl fmt::Debug for Jump {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Jump")
+    }
 }
 
 /// Why a member cannot write its data any more.

@@ -1,5 +1,7 @@
 //! `holdfast lab`: each fault as a client sees it, time that passes at once, and the exit code of a scenario.
 
+mod leases;
+
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 use std::path::PathBuf;

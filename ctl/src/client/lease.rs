@@ -12,6 +12,7 @@ use holdfast_net::proto::etcdserverpb::lease_client::LeaseClient;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
 
 use super::{CallError, Client};
 
@@ -19,6 +20,9 @@ use super::{CallError, Client};
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long the first response may take, while the TTL of the lease is not known.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
+
+/// The response to a renewal, and its stream, which is still open.
+type Renewed = (pb::LeaseKeepAliveResponse, Streaming<pb::LeaseKeepAliveResponse>);
 
 impl Client {
     /// Renews a lease once.
@@ -28,24 +32,24 @@ impl Client {
         let mut attempt = 0;
         loop {
             match self.renew(id).await {
-                Ok(response) if response.ttl <= 0 => {
+                Ok((response, _)) if response.ttl <= 0 => {
                     return Err(CallError::Own(Refusal::LeaseNotFound.text().to_owned()));
                 }
-                Ok(response) => return Ok(response),
+                Ok((response, _)) => return Ok(response),
                 Err(error) if error.is_final() => return Err(error),
                 Err(error) => self.pause(&mut attempt, error).await?,
             }
         }
     }
 
-    /// Sends one request on its own stream, and returns the response.
-    async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, CallError> {
+    /// Sends one request on its own stream.
+    async fn renew(&self, id: i64) -> Result<Renewed, CallError> {
         let requests = stream::iter([pb::LeaseKeepAliveRequest { id }]).chain(stream::pending());
         let channel = self.channel().await?;
         let open = async {
             let mut responses =
                 LeaseClient::new(channel).lease_keep_alive(self.request(requests)).await?.into_inner();
-            responses.message().await
+            responses.message().await.map(|response| response.zip(Some(responses)))
         };
         let response = self.bounded(open).await??;
         response.ok_or_else(|| CallError::from(tonic::Status::unavailable("transport is closing")))
@@ -58,16 +62,21 @@ impl Client {
         let client = self.unbounded();
         let task = tokio::spawn(async move {
             let mut ends_at = Instant::now() + FIRST_WAIT;
+            // One stream is always open, as with etcd's client. A lab takes that as a sign of life.
+            let mut open = None;
             loop {
                 let left = ends_at.saturating_duration_since(Instant::now());
                 match timeout(left, client.renew(id)).await {
-                    Ok(Ok(response)) if response.ttl > 0 => {
+                    Ok(Ok((response, stream))) if response.ttl > 0 => {
                         let ttl = Duration::from_secs(response.ttl.unsigned_abs());
                         ends_at = Instant::now() + ttl;
                         if sender.send(response).await.is_err() {
                             return;
                         }
-                        sleep(ttl / 3).await;
+                        // If the stream breaks or has news, the next renewal comes early.
+                        if let Ok(Ok(None) | Err(_)) = timeout(ttl / 3, open.insert(stream).message()).await {
+                            sleep(PAUSE.min(ttl / 3)).await;
+                        }
                     }
                     Ok(Err(error)) if !error.is_final() && Instant::now() < ends_at => sleep(PAUSE).await,
                     Ok(_) | Err(_) => return,

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, TryFutureExt};
+use futures_util::future::{BoxFuture, FutureExt, TryFutureExt};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::Service;
@@ -74,6 +74,8 @@ pub struct Options {
     pub keepalive_timeout: Duration,
     /// How long calls in progress may continue after the port was closed.
     pub grace: Duration,
+    /// Receives the address of each connection that ends while the port is open.
+    pub disconnections: Option<mpsc::UnboundedSender<Remote>>,
 }
 
 impl Options {
@@ -94,6 +96,7 @@ impl Default for Options {
             keepalive_interval: KEEPALIVE_INTERVAL,
             keepalive_timeout: KEEPALIVE_TIMEOUT,
             grace: Duration::from_secs(5),
+            disconnections: None,
         }
     }
 }
@@ -186,13 +189,19 @@ async fn serve_router(
         tokio::select! {
             biased;
             () = &mut closed => break,
-            Some(_) = connections.join_next() => {}
+            Some(ended) = connections.join_next() => {
+                if let (Ok(remote), Some(disconnections)) = (ended, &options.disconnections) {
+                    // The receiver is gone if the port is closing.
+                    disconnections.send(remote).ok();
+                }
+            }
             (accepted, permit) = accept_with_permit(&listener, &options.connection_limit) => match accepted {
                 Ok((socket, remote)) => {
                     let opening = security.clone().open(socket, remote);
                     let opening = async move { opening.await.map(|opened| (opened, permit)) };
                     let (router, builder) = (router.clone(), builder.clone());
-                    connections.spawn(serve_connection(opening, router, builder, write_timeout, draining.subscribe()));
+                    let serving = serve_connection(opening, router, builder, write_timeout, draining.subscribe());
+                    connections.spawn(serving.map(move |()| remote));
                 }
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             }

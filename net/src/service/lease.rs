@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use holdfast_core::base::LeaseId;
 use holdfast_core::request as core;
 use tokio::sync::Semaphore;
@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::keep_alive::{KeepAliveStream, SHARED_RENEWALS_MAX};
+use super::lease_witness::{LeaseUse, with_injected};
 use super::{call_core, call_core_holding, mismatched, origin, respond_holding};
 use crate::convert;
 use crate::core_handle::CoreHandle;
@@ -48,15 +49,16 @@ impl pb::lease_server::Lease for LeaseService {
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let grant = core::LeaseGrantRequest { id: LeaseId(message.id), ttl: message.ttl };
-        match call_core(&self.core_handle, &metadata, &extensions, core::Request::LeaseGrant(grant)).await? {
-            core::Response::LeaseGrant { header, id, ttl } => Ok(Response::new(pb::LeaseGrantResponse {
-                header: self.header(header),
-                id: id.0,
-                ttl,
-                error: String::new(),
-            })),
-            other => mismatched("LeaseGrant", &other),
+        let response =
+            call_core(&self.core_handle, &metadata, &extensions, core::Request::LeaseGrant(grant)).await?;
+        let core::Response::LeaseGrant { header, id, ttl } = response else {
+            mismatched("LeaseGrant", &response)
+        };
+        if let Some(witness) = &self.core_handle.lease_witness {
+            LeaseUse { lease: id, ttl_s: ttl, origin: origin(&extensions), stream: None }.report(witness);
         }
+        let header = self.header(header);
+        Ok(Response::new(pb::LeaseGrantResponse { header, id: id.0, ttl, error: String::new() }))
     }
 
     async fn lease_revoke(
@@ -79,10 +81,21 @@ impl pb::lease_server::Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, extensions, requests) = request.into_parts();
         let options = CallOptions::check(&self.core_handle, &metadata)?;
-        let caller = (origin(&extensions), credentials(&metadata, &extensions));
-        let responses =
-            KeepAliveStream::new(self.core_handle.clone(), caller, requests, Arc::clone(&self.renewals));
-        let responses: KeepAlives = Box::pin(responses);
+        let origin = origin(&extensions);
+        let caller = (origin, credentials(&metadata, &extensions));
+        let LeaseService { core_handle, renewals } = self.clone();
+        let responses: KeepAlives = match core_handle.lease_witness.clone() {
+            None => Box::pin(KeepAliveStream::new(core_handle, caller, requests, renewals)),
+            Some(witness) => {
+                let (requests, stream) = with_injected(requests);
+                let report = move |renewed: &pb::LeaseKeepAliveResponse| {
+                    let stream = Some(stream.clone());
+                    LeaseUse { lease: LeaseId(renewed.id), ttl_s: renewed.ttl, origin, stream }
+                        .report(&witness);
+                };
+                Box::pin(KeepAliveStream::new(core_handle, caller, requests, renewals).inspect_ok(report))
+            }
+        };
         Ok(Response::new(options.limit_endless(&self.core_handle, responses)))
     }
 

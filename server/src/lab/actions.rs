@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_core::base::{Alarm, LeaseId};
-use holdfast_core::node::AutoCompaction;
 use holdfast_core::request::{CompactRequest, DeleteRangeRequest, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_net::core_handle::CoreHandle;
@@ -13,15 +12,9 @@ use tokio::time::{sleep, timeout};
 
 use super::cluster::{Lab, NO_QUORUM_TIMEOUT, PROGRESS_TIMEOUT, start_all};
 use super::error::{ActionError, OpenError};
-use super::member::{LabMember, Surroundings};
+use super::member::LabMember;
 use super::saved::Saved;
 use super::words::{self, Action};
-
-/// How long a change of time waits for a response that may never come, because the member has no quorum.
-const TURN_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Interval in which the leader revokes a limited number of leases.
-const REVOKE_WINDOW: Duration = Duration::from_millis(500);
 
 impl Lab {
     /// Does what `holdfast lab do` does, for instance `run("advance 1h")`. Returns what has happened.
@@ -44,6 +37,8 @@ impl Lab {
             }
             Action::MoveLeader(word) => self.move_leader(&self.members.lock().await, word).await?,
             Action::RevokeLease(id) => self.revoke(&self.members.lock().await, id).await?,
+            Action::ExpireLease(id) => self.expire(&self.members.lock().await, id).await?,
+            Action::Elapse(by) => self.elapse(&self.members.lock().await, by).await?,
             Action::Freeze => self.set_frozen(true),
             Action::Run => self.set_frozen(false),
             Action::Save(name) => self.save(&self.members.lock().await, name).await?,
@@ -183,6 +178,12 @@ impl Lab {
         Ok(format!("lease {:x} was revoked", id.0))
     }
 
+    async fn expire(&self, members: &[LabMember], id: LeaseId) -> Result<String, ActionError> {
+        self.revoke(members, id).await?;
+        let when = if self.surroundings.holders.notify(id) { "at once" } else { "at its next renewal" };
+        Ok(format!("lease {:x} has ended; its holder is told {when}", id.0))
+    }
+
     async fn save(&self, members: &[LabMember], name: String) -> Result<String, ActionError> {
         let leader = members[self.leader(members).await?].core_handle().ok_or(ActionError::LeaderEnded)?;
         let saved = Saved::read(leader).await?;
@@ -207,85 +208,10 @@ impl Lab {
         self.surroundings.time.set_frozen(is_frozen);
         if is_frozen { "time stands still" } else { "time runs" }.to_owned()
     }
-
-    /// Lets time pass for all nodes, and waits until leases that have expired are gone.
-    pub(super) async fn advance(&self, members: &[LabMember], by: Duration) {
-        let Surroundings { time, requests, .. } = &*self.surroundings;
-        requests.hold().await;
-        let (step, steps_max) = self.steps();
-        let mut left = by;
-        let mut next = by.saturating_sub(step.saturating_mul(steps_max));
-        while !left.is_zero() {
-            next = if next.is_zero() { left.min(step) } else { next };
-            time.advance(next, self.tick);
-            left -= next;
-            // Without a quorum, there are no compactions, and the rest can pass at once.
-            next = if self.take_turn(members).await { Duration::ZERO } else { left };
-        }
-        self.expire_leases(members).await;
-        requests.release();
-    }
-
-    /// The length of a step in which time is turned, and the number of steps after which longer ones make no difference.
-    /// Periodic compaction records the revision at intervals, so it must see each of them.
-    fn steps(&self) -> (Duration, u32) {
-        let ages_ns = self.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns);
-        match ages_ns.get(1) {
-            Some(interval_ns) => (Duration::from_nanos(*interval_ns), 2 * ages_ns.len() as u32),
-            None => (Duration::MAX, 1),
-        }
-    }
-
-    /// Lets each member notice the current time, and waits until the leader's commands so far have been applied. Returns
-    /// false if there is no leader with a quorum.
-    async fn take_turn(&self, members: &[LabMember]) -> bool {
-        let running =
-            members.iter().filter(|member| !member.pause.is_on()).filter_map(LabMember::core_handle);
-        let turns = running.map(|core_handle| core_handle.call_as_root(Request::Status));
-        // A member that does not respond notices the time later.
-        timeout(TURN_TIMEOUT, join_all(turns)).await.ok();
-        let Some((leader, limit)) = self.leader_and_timeout(members) else { return false };
-        // Deletes nothing, and is applied after everything that the leader has proposed before.
-        let nothing = DeleteRangeRequest { key: "\0".into(), ..DeleteRangeRequest::default() };
-        let applied = timeout(limit, leader.call_as_root(Request::DeleteRange(nothing))).await;
-        applied.is_ok_and(|response| response.is_ok())
-    }
-
-    /// The current leader, and how long to wait for each of its responses.
-    fn leader_and_timeout<'a>(&self, members: &'a [LabMember]) -> Option<(&'a CoreHandle, Duration)> {
-        let leader = self.current_leader(members)?;
-        let limit = if self.reaches_quorum(members, leader) { PROGRESS_TIMEOUT } else { TURN_TIMEOUT };
-        Some((members[leader].core_handle()?, limit))
-    }
-
-    /// Waits until the leases that have expired are gone. As in production, the leader revokes at most 500 in half a second
-    /// of its time. If there are more, this time passes too.
-    async fn expire_leases(&self, members: &[LabMember]) {
-        let mut before = None;
-        while let Some((leader, limit)) = self.leader_and_timeout(members) {
-            let request = |request| timeout(limit, leader.call_as_root(request));
-            let Ok(Ok(Response::LeaseLeases { ids, .. })) = request(Request::LeaseLeases).await else {
-                return;
-            };
-            // The next lease to expire is the first one.
-            let Some(id) = ids.first().copied() else { return };
-            let next = request(Request::LeaseTimeToLive { id, keys: false }).await;
-            let Ok(Ok(Response::LeaseTimeToLive { ttl, .. })) = next else { return };
-            if before.replace(ids.len()) == Some(ids.len()) {
-                if ttl >= 0 {
-                    return;
-                }
-                self.surroundings.time.advance(REVOKE_WINDOW, self.tick);
-            }
-            if !self.take_turn(members).await {
-                return;
-            }
-        }
-    }
 }
 
 /// Sends a request to a member as root.
-async fn call(member: &LabMember, request: Request) -> Result<Response, ActionError> {
+pub(super) async fn call(member: &LabMember, request: Request) -> Result<Response, ActionError> {
     let core_handle: &CoreHandle = member.core_handle().ok_or(ActionError::TargetNotRunning)?;
     Ok(core_handle.call_as_root(request).await?)
 }

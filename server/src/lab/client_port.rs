@@ -2,24 +2,31 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_net::backup::Snapshots;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::gateway::{Access, Gateway};
 use holdfast_net::journal::Journal;
 use holdfast_net::listen::{Bound, HttpRouter, Options, PlainHttp, Security, serve, whole_body};
+use holdfast_net::service::LeaseUse;
+use holdfast_net::tls::Remote;
 use http::{HeaderValue, header};
 use tokio::sync::{mpsc, oneshot};
 use tower_layer::Layer;
 
 use super::NOTICE;
 use super::clock::Pause;
+use super::holders::{Connections, Holders};
 use super::requests::{Observed, Requests};
 use crate::config::ServerConfig;
 use crate::http::grpc_count::CountCalls;
 use crate::http::ports::{Port, plain_http};
 use crate::http::{Endpoints, Surface, Versions};
 use crate::metrics::Metrics;
+
+/// The end of a connection passes through a few tasks, and each round lets all of them run.
+const SETTLE_ROUNDS: usize = 10;
 
 /// What a port does besides serving.
 #[derive(Debug)]
@@ -28,6 +35,8 @@ pub enum PortCommand {
     CloseConnections,
     /// Blocks the thread, and with it all connections, until this pause has ended.
     Pause(Arc<Pause>),
+    /// Drops the sender when the port has read what clients have sent so far.
+    Settle(oneshot::Sender<()>),
     /// Closes the port and all connections.
     Close,
 }
@@ -39,6 +48,9 @@ pub struct Served {
     pub metrics: Metrics,
     pub journal: Journal,
     pub requests: Arc<Requests>,
+    pub holders: Arc<Holders>,
+    /// The index of the member.
+    pub member: usize,
     /// Resolves when the member can serve clients.
     pub published: oneshot::Receiver<()>,
 }
@@ -107,8 +119,12 @@ fn run(
                     command = next(&mut commands) => return Ok(command),
                 }
             }
+            let connections = Arc::new(Connections::new(served.member));
+            let (witness, uses) = mpsc::unbounded_channel();
+            let (disconnections, left) = mpsc::unbounded_channel();
+            tokio::spawn(follow_holders(Arc::clone(&served.holders), Arc::clone(&connections), uses, left));
             let router = HttpRouter::new(
-                &served.core_handle.with_batcher(),
+                &served.core_handle.with_batcher().with_lease_witness(witness),
                 &snapshots,
                 &served.journal,
                 Arc::clone(&plain),
@@ -116,9 +132,11 @@ fn run(
             let services = Observed {
                 services: gateway.with_services(counts.layer(router)),
                 requests: Arc::clone(&served.requests),
+                connections,
                 port: own_commands.clone(),
             };
-            let options = Options { streams_max: served.config.clients.max_concurrent_streams, ..Options::default() };
+            let streams_max = served.config.clients.max_concurrent_streams;
+            let options = Options { streams_max, disconnections: Some(disconnections), ..Options::default() };
             let listener = bound.try_clone()?.open()?;
             if let Some(ready) = ready.take() {
                 // The receiver is gone if no caller waits.
@@ -138,11 +156,34 @@ fn run(
     }
 }
 
+/// Records who uses leases, and who leaves.
+async fn follow_holders(
+    holders: Arc<Holders>,
+    connections: Arc<Connections>,
+    mut uses: mpsc::UnboundedReceiver<LeaseUse>,
+    mut left: mpsc::UnboundedReceiver<Remote>,
+) {
+    loop {
+        tokio::select! {
+            biased;
+            Some(lease_use) = uses.recv() => holders.record(lease_use, &connections),
+            Some(Remote::Tcp(address)) = left.recv() => connections.remove(address),
+            else => return,
+        }
+    }
+}
+
 /// Waits for a command that ends the connections.
 async fn next(commands: &mut mpsc::UnboundedReceiver<PortCommand>) -> PortCommand {
     loop {
         match commands.recv().await {
             Some(PortCommand::Pause(pause)) => pause.wait_for_end(),
+            Some(PortCommand::Settle(done)) => {
+                for _ in 0..SETTLE_ROUNDS {
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+                drop(done);
+            }
             Some(command) => return command,
             None => return PortCommand::Close,
         }

@@ -72,8 +72,13 @@ impl Lab {
         let links = Links::open(configs.len()).map_err(OpenError::Listen)?;
         let requests = Arc::new(Requests::default());
         let peer_urls = (0..configs.len()).map(peer_url).collect();
-        let surroundings =
-            Surroundings { time: LabTime::new(), links, requests: Arc::clone(&requests), peer_urls };
+        let surroundings = Surroundings {
+            time: LabTime::new(),
+            links,
+            requests: Arc::clone(&requests),
+            holders: Arc::default(),
+            peer_urls,
+        };
         if let Some(directory) = data_dir {
             check_directory(directory, configs.len())?;
         }
@@ -175,6 +180,13 @@ impl Lab {
         }
     }
 
+    /// The name and the endpoint of the member `word` in JSON.
+    pub(super) async fn describe_member(&self, word: &str) -> Result<serde_json::Value, ActionError> {
+        let members = self.members.lock().await;
+        let member = &members[self.find_any(&members, word).await?];
+        Ok(serde_json::json!({ "name": member.name(), "endpoint": member.endpoint() }))
+    }
+
     /// The state of the lab in JSON.
     pub async fn state(&self) -> serde_json::Value {
         let members = self.members.lock().await;
@@ -196,6 +208,7 @@ impl Lab {
         });
         serde_json::json!({
             "lab": super::NOTICE,
+            "endpoints": self.endpoints.join(","),
             "members": each.collect::<Vec<_>>(),
             "elapsed_s": time.elapsed().as_secs_f64(),
             "frozen": time.is_frozen(),

@@ -1,5 +1,6 @@
 //! The subcommands of `holdfast lab`.
 
+use std::io;
 use std::sync::Arc;
 
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
@@ -39,6 +40,8 @@ const CLIENT_PORT: Flag<u64> =
     Flag::uint("client-port", "0", "first of the members' consecutive client ports; 0 selects free ports");
 const CONSOLE: Flag<bool> =
     Flag::bool("console", "serve a page that shows the cluster and has buttons for its faults");
+const UNTIL_EOF: Flag<bool> =
+    Flag::bool("until-eof", "end when standard input is closed, so that the lab never outlives its parent");
 pub const REPEAT: Flag<bool> =
     Flag::bool("repeat", "run the command again until the scenario ends or the command fails");
 pub const SERVER_FLAGS: Flag<String> =
@@ -51,7 +54,7 @@ static START: Spec = Spec::leaf(
     "Starts a cluster, prints its environment variables, and runs until Ctrl-C",
     |parsed| Box::pin(start(parsed)),
 )
-.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, CONSOLE.spec, WRITE.spec]);
+.flags(&[MEMBERS.spec, DATA_DIR.spec, CLIENT_PORT.spec, CONSOLE.spec, WRITE.spec, UNTIL_EOF.spec]);
 
 static NEW: Spec = Spec::leaf(
     "new [flags]",
@@ -153,8 +156,16 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
         biased;
         () = signals.recv() => {}
         () = lab.ended() => {}
+        () = end_of_input(), if parsed.get(UNTIL_EOF) => {}
     }
     Ok(())
+}
+
+/// Waits until standard input is closed or fails. A read in a task of the runtime would delay the end of the process.
+async fn end_of_input() {
+    let (done, ended) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || done.send(io::copy(&mut io::stdin(), &mut io::sink())));
+    ended.await.ok();
 }
 
 async fn start_another(parsed: &ParsedArgs) -> CommandResult {

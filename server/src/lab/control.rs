@@ -1,7 +1,5 @@
 //! The control port of a lab: HTTP with JSON, for `holdfast lab do` and for tests in any language.
-//!
-//! `GET /` returns the state of the lab. `POST /do` with `{"do": "isolate leader"}`, or with the words alone, returns
-//! `{"done": "..."}`, or status 400 with `{"error": "..."}`. `POST /new` starts another cluster, with its own control port.
+//! docs/lab.md has the routes.
 
 use std::convert::Infallible;
 use std::io;
@@ -70,19 +68,22 @@ impl Control {
         }
         match (request.method().clone(), request.uri().path()) {
             (Method::GET, "/") => (StatusCode::OK, self.lab.state().await),
-            (Method::POST, path @ ("/do" | "/new")) => {
-                let is_new = path == "/new";
+            (Method::GET, "/report") => (StatusCode::OK, json!({ "report": self.lab.history.report() })),
+            (Method::POST, path @ ("/do" | "/new" | "/member")) => {
+                let path = path.to_owned();
                 let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await;
                 let body = match body {
                     Ok(body) => body.to_bytes(),
                     Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
                 };
                 // If a client closes its connection, the action is completed all the same.
-                let acting = if is_new {
-                    tokio::spawn(self.start_another(body))
-                } else {
-                    tokio::spawn(self.act(body))
-                };
+                let acting = tokio::spawn(async move {
+                    match path.as_str() {
+                        "/new" => self.start_another(body).await,
+                        "/member" => self.lab.describe_member(&String::from_utf8_lossy(&body)).await,
+                        _ => self.act(body).await,
+                    }
+                });
                 match acting.await {
                     Ok(Ok(done)) => (StatusCode::OK, done),
                     Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, error.to_string()),
@@ -91,7 +92,9 @@ impl Control {
             }
             (method, path) => refuse(
                 StatusCode::NOT_FOUND,
-                format!("there is no {method} {path}; use GET /, POST /do or POST /new"),
+                format!(
+                    "there is no {method} {path}; use GET /, GET /report, POST /do, POST /member or POST /new"
+                ),
             ),
         }
     }

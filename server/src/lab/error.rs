@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_core::base::LeaseId;
 use holdfast_core::status::Status;
 use holdfast_net::go::duration::GoDuration;
 use thiserror::Error;
@@ -69,6 +70,12 @@ pub enum ActionError {
     NoLeader,
     #[error("the leader has ended")]
     LeaderEnded,
+    #[error(
+        "no time has passed, because it would take over a minute to see whether lease {:x} is still renewed; \
+         use a shorter TTL, `expire lease` or `advance`",
+        .0.0
+    )]
+    UnknownHolder(LeaseId),
     #[error("there is no follower")]
     NoFollower,
     #[error("{why}; there are {}, leader, follower", names.join(", "))]

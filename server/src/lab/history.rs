@@ -52,7 +52,7 @@ impl History {
             describe(requests).into_iter().for_each(&mut line);
             line(format!("{:>9.3} s  {text}", at.as_secs_f64()));
         }
-        describe(&self.requests.take_counts()).into_iter().for_each(&mut line);
+        describe(&self.requests.counts()).into_iter().for_each(&mut line);
         report
     }
 }

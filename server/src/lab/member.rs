@@ -15,6 +15,7 @@ use super::client_port::{ClientPort, PortCommand, Served};
 use super::clock::{LabClock, LabTime, Pause};
 use super::disk::{DiskFaults, LabDisk, MemoryFiles, Storage};
 use super::error::OpenError;
+use super::holders::Holders;
 use super::journal::LabJournal;
 use super::links::Links;
 use super::requests::Requests;
@@ -41,6 +42,7 @@ pub struct Surroundings {
     pub time: LabTime,
     pub links: Links,
     pub requests: Arc<Requests>,
+    pub holders: Arc<Holders>,
     /// The peer URLs of all members. Nothing listens there: `links` has a proxy for each.
     pub peer_urls: Vec<String>,
 }
@@ -147,6 +149,8 @@ impl LabMember {
             metrics: member.metrics.clone(),
             journal: self.journal.reader.clone(),
             requests: Arc::clone(&surroundings.requests),
+            holders: Arc::clone(&surroundings.holders),
+            member: self.index,
             published: std::mem::replace(&mut member.published, tokio::sync::oneshot::channel().1),
         };
         let client_port = ClientPort::open(client_port, served).map_err(OpenError::Thread)?;
@@ -202,6 +206,26 @@ impl LabMember {
         if let Some(run) = &self.run {
             // If the port is closed, there is nothing to do.
             run.client_port.commands.send(command).ok();
+        }
+    }
+
+    /// Waits until the port has noticed which clients have left.
+    pub async fn settle_port(&self) {
+        if self.serves_clients() {
+            let (done, settled) = tokio::sync::oneshot::channel();
+            self.command_port(PortCommand::Settle(done));
+            settled.await.ok();
+        }
+    }
+
+    pub fn serves_clients(&self) -> bool {
+        self.is_running() && !self.pause.is_on() && !self.client_cut.is_on()
+    }
+
+    /// Sends an event to the core loop, unless that has ended.
+    pub fn send(&self, event: Event) {
+        if let Some(run) = &self.run {
+            run.member.events.send(event).ok();
         }
     }
 

@@ -11,13 +11,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use holdfast_core::request::Request;
-use holdfast_net::listen::Incoming;
+use holdfast_net::listen::{Incoming, is_grpc};
+use holdfast_net::tls::Remote;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tower_service::Service;
 
 use super::client_port::PortCommand;
+use super::holders::Connections;
 
 /// How long a change of time waits for requests in flight. Those without a quorum may never end.
 const IN_FLIGHT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -92,6 +94,11 @@ impl Requests {
         std::mem::take(&mut *self.counts.lock().expect("no thread panics while it holds the lock"))
     }
 
+    /// Returns the counts since the last call of `take_counts`.
+    pub fn counts(&self) -> Counts {
+        self.counts.lock().expect("no thread panics while it holds the lock").clone()
+    }
+
     async fn begin(&self) {
         loop {
             self.in_flight.fetch_add(1, Ordering::SeqCst);
@@ -130,6 +137,7 @@ impl Drop for InFlight {
 pub struct Observed<S> {
     pub services: S,
     pub requests: Arc<Requests>,
+    pub connections: Arc<Connections>,
     pub port: mpsc::UnboundedSender<PortCommand>,
 }
 
@@ -149,7 +157,12 @@ where
     }
 
     fn call(&mut self, request: http::Request<Incoming>) -> Self::Future {
-        let Observed { mut services, requests, port } = self.clone();
+        let Observed { mut services, requests, connections, port } = self.clone();
+        if is_grpc(&request)
+            && let Some(Remote::Tcp(address)) = request.extensions().get()
+        {
+            connections.add(*address);
+        }
         let path = request.uri().path().to_owned();
         Box::pin(async move {
             let in_flight = match WAITING.iter().any(|service| path.starts_with(service)) {

@@ -1,7 +1,9 @@
 //! The words with which a fault or a change of time is requested. The faults are those of scenario files.
 
+use std::time::Duration;
+
 use holdfast_core::base::LeaseId;
-use holdfast_scenarios::{ScenarioStep, parse_step};
+use holdfast_scenarios::{Action as Step, ScenarioStep, parse_step};
 
 use super::scenario_file::known;
 use super::settings::MEMBERS_MAX;
@@ -20,6 +22,10 @@ pub enum Action {
     /// `None`: to any follower.
     MoveLeader(Option<MemberWord>),
     RevokeLease(LeaseId),
+    /// Revokes a lease, and tells its holder.
+    ExpireLease(LeaseId),
+    /// Time passes in which living clients renew their leases.
+    Elapse(Duration),
     Freeze,
     Run,
     Save(String),
@@ -47,7 +53,7 @@ pub enum WordsError {
 }
 
 /// The name, the arguments and the meaning of each action.
-const ACTIONS: [(&str, &str, &str); 20] = [
+const ACTIONS: [(&str, &str, &str); 22] = [
     ("isolate", "MEMBER", "cuts a member off from all others; clients still reach it"),
     ("drop quorum", "", "cuts all members off from each other"),
     ("kill", "MEMBER", "stops a member at once, like SIGKILL"),
@@ -61,6 +67,8 @@ const ACTIONS: [(&str, &str, &str); 20] = [
     ("close connections", "", "closes the connections of all clients"),
     ("lose replies", "[COUNT]", "applies the next writes, but closes their connections instead of replying"),
     ("revoke lease", "ID", "revokes a lease"),
+    ("expire lease", "ID", "ends a lease, and tells its holder at once"),
+    ("elapse", "DURATION", "like `advance`, but the leases of living clients stay"),
     ("advance", "DURATION", "moves the clock forward: leases and tokens expire, automatic compaction runs"),
     ("freeze", "", "stops the clock: nothing expires"),
     ("run", "", "starts the clock again"),
@@ -88,6 +96,11 @@ pub fn parse(text: &str) -> Result<Action, WordsError> {
             Action::MoveLeader(Some((*member).to_owned()))
         }
         ["revoke", "lease", id] => Action::RevokeLease(read_lease(id)?),
+        ["expire", "lease", id] => Action::ExpireLease(read_lease(id)?),
+        ["elapse", by] => match parse_step(&format!("advance {by}"), &known(MEMBERS_MAX, &[])) {
+            Ok(ScenarioStep { action: Step::Advance(ns), .. }) => Action::Elapse(Duration::from_nanos(ns)),
+            _ => return Err(refuse(&words, String::new())),
+        },
         ["freeze"] => Action::Freeze,
         ["run"] => Action::Run,
         ["save", name] => Action::Save((*name).to_owned()),

@@ -211,6 +211,7 @@ impl<C: MemberClock> CoreLoop<C> {
         while let Ok(event) = self.parts.events.try_recv() {
             self.events.push(event);
         }
+        let mut inbound_max = BATCH_MAX;
         for event in self.events.drain(..) {
             match event {
                 Event::Persisted(through) => self.inputs.push(Input::Persisted { through }),
@@ -225,11 +226,15 @@ impl<C: MemberClock> CoreLoop<C> {
                     self.node.pass(FurtherInput::ComparedWithEtcd(difference))
                 }
                 Event::DiskFailed(failure) => return Err(failure.into()),
+                Event::Jump(jump) => {
+                    jump.0();
+                    inbound_max = self.inbound.len() + self.parts.inbox.len();
+                }
                 Event::Stop => return Ok(true),
             }
         }
         self.collect_peers()?;
-        while self.inbound.len() < BATCH_MAX
+        while self.inbound.len() < inbound_max
             && let Ok(inbound) = self.parts.inbox.try_recv()
         {
             self.inbound.push(inbound);
