@@ -60,6 +60,8 @@ const EVERY: Flag<Duration> =
 const KEEP: Flag<u64> = Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)");
 const METRICS_FILE: Flag<String> =
     Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter");
+const METRICS_ADDRESS: Flag<String> =
+    Flag::text("metrics-addr", "", "with --every, serve metrics over HTTP at this HOST:PORT");
 const NEWEST: Flag<bool> = Flag::bool("newest", "use the endpoint that has applied the most entries");
 
 static SAVE: Spec =
@@ -80,7 +82,7 @@ the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to 
 A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.",
     )
     .example(EXAMPLES)
-    .flags(&[EVERY.spec, KEEP.spec, METRICS_FILE.spec, NEWEST.spec]);
+    .flags(&[EVERY.spec, KEEP.spec, METRICS_ADDRESS.spec, METRICS_FILE.spec, NEWEST.spec]);
 
 async fn save(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
@@ -116,7 +118,8 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
 /// Refuses combinations of flags and the filename.
 fn check_flags(parsed: &ParsedArgs, path: &Path) -> CommandResult {
     let is_scheduled = parsed.is_on_command_line(EVERY);
-    let mut scheduled_only = [KEEP.spec, METRICS_FILE.spec].into_iter().filter(|_| !is_scheduled);
+    let mut scheduled_only =
+        [KEEP.spec, METRICS_ADDRESS.spec, METRICS_FILE.spec].into_iter().filter(|_| !is_scheduled);
     if let Some(flag) = scheduled_only.find(|flag| parsed.is_on_command_line(*flag)) {
         return Err(Exit::arguments(format!("--{} can only be used with --every", flag.name)));
     }

@@ -1,18 +1,28 @@
-//! Metrics of scheduled backups, in a file for the textfile collector of Prometheus' node_exporter.
+//! Metrics of scheduled backups, on a port or in a file for the textfile collector of Prometheus' node_exporter.
 //!
-//! A port would need a configuration of its own in this program and in Prometheus, and its values would disappear with
-//! the process. Those in a file remain, so the alert for an old backup also fires if this program has ended.
+//! A file remains, so the alert for an old backup also fires if this program has ended.
 
-use std::fs;
+use std::future::{pending, ready};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use holdfast_net::go::system::error_text;
+use holdfast_net::listen::{
+    Bound, ConnectionLimit, HttpRouter, Options, Response, Security, serve, whole_body,
+};
+use http::{HeaderValue, header};
 use prometheus::core::Collector;
 use prometheus::{Encoder as _, Gauge, IntCounter, IntGauge, Opts, Registry, TextEncoder};
 
 use crate::exit::{CommandResult, Exit};
 
+/// Connections to the port must not use up the files that a backup needs.
+const CONNECTIONS_MAX: usize = 16;
+
+#[derive(Clone)]
 pub struct BackupMetrics {
     /// `None`: the metrics are not written.
     path: Option<PathBuf>,
@@ -62,6 +72,24 @@ impl BackupMetrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text).expect("memory takes every byte");
         text
+    }
+
+    /// Serves the metrics at all paths, until the process ends.
+    pub fn serve(&self, address: &str) -> io::Result<()> {
+        let listener = TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        let metrics = self.clone();
+        let router = HttpRouter::plain_only(Arc::new(move |_| {
+            let mut response = Response::new(whole_body(metrics.text().into()));
+            response
+                .headers_mut()
+                .insert(header::CONTENT_TYPE, HeaderValue::from_static(prometheus::TEXT_FORMAT));
+            Box::pin(ready(response))
+        }));
+        let options =
+            Options { connection_limit: ConnectionLimit::new(CONNECTIONS_MAX), ..Options::default() };
+        tokio::spawn(serve(Bound::Tcp(listener).open()?, Security::Plain, router, options, pending()));
+        Ok(())
     }
 
     /// Replaces the file in one step, so that the collector never reads half of it.

@@ -18,7 +18,7 @@ use super::backup_metrics::BackupMetrics;
 use super::download::Download;
 use super::partial_file::PartialFile;
 use super::schedule::Schedule;
-use super::{EVERY, KEEP, METRICS_FILE};
+use super::{EVERY, KEEP, METRICS_ADDRESS, METRICS_FILE};
 use super::{interrupted, not_written};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
@@ -65,6 +65,11 @@ impl<'a> ScheduledBackups<'a> {
             metrics,
         };
         backups.update_metrics(last)?;
+        if parsed.is_on_command_line(METRICS_ADDRESS) {
+            let address = parsed.get(METRICS_ADDRESS);
+            let refused = |error| Exit::error(format!("--metrics-addr={address}: {}", error_text(&error)));
+            backups.metrics.serve(&address).map_err(refused)?;
+        }
         Ok(backups)
     }
 
