@@ -42,7 +42,7 @@ pub(crate) use large_response::{respond_in_chunks, respond_with_stream};
 #[cfg(not(madsim))]
 pub use listener::{Bound, Listener, keep_alive};
 #[cfg(not(madsim))]
-pub use peer::{PROTOCOL_HEADER, serve_peers};
+pub use peer::{PROTOCOL_HEADER, serve_empty_host, serve_peers};
 #[cfg(not(madsim))]
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 #[cfg(madsim)]

@@ -30,6 +30,7 @@ use crate::disk::data_dir::{Refusal, Survey};
 use crate::disk::from_etcd;
 use crate::http::ports::Port;
 use crate::logs;
+use crate::peers::members_file;
 use crate::peers::names::resolve_for_comparison;
 use crate::tls::jwt::Jwt;
 use crate::tls::ports::Secured;
@@ -225,6 +226,9 @@ fn check_data(config: &ServerConfig, report: &mut Report) {
     }
     if let Some(Err(why)) = config.storage.recording.as_ref().map(|it| check_directory(&it.directory)) {
         report.refuse(format!("--recording-dir: {why}"));
+    }
+    if let Some(file) = &config.cluster.members_file {
+        return report.take(members_file::read(file, &config.cluster).map(drop), ());
     }
     let is_discovered = config.cluster.discovery != Discovery::Listed;
     if has_started || is_discovered {

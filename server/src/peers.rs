@@ -5,6 +5,8 @@ pub(crate) mod discovery;
 pub mod join;
 pub mod listener;
 #[cfg(not(madsim))]
+pub(crate) mod members_file;
+#[cfg(not(madsim))]
 pub(crate) mod names;
 #[cfg(not(madsim))]
 pub(crate) mod srv;

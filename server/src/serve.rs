@@ -43,11 +43,12 @@ use crate::http::{Endpoints, Surface, Versions};
 use crate::journal::{self, JournalWriter};
 use crate::logs;
 use crate::logs::announce::{self, announce};
-use crate::member::boot::{self, StartError};
+use crate::member::boot::{self, StartError, Stored};
 use crate::member::clock::HostClock;
 use crate::member::core_loop::ExitReason;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
+use crate::peers::members_file::{self, Reconciler};
 use crate::tls::jwt::Jwt;
 use crate::tls::ports::Secured;
 
@@ -184,29 +185,63 @@ fn new_host(disk: RealDisk, tokens: Option<Arc<dyn SignedTokens>>, progress: Pro
 async fn start_member(
     config: &ServerConfig,
     directory: &mut DataDir,
-    host: Host<RealDisk>,
+    mut host: Host<RealDisk>,
     secured: &mut Secured,
     peer_ports: Vec<Port>,
 ) -> Result<Option<(Member, Journal)>, ServeError> {
     let limits = config.memory.fit_log(sizes(&host.disk).1);
-    let log = config.storage.wal_dir.clone().unwrap_or_else(|| log_directory(&config.storage.data_dir));
-    let stored = match boot::read(config, &host, &limits, journal::read_size(&directory.member)) {
-        Err(StartError::Boot(removed @ BootError::Removed { .. })) => {
-            warn!(error = REMOVED, detail = %removed, "server error");
-            return Ok(None);
-        }
-        stored => stored.map_err(|error| ServeError::Data {
-            error: Box::new(error),
-            data_dir: config.storage.data_dir.clone(),
-            log,
-        })?,
-    };
+    let mut stored = read_data(config, directory, &host, &limits)?;
+    if stored.is_none() && config.cluster.members_file.is_none() {
+        return Ok(None);
+    }
     directory.prepare()?;
     secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
     let peer_listener = new_peer_listener(config, peer_ports, secured);
+    let transport = peer_listener.transport();
+    if let (Some(file), Some(own)) =
+        (&config.cluster.members_file, stored.as_ref().and_then(Stored::identity))
+        && members_file::is_removed(file, &config.cluster, own, &transport).await
+    {
+        stored = None;
+    }
+    if stored.is_none() {
+        // The host joins again as a new member.
+        directory.set_aside()?;
+        host.disk = open_disk(config, directory)?;
+        stored = read_data(config, directory, &host, &limits)?;
+    }
+    let Some(stored) = stored else { return Ok(None) };
     let (writer, journal) = open_journal(config, directory)?;
-    let member = start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await;
-    Ok(Some((member?, journal)))
+    let member = start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await?;
+    if let Some(file) = config.cluster.members_file.clone() {
+        let (core_handle, metrics) = (member.core_handle.clone(), member.metrics.clone());
+        tokio::spawn(
+            Reconciler { file, settings: config.cluster.clone(), core_handle, metrics, transport }.run(),
+        );
+    }
+    Ok(Some((member, journal)))
+}
+
+/// `None`: the data shows that the member was removed from its cluster.
+fn read_data(
+    config: &ServerConfig,
+    directory: &DataDir,
+    host: &Host<RealDisk>,
+    limits: &Limits,
+) -> Result<Option<Stored>, ServeError> {
+    let storage = &config.storage;
+    match boot::read(config, host, limits, journal::read_size(&directory.member)) {
+        Ok(stored) => Ok(Some(stored)),
+        Err(StartError::Boot(removed @ BootError::Removed { .. })) => {
+            warn!(error = REMOVED, detail = %removed, "server error");
+            Ok(None)
+        }
+        Err(error) => Err(ServeError::Data {
+            error: Box::new(error),
+            data_dir: storage.data_dir.clone(),
+            log: storage.wal_dir.clone().unwrap_or_else(|| log_directory(&storage.data_dir)),
+        }),
+    }
 }
 
 fn log_peers_served(ports: &[Port]) {

@@ -32,6 +32,7 @@ mod kill9;
 mod kubernetes;
 mod lab;
 mod limits;
+mod members_file;
 mod metrics;
 mod operations;
 mod overview;

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::{join_all, pending};
 use hyper::body::Incoming;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -18,7 +19,7 @@ use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
 use crate::from_etcd::EtcdPeers;
-use crate::peer::{PeerService, RECEIVE_BYTES_MAX};
+use crate::peer::{EmptyHost, PeerService, RECEIVE_BYTES_MAX};
 
 /// A header of every plain HTTP response of a Holdfast peer port. etcd's responses do not have it.
 pub const PROTOCOL_HEADER: &str = "x-holdfast-peer-protocol";
@@ -40,13 +41,7 @@ pub async fn serve_peers(
     let etcd = service.shared().etcd.clone();
     services.add_peer(service);
     let router = PeerRouter { services: Arc::new(services), etcd, plain };
-    let options = Options {
-        connection_limit: ConnectionLimit::new(CONNECTIONS_MAX),
-        keepalive_interval: Duration::from_secs(10),
-        keepalive_timeout: Duration::from_secs(5),
-        grace: Duration::ZERO,
-        ..Options::default()
-    };
+    let options = options();
     let mut serving = JoinSet::new();
     for (listener, security) in listeners {
         let mut closed = closed.clone();
@@ -57,6 +52,24 @@ pub async fn serve_peers(
         serving.spawn(serve(listener, security, router.clone(), options.clone(), closing));
     }
     while serving.join_next().await.is_some() {}
+}
+
+/// Tells other hosts that the host `name` has no data, until the future is dropped.
+pub async fn serve_empty_host(listeners: Vec<(Listener, Security)>, name: &str) -> Infallible {
+    let host = EmptyHost { name: name.to_owned() };
+    let each = |(listener, security)| serve(listener, security, host.clone(), options(), pending());
+    join_all(listeners.into_iter().map(each)).await;
+    pending().await
+}
+
+fn options() -> Options {
+    Options {
+        connection_limit: ConnectionLimit::new(CONNECTIONS_MAX),
+        keepalive_interval: Duration::from_secs(10),
+        keepalive_timeout: Duration::from_secs(5),
+        grace: Duration::ZERO,
+        ..Options::default()
+    }
 }
 
 #[derive(Clone)]

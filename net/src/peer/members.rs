@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::transport::PeerTransport;
 #[cfg(not(madsim))]
 use crate::from_etcd::{Client, RequestError, is_etcd};
-use crate::proto::holdfast::MembersRequest;
 use crate::proto::holdfast::peer_client::PeerClient;
+use crate::proto::holdfast::{MembersRequest, MembersResponse};
 
 /// The members of a cluster, as one of them reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,14 @@ pub struct MemberList {
     pub has_etcd: bool,
 }
 
+impl MemberList {
+    pub(super) fn decode(response: MembersResponse) -> Result<MemberList, String> {
+        let members = decode(response.members).map_err(|error| error.0.to_owned())?;
+        let removed = response.removed.into_iter().map(MemberId).collect();
+        Ok(MemberList { cluster_id: ClusterId(response.cluster_id), members, removed, has_etcd: false })
+    }
+}
+
 /// Requests the list of members from the member at `url`. The timeout `time_limit` begins when the addresses of its
 /// host are known. Errors: why there is no response, for a log line.
 pub async fn request_members(
@@ -39,10 +47,7 @@ pub async fn request_members(
     let request = async {
         let channel = transport.connect(&target).await?;
         let response = PeerClient::new(channel).members(MembersRequest {}).await;
-        let response = response.map_err(|status| super::dial::reason(&status))?.into_inner();
-        let members = decode(response.members).map_err(|error| error.0.to_owned())?;
-        let removed = response.removed.into_iter().map(MemberId).collect();
-        Ok(MemberList { cluster_id: ClusterId(response.cluster_id), members, removed, has_etcd: false })
+        MemberList::decode(response.map_err(|status| super::dial::reason(&status))?.into_inner())
     };
     #[cfg(not(madsim))]
     let request = async {

@@ -1,6 +1,7 @@
 //! The identity of a member, and the cluster that it creates or joins.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -29,6 +30,8 @@ pub struct ClusterSettings {
     pub initial_cluster_state: ClusterState,
     /// `--discovery-*`: the source of the list of initial members.
     pub discovery: Discovery,
+    /// `--members-file`, which replaces `initial_cluster`, `initial_cluster_state` and `discovery`.
+    pub members_file: Option<PathBuf>,
     /// `--initial-advertise-peer-urls`, sorted, because member ids are derived from them.
     pub initial_advertise_peer_urls: Vec<Url>,
     /// `--advertise-client-urls`, sorted.
@@ -104,6 +107,7 @@ impl ClusterSettings {
                 _ => ClusterState::New,
             },
             discovery,
+            members_file: members_file(settings, report),
             initial_advertise_peer_urls: urls.peer,
             advertise_client_urls: urls.client,
             force_new_cluster: settings.bool("force-new-cluster"),
@@ -178,6 +182,17 @@ impl ClusterSettings {
         }
         Ok(())
     }
+}
+
+fn members_file(settings: &Settings, report: &mut Report) -> Option<PathBuf> {
+    let file = Some(settings.text("members-file")).filter(|file| !file.is_empty())?;
+    // The data of a removed member is set aside in one step, so it must be in one directory.
+    for flag in ["initial-cluster", "discovery-srv", "discovery-endpoints", "from-etcd", "wal-dir"] {
+        if settings.is_set(flag) {
+            report.refuse(format!("--members-file cannot be used with --{flag}"));
+        }
+    }
+    Some(file.into())
 }
 
 fn own_cluster(name: &str, peer_urls: &[Url]) -> String {

@@ -338,6 +338,9 @@ pub const FLAGS: &[Flag] = flags! {
         "from-etcd" Bool, "false", Supported;
             "Work in a cluster of etcd 3.5 to 3.7: convert the data directory if it is one of etcd, and follow the members \
              that still run etcd. etcd does not have this flag."
+        "members-file" Text, "", Supported;
+            "File with a line NAME=PEER_URL for each host. The cluster creates, adds, removes and replaces members until \
+             they match it. etcd does not have this flag."
         "recording-dir" Text, "", Supported;
             "Directory in which to record the member's data and all its inputs, including passwords, so that \
              holdfast-sim can repeat the run exactly. The last three runs are kept. etcd does not have this flag."

@@ -34,6 +34,7 @@ use survey::ETCD_SNAPSHOTS;
 
 /// Paths in the data directory.
 pub(crate) const MEMBER: &str = "member";
+const REMOVED: &str = "removed";
 const LINK: &str = "member/wal";
 const NEW_LINK: &str = "member/wal.tmp";
 
@@ -80,6 +81,25 @@ impl DataDir {
         let log_lock = lock(&wal, &wal, OpenOptions::new().read(true))?;
         let dir = dir.to_owned();
         Ok(DataDir { member, wal, newest_segment, dir, member_lock, log_lock, is_prepared: false })
+    }
+
+    /// Moves the data to `DIR/removed/member`, where it replaces that of an earlier call. The directory is then empty.
+    pub fn set_aside(&mut self) -> Result<(), Refusal> {
+        let aside = self.dir.join(REMOVED);
+        let target = aside.join(MEMBER);
+        if target.exists() {
+            fs::remove_dir_all(&target).map_err(Refusal::io("remove", &target))?;
+        }
+        create_private(&aside)?;
+        fs::rename(&self.member, &target).map_err(Refusal::io("rename", &self.member))?;
+        for directory in [&aside, &self.dir] {
+            File::open(directory)
+                .and_then(|file| file.sync_all())
+                .map_err(Refusal::io("flush", directory))?;
+        }
+        warn!(path = %aside.display(), "this member was removed; its data is set aside, and can be deleted");
+        *self = DataDir::inspect(&self.dir, None)?;
+        Ok(())
     }
 
     /// Creates and locks what is missing, and links the log. Further calls have no effect.

@@ -15,7 +15,7 @@ use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::lease::ttl_min_s;
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{BootError, Config, Node, PastSize, Start};
+use holdfast_core::node::{BootError, Config, Node, PastSize};
 use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
 use holdfast_core::request::Member;
 use holdfast_core::state::STATE_VERSION;
@@ -30,9 +30,9 @@ use crate::disk::read_ahead::ReadAhead;
 use crate::disk::{Disk, remedy_for_lost_data};
 use crate::journal::SIZE_FILE;
 use crate::member::run::Host;
-use crate::peers::join::{self, Joined};
+use crate::peers::join::{self, FirstStart, Joined};
 #[cfg(not(madsim))]
-use crate::peers::{discovery, names, srv};
+use crate::peers::{discovery, members_file, names, srv};
 
 /// Why a member does not start. Nothing in its directory has been changed.
 #[derive(Debug, Error)]
@@ -116,6 +116,16 @@ pub enum Stored {
     Nothing(Box<Recovered>),
 }
 
+impl Stored {
+    /// `None`: the directory has no log.
+    pub fn identity(&self) -> Option<Identity> {
+        match self {
+            Stored::Member(opened) => Some(opened.identity),
+            Stored::Nothing(recovered) => recovered.found.as_ref().map(|found| found.identity),
+        }
+    }
+}
+
 /// Reads the member directory, and opens the node if the directory has data. Nothing is changed, and neither the peer port
 /// nor the journal of the host is used. `past_size`: what the last run that served clients has recorded.
 pub fn read<D: Disk, C>(
@@ -139,7 +149,7 @@ pub fn read<D: Disk, C>(
     if matches!(config.cluster.discovery, Discovery::Service(_)) {
         warn!("discovery token is ignored since cluster already initialized; valid logs are found");
     }
-    let restart = FirstStart { identity: found.identity, start: Start::Join, known: Vec::new() };
+    let restart = FirstStart::joining(found.identity, Vec::new());
     Ok(Stored::Member(Box::new(open_node(config, host, limits, recovered, restart)?)))
 }
 
@@ -168,7 +178,11 @@ pub async fn open<D: Disk, C>(
         Stored::Member(opened) => return Ok(*opened),
         Stored::Nothing(recovered) => *recovered,
     };
-    let first = first_start(config, transport).await?;
+    let first = match &config.cluster.members_file {
+        #[cfg(not(madsim))]
+        Some(file) => members_file::wait_for_admission(file, &config.cluster, &host.peer_listener).await,
+        _ => first_start(config, transport).await?,
+    };
     match &recovered.found {
         Some(found) if found.identity != first.identity => {
             return Err(BootError::BootstrapChanged { member_id: found.identity.member_id }.into());
@@ -207,13 +221,6 @@ fn open_node<D, C>(
     Ok(Opened { node, opening, identity, layout, checkpoints, known })
 }
 
-/// The first start of a member.
-struct FirstStart {
-    identity: Identity,
-    start: Start,
-    known: Vec<Member>,
-}
-
 /// Determines the identity and the cluster of a member that has no data.
 /// Errors: the flags contradict each other or the cluster, or the cluster does not respond.
 async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result<FirstStart, StartError> {
@@ -223,7 +230,7 @@ async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result
         if has_etcd && !config.storage.from_etcd {
             return Err(join::Refusal::Etcd.into());
         }
-        return Ok(FirstStart { identity, start: Start::Join, known: members });
+        return Ok(FirstStart::joining(identity, members));
     }
     let cluster = settings.check_bootstrap()?;
     let texts = |urls: &Vec<Url>| urls.iter().map(ToString::to_string).collect();
@@ -231,10 +238,10 @@ async fn first_start(config: &ServerConfig, transport: &PeerTransport) -> Result
     let token = settings.initial_cluster_token.clone();
     let bootstrap = Bootstrap { token, members, name: settings.name.clone() };
     let name = settings.name.clone();
-    let member_id = bootstrap.member_id().ok_or(BootError::NameNotInCluster { name })?;
+    let first = FirstStart::of_new_cluster(bootstrap).ok_or(BootError::NameNotInCluster { name })?;
+    let member_id = first.identity.member_id;
     join::check_not_bootstrapped(settings, &cluster, member_id, transport, config.storage.from_etcd).await?;
-    let identity = Identity { cluster_id: bootstrap.cluster_id(), member_id };
-    Ok(FirstStart { identity, start: Start::New(bootstrap), known: Vec::new() })
+    Ok(first)
 }
 
 /// Returns the settings with the initial members, which may have to be requested from a discovery service or DNS.

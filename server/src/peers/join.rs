@@ -14,6 +14,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt, stream};
 use holdfast_core::base::MemberId;
+use holdfast_core::members::Bootstrap;
+use holdfast_core::node::Start;
 use holdfast_core::request::Member;
 use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, PeerTransport, request_members};
@@ -30,6 +32,26 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long a member that could start waits for lists that may show that it must not. Members that are down often do
 /// not respond at all, and those of a new cluster start one after the other.
 const OBJECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How a member begins.
+pub(crate) struct FirstStart {
+    pub identity: Identity,
+    pub start: Start,
+    /// All members of the cluster that it joins.
+    pub known: Vec<Member>,
+}
+
+impl FirstStart {
+    /// `None`: this member is not one of the initial ones.
+    pub fn of_new_cluster(bootstrap: Bootstrap) -> Option<FirstStart> {
+        let identity = Identity { cluster_id: bootstrap.cluster_id(), member_id: bootstrap.member_id()? };
+        Some(FirstStart { identity, start: Start::New(bootstrap), known: Vec::new() })
+    }
+
+    pub fn joining(identity: Identity, known: Vec<Member>) -> FirstStart {
+        FirstStart { identity, start: Start::Join, known }
+    }
+}
 
 /// The identity of a joining member, and its cluster.
 #[derive(Debug)]
@@ -207,7 +229,7 @@ pub async fn check_not_bootstrapped(
     Ok(())
 }
 
-fn has_started(list: &MemberList, member_id: MemberId) -> bool {
+pub(super) fn has_started(list: &MemberList, member_id: MemberId) -> bool {
     list.members.iter().any(|member| member.id == member_id && member.is_started())
 }
 

@@ -6,7 +6,7 @@ use holdfast_net::peer::PeerService;
 #[cfg(not(madsim))]
 mod real {
     use holdfast_net::core_handle::CoreHandle;
-    use holdfast_net::listen::{Bound, Security, serve_peers};
+    use holdfast_net::listen::{Bound, Security, serve_empty_host, serve_peers};
     use holdfast_net::peer::PeerTransport;
 
     use super::PeerService;
@@ -23,6 +23,15 @@ mod real {
     impl PeerListener {
         pub fn transport(&self) -> PeerTransport {
             self.transport.clone()
+        }
+
+        /// Tells other hosts that this one has no data, until the future is dropped.
+        pub async fn serve_empty_host(&self, name: &str) -> std::convert::Infallible {
+            let open = |(bound, security): &(Bound, Security)| {
+                let listener = bound.try_clone().and_then(Bound::open);
+                (listener.expect("the limit of open files was checked"), security.clone())
+            };
+            serve_empty_host(self.listeners.iter().map(open).collect(), name).await
         }
 
         /// Serves other members until the core loop ends.

@@ -1,0 +1,165 @@
+//! What an empty host and the leader do next.
+//!
+//! Silence proves nothing: a silent host may have the only copy of the data. And each host has its own copy of the file,
+//! which may be outdated, so the file alone never removes a member that responds.
+
+use std::fmt;
+
+use holdfast_core::base::MemberId;
+use holdfast_core::members::Bootstrap;
+use holdfast_core::request::{Member, Request};
+use holdfast_core::wal::Identity;
+use holdfast_net::peer::{MemberList, Presence};
+use thiserror::Error;
+
+use super::list::Host;
+use crate::peers::join::{FirstStart, has_started};
+
+/// A host with its response.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    pub host: Host,
+    pub presence: Presence,
+}
+
+/// What has to happen first.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum Wait {
+    #[error("{name} does not respond: {why}")]
+    Silent { name: String, why: String },
+    #[error("{0} has not created the cluster yet")]
+    Founder(String),
+    #[error("the leader has not added this host yet; that needs a majority of the members")]
+    Leader,
+    #[error("{0} is not in the file, and will be removed when it has stopped")]
+    Running(String),
+    #[error("{0} is no member, but has data; if that belongs to another cluster, delete it")]
+    Foreign(String),
+    #[error("the cluster knows the leader by another URL than the file")]
+    LeaderNotListed,
+}
+
+/// A change of the membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    RemoveLost(Member),
+    RemoveUnlisted(Member),
+    Promote(Member),
+    AddLearner(Host),
+}
+
+/// Decides how the empty host `name` starts. `seen`: all hosts of the file, including this one.
+pub fn first_start(name: &str, token: &str, seen: &[Seen]) -> Result<FirstStart, Wait> {
+    let own = &seen.iter().find(|seen| seen.host.name == name).expect("the file has this host").host;
+    let all_respond = seen.iter().filter(|seen| seen.host != *own).try_for_each(Seen::check_responds);
+    let members = seen.iter().map(|Seen { host, .. }| (host.name.clone(), host.urls.clone())).collect();
+    let bootstrap = Bootstrap { token: token.to_owned(), members, name: name.to_owned() };
+    let initial = FirstStart::of_new_cluster(bootstrap).expect("the file has this host");
+    if lists(seen).next().is_none() {
+        all_respond?;
+        // Two founders with different copies of the file would create two clusters.
+        let founder = &seen[0].host;
+        return if founder == own { Ok(initial) } else { Err(Wait::Founder(founder.name.clone())) };
+    }
+    let is_used = |id| lists(seen).any(|list| has_started(list, id) || list.removed.contains(&id));
+    let mut places = lists(seen).flat_map(|list| list.members.iter().map(move |member| (list, member)));
+    let (list, member) =
+        places.find(|(_, member)| own.runs(member) && !is_used(member.id)).ok_or(Wait::Leader)?;
+    if !member.is_learner {
+        // A silent host may be the only one to know that this voter has run before.
+        all_respond?;
+    }
+    let identity = Identity { cluster_id: list.cluster_id, member_id: member.id };
+    Ok(if identity == initial.identity {
+        initial
+    } else {
+        FirstStart::joining(identity, list.members.clone())
+    })
+}
+
+/// Decides what the leader changes. `listed`: the hosts of the file; `unlisted`: those of the other members.
+pub fn next_change(
+    leader: MemberId,
+    members: &[Member],
+    listed: &[Seen],
+    unlisted: &[Seen],
+) -> Result<Option<Change>, Wait> {
+    let mut changes = Vec::new();
+    let mut wait = None;
+    let member_at = |seen: &Seen| members.iter().find(|member| seen.host.runs(member)).cloned();
+    for seen in unlisted {
+        match (member_at(seen), &seen.presence) {
+            (Some(member), _) if member.id == leader => return Err(Wait::LeaderNotListed),
+            (_, Presence::Member(_)) => wait = Some(Wait::Running(seen.host.name.clone())),
+            (member, _) => changes.extend(member.map(Change::RemoveUnlisted)),
+        }
+    }
+    for seen in listed {
+        match (member_at(seen), &seen.presence) {
+            (Some(member), Presence::Empty) if member.is_started() => {
+                changes.push(Change::RemoveLost(member))
+            }
+            (Some(member), Presence::Member(_)) if member.is_learner && member.is_started() => {
+                changes.push(Change::Promote(member));
+            }
+            (Some(_), _) => {}
+            (None, Presence::Empty) => changes.push(Change::AddLearner(seen.host.clone())),
+            (None, _) => wait = seen.check_responds().err().or(Some(Wait::Foreign(seen.host.name.clone()))),
+        }
+    }
+    match (changes.into_iter().min_by_key(Change::rank), wait) {
+        (None, Some(wait)) => Err(wait),
+        (change, _) => Ok(change),
+    }
+}
+
+/// The member lists of the hosts that have data.
+pub fn lists(seen: &[Seen]) -> impl Iterator<Item = &MemberList> {
+    seen.iter().filter_map(|seen| match &seen.presence {
+        Presence::Member(list) => Some(list),
+        _ => None,
+    })
+}
+
+impl Seen {
+    fn check_responds(&self) -> Result<(), Wait> {
+        let Presence::Silent(why) = &self.presence else { return Ok(()) };
+        Err(Wait::Silent { name: self.host.name.clone(), why: why.clone() })
+    }
+}
+
+impl Change {
+    /// The order of changes. The cluster refuses a new member while a voter is down, or while it has another learner.
+    fn rank(&self) -> u8 {
+        match self {
+            Change::RemoveLost(_) | Change::RemoveUnlisted(_) => 0,
+            Change::Promote(_) => 1,
+            Change::AddLearner(_) => 2,
+        }
+    }
+
+    pub fn request(&self, unix_s: u64) -> Request {
+        match self {
+            Change::RemoveLost(member) | Change::RemoveUnlisted(member) => {
+                Request::MemberRemove { id: member.id }
+            }
+            Change::Promote(member) => Request::MemberPromote { id: member.id },
+            Change::AddLearner(host) => {
+                Request::MemberAdd { peer_urls: host.urls.clone(), is_learner: true, unix_s }
+            }
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Change::RemoveLost(member) => write!(f, "remove {}, which has lost its data", member.name),
+            Change::RemoveUnlisted(member) => {
+                write!(f, "remove {}, which is not in the file", member.peer_urls.join(","))
+            }
+            Change::Promote(member) => write!(f, "promote {}", member.name),
+            Change::AddLearner(host) => write!(f, "add {} as a learner", host.name),
+        }
+    }
+}
