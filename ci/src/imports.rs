@@ -30,7 +30,7 @@ impl Rule {
 /// The package that the tests of all others may use.
 const REPORT: &str = "report";
 
-const RULES: [Rule; 12] = [
+const RULES: [Rule; 13] = [
     Rule { folder: "core", may: &[], may_under_madsim: &[] },
     Rule { folder: "incident", may: &["core"], may_under_madsim: &[] },
     Rule { folder: "scenarios", may: &["core"], may_under_madsim: &[] },
@@ -46,6 +46,7 @@ const RULES: [Rule; 12] = [
     },
     Rule { folder: "tests/report", may: &[], may_under_madsim: &[] },
     Rule { folder: "ctl", may: &["net", "incident", "core"], may_under_madsim: &[] },
+    Rule { folder: "lab/rust", may: &[], may_under_madsim: &[] },
     Rule { folder: "ci", may: &[], may_under_madsim: &[] },
 ];
 

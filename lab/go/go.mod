@@ -1,0 +1,3 @@
+module holdfast/lab
+
+go 1.21
