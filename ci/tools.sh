@@ -75,6 +75,22 @@ install_zig() {
     export CARGO_ZIGBUILD_PYTHON_PATH=$tools/$folder/bin/python3
 }
 
+# install_package_tools: what lints, packs and checks the lab's packages and the chart. Sets `python` to an interpreter
+# that has the tools for Python. Those for JavaScript are the console's.
+# shellcheck disable=SC2034 # The caller reads the variable.
+install_package_tools() {
+    local packages=(hatchling==1.33.0 mypy==2.5.0 pytest==9.2.0 pyyaml==6.0.5 ruff==0.17.8 wheel==0.48.0) folder
+    folder=python-$(sha256sum <<< "${packages[*]}" | cut -c 1-8)
+    python3 -c 'import ensurepip' 2> /dev/null || debian python3-venv
+    once "$folder" create_python_environment "$tools/$folder" "${packages[@]}"
+    python=$tools/$folder/bin/python3
+    npm --prefix ctl/console ci --loglevel=error > /dev/null
+    conda kubernetes-helm 4.2.0
+    offer kubernetes-helm-4.2.0 helm
+    conda kubernetes-server 1.34.3
+    offer kubernetes-server-1.34.3 kube-apiserver
+}
+
 create_python_environment() {
     python3 -m venv "$1"
     "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"

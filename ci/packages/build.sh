@@ -4,7 +4,7 @@
 # install_tools: installs what the build and the packing need for this processor.
 install_tools() {
     has_rust_target "$rust" || rustup target add "$rust"
-    debian "binutils-${gnu//_/-}" jq umoci xz-utils
+    debian "binutils-${gnu//_/-}" ca-certificates rpm umoci xz-utils
     [ -z "$emulator" ] || debian qemu-user-static "libc6-$architecture-cross"
     install_zig
     cargo_tool cargo-about 0.9.3 --features cli
@@ -80,17 +80,34 @@ pack_tarball() {
     archive -C "$work/$architecture" -c "$name-debug" | gzip -9n > "$dist/$name-debug.tar.gz"
 }
 
-# pack_deb: the same tree below /usr, with a service. The names of etcd's programs are given when it is installed.
+# stage_system ROOT: the same tree below /usr, with a service. The names of etcd's programs are given when it is installed.
+stage_system() {
+    rm -rf "$1" && mkdir -p "$1"/{etc/default,usr/lib/systemd/system}
+    cp -r "$tree"/* "$1/usr"
+    find "$1/usr" \( -name 'etcd*' -o -name '_etcd*' \) ! -name etcd.yaml -delete
+    find "$1/usr/share/man" -type f -exec gzip -9n {} +
+    cp ci/packages/holdfast.service "$1/usr/lib/systemd/system"
+    cp ci/packages/holdfast.default "$1/etc/default/holdfast"
+}
+
+pack_rpm() {
+    local root=$work/$architecture/rpm
+    stage_system "$root"
+    mkdir -p "$root/usr/share/licenses/holdfast"
+    mv "$root"/usr/share/doc/holdfast/LICENSE* "$root/usr/share/licenses/holdfast"
+    rpmbuild --quiet -bb --target "$machine" --define "_topdir $root-build" --define "package_version $version" \
+        --define "tree $root" --define "day $(date -u -d "@$SOURCE_DATE_EPOCH" '+%a %b %d %Y')" \
+        ci/packages/rpm/holdfast.spec > /dev/null
+    mv "$root-build/RPMS/$machine"/*.rpm "$dist"
+}
+
 pack_deb() {
     local root=$work/$architecture/deb size
-    rm -rf "$root" && mkdir -p "$root"/{DEBIAN,etc/default,usr/lib/systemd/system}
-    cp -r "$tree"/* "$root/usr"
+    stage_system "$root"
+    mkdir "$root/DEBIAN"
     mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
-    find "$root/usr" \( -name 'etcd*' -o -name '_etcd*' \) ! -name etcd.yaml -delete
     rm "$root/usr/share/doc/holdfast/LICENSE" && cp ci/packages/debian/copyright "$root/usr/share/doc/holdfast"
-    find "$root/usr/share/man" -type f -exec gzip -9n {} +
-    cp ci/packages/debian/holdfast.service "$root/usr/lib/systemd/system"
-    cp ci/packages/debian/holdfast.default "$root/etc/default/holdfast"
+    install -D -m 644 ci/packages/debian/lintian-overrides "$root/usr/share/lintian/overrides/holdfast"
     cp ci/packages/debian/{postinst,prerm,postrm} "$root/DEBIAN"
     echo /etc/default/holdfast > "$root/DEBIAN/conffiles"
     (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum > DEBIAN/md5sums)
@@ -99,18 +116,35 @@ pack_deb() {
     dpkg-deb --root-owner-group -Zxz --build "$root" "$dist/holdfast_${version}_$architecture.deb" > /dev/null
 }
 
-# pack_image: an image with the programs, the licences and the libraries that they load. The archive is an OCI layout, and has
-# the list that `docker load` of any version reads.
+# copy_licences ROOT PACKAGE...: copies the licences of Debian's packages, and says where their sources are.
+copy_licences() {
+    local package copyright licence
+    for package in "${@:2}"; do
+        copyright=/usr/share/doc/$package/copyright
+        install -D -m 644 "$copyright" "$1$copyright"
+        for licence in /usr/share/common-licenses/*; do
+            ! grep -qF "$licence" "$copyright" || install -D -m 644 "$licence" "$1$licence"
+        done
+        dpkg-query -W -f 'https://snapshot.debian.org/package/${source:Package}/${source:Version}/\n' "$package" \
+            > "$1/usr/share/doc/$package/source"
+    done
+}
+
+# pack_image: an image with the programs, the libraries that they load, CA roots, and the licences of all these.
+# The archive is an OCI layout, and has the list that `docker load` of any version reads.
 pack_image() {
     local root=$work/$architecture/root layout=$work/$architecture/image layer=$work/$architecture/layer.tar date library
     date=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
-    rm -rf "$root" "$layout" && mkdir -p "$root"/{etc,lib,tmp,usr/local,usr/share/doc,"$(dirname "$loader")",var/lib/etcd}
+    rm -rf "$root" "$layout" && mkdir -p "$root"/{etc/ssl/certs,lib,tmp,usr/local,usr/share/doc,"$(dirname "$loader")",var/lib/etcd}
     cp -r "$tree/bin" "$root/usr/local"
     cp -r "$tree/share/doc/holdfast" "$root/usr/share/doc"
     cp "$libraries/$(basename "$loader")" "$root$loader"
     for library in $("$gnu"-objdump -p "$tree"/bin/holdfast* | awk '$1 == "NEEDED" && $2 !~ /^ld-/ { print $2 }' | sort -u); do
         cp "$libraries/$library" "$root/lib"
     done
+    # The bundle of this machine may contain its owner's authorities.
+    awk 1 /usr/share/ca-certificates/mozilla/*.crt > "$root/etc/ssl/certs/ca-certificates.crt"
+    copy_licences "$root" ca-certificates "libc6${emulator:+-$architecture-cross}"
     printf 'root:x:0:0::/:/\nholdfast:x:65532:65532::/var/lib/etcd:/\n' > "$root/etc/passwd"
     printf 'root:x:0:\nholdfast:x:65532:\n' > "$root/etc/group"
     echo 'hosts: files dns' > "$root/etc/nsswitch.conf"
