@@ -44,6 +44,8 @@ stage() {
             $emulator "$tree/bin/$called" completion fish > "$share/fish/vendor_completions.d/$called.fish"
         done
     done
+    help2man --no-info --name 'simulate clusters and replay incidents' "$emulator $tree/bin/holdfast-sim" \
+        > "$share/man/man1/holdfast-sim.1"
     cp LICENSE docs/install/* "$share/doc/holdfast"
     cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }

@@ -13,7 +13,10 @@ pack_chart() {
 check_chart() (
     export CHART=$dist/holdfast-$version.tgz BIN=$1
     helm lint --strict --quiet "$CHART" --set monitoring.enabled=true
-    PROMETHEUS_OPERATOR=$(go mod download -json github.com/prometheus-operator/prometheus-operator@v0.95.2 | jq -r .Dir) \
+    # This module has the definitions of PodMonitor and PrometheusRule.
+    operator=github.com/prometheus-operator/prometheus-operator@v0.86.0
+    go mod download $operator
+    PROMETHEUS_OPERATOR=$(go env GOMODCACHE)/$operator \
         TEST_ASSET_ETCD=$BIN/holdfast KUBEBUILDER_ASSETS=$tools/bin KUBEBUILDER_CONTROLPLANE_START_TIMEOUT=2m \
         USE_EXISTING_CLUSTER=false go -C tests/envtest test -count=1 .
     # `ip netns` writes to /run.

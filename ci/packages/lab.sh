@@ -13,7 +13,7 @@ pack_wheel() (
     copy_lab python python
     cp "$tree/bin/holdfast" holdfast_lab
     cp "$tree"/share/doc/holdfast/LICENSES-* .
-    "$python" -m hatchling build --target wheel > /dev/null
+    "$python" -m hatchling build --target wheel
     mv "dist/$("$python" -m wheel tags --platform-tag "manylinux_2_28_$machine" dist/*.whl)" "$dist"
 )
 

@@ -1,4 +1,4 @@
-# Three members in Kubernetes, for your applications. docs/kubernetes.md describes how to replace a pod that has lost
+# Three members in Kubernetes, for your applications. docs/clustering.md describes how to replace a pod that has lost
 # its volume. The members need each other before they are ready, hence `Parallel` and `publishNotReadyAddresses`.
 apiVersion: v1
 kind: Service

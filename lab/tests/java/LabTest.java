@@ -7,6 +7,7 @@ import holdfast.lab.Cluster;
 import holdfast.lab.Lab;
 import io.etcd.jetcd.ByteSequence;
 import io.etcd.jetcd.Client;
+import io.etcd.jetcd.lease.LeaseKeepAliveResponse;
 import io.etcd.jetcd.support.Observers;
 import java.io.UncheckedIOException;
 import java.time.Duration;
@@ -33,7 +34,8 @@ class LabTest {
     try (Client waiter = connect(etcd)) {
       long lease = grant(waiter);
       var lost = new CompletableFuture<Throwable>();
-      waiter.getLeaseClient().keepAlive(lease, Observers.observer(renewed -> {}, lost::complete));
+      var observer = Observers.<LeaseKeepAliveResponse>builder().onError(lost::complete).build();
+      waiter.getLeaseClient().keepAlive(lease, observer);
       var locked = waiter.getLockClient().lock(job, lease);
       etcd.elapse(Duration.ofHours(2));
       assertTrue(locked.join().getKey().startsWith(job));

@@ -23,19 +23,18 @@ fn locked(client: &mut Child) -> i64 {
 }
 
 #[test]
-fn holder_dies_and_the_waiter_gets_the_lock() -> Result<(), Error> {
-    let etcd = Cluster::start()?;
-    etcd.kill("leader")?;
+fn holder_dies_and_the_waiter_gets_the_lock() {
+    let etcd = Cluster::start().unwrap();
+    etcd.kill("leader").unwrap();
     let mut holder = etcdctl(&etcd, "lock --ttl=3600 job");
     locked(&mut holder);
     let mut waiter = etcdctl(&etcd, "lock --ttl=3600 job");
     while output(&etcd, "get --prefix job").matches("job/").count() < 2 {}
     holder.kill().unwrap();
     holder.wait().unwrap();
-    etcd.elapse(Duration::from_secs(7200))?;
-    etcd.expire_lease(locked(&mut waiter))?;
+    etcd.elapse(Duration::from_secs(7200)).unwrap();
+    etcd.expire_lease(locked(&mut waiter)).unwrap();
     assert!(!waiter.wait().unwrap().success());
-    Ok(())
 }
 
 #[test]
