@@ -14,7 +14,7 @@ check_chart() (
     export CHART=$dist/holdfast-$version.tgz BIN=$1
     helm lint --strict --quiet "$CHART" --set monitoring.enabled=true
     # This module has the definitions of PodMonitor and PrometheusRule.
-    operator=github.com/prometheus-operator/prometheus-operator@v0.86.0
+    operator=github.com/prometheus-operator/prometheus-operator@v0.92.1
     go mod download $operator
     PROMETHEUS_OPERATOR=$(go env GOMODCACHE)/$operator \
         TEST_ASSET_ETCD=$BIN/holdfast KUBEBUILDER_ASSETS=$tools/bin KUBEBUILDER_CONTROLPLANE_START_TIMEOUT=2m \
