@@ -141,7 +141,9 @@ pub fn damage_part(
         .map(|(last, name)| (name, last))
         .collect();
     let Some((newest, last)) = files.last().cloned() else {
-        return Err(format!("m{m} has no files in {directory}"));
+        // An earlier lost write may have erased the only block with data.
+        let is_erased = machines[m].directory.damaged.iter().any(|name| name.starts_with(directory));
+        return if is_erased { Ok(()) } else { Err(format!("m{m} has no files in {directory}")) };
     };
     let (file, offset, last) = match part {
         Part::Log => {
