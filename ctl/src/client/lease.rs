@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream;
 use holdfast_core::status::Status as Refusal;
 use holdfast_net::proto::etcdserverpb as pb;
@@ -21,8 +20,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How long the first response may take, while the TTL of the lease is not known.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
 
-/// The response to a renewal, and its stream, which is still open.
-type Renewed = (pb::LeaseKeepAliveResponse, Streaming<pb::LeaseKeepAliveResponse>);
+/// An open stream of renewals.
+struct Renewals {
+    requests: mpsc::UnboundedSender<pb::LeaseKeepAliveRequest>,
+    responses: Streaming<pb::LeaseKeepAliveResponse>,
+}
 
 impl Client {
     /// Renews a lease once.
@@ -31,7 +33,7 @@ impl Client {
     pub async fn keep_alive_once(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, CallError> {
         let mut attempt = 0;
         loop {
-            match self.renew(id).await {
+            match self.renew(id, None).await {
                 Ok((response, _)) if response.ttl <= 0 => {
                     return Err(CallError::Own(Refusal::LeaseNotFound.text().to_owned()));
                 }
@@ -42,14 +44,26 @@ impl Client {
         }
     }
 
-    /// Sends one request on its own stream.
-    async fn renew(&self, id: i64) -> Result<Renewed, CallError> {
-        let requests = stream::iter([pb::LeaseKeepAliveRequest { id }]).chain(stream::pending());
+    /// Sends one request on the `open` stream, or on a new one if that fails.
+    async fn renew(
+        &self,
+        id: i64,
+        open: Option<Renewals>,
+    ) -> Result<(pb::LeaseKeepAliveResponse, Renewals), CallError> {
+        if let Some(mut open) = open
+            && open.requests.send(pb::LeaseKeepAliveRequest { id }).is_ok()
+            && let Ok(Some(response)) = open.responses.message().await
+        {
+            return Ok((response, open));
+        }
+        let (requests, mut queue) = mpsc::unbounded_channel();
+        requests.send(pb::LeaseKeepAliveRequest { id }).expect("the receiver exists");
+        let queued = stream::poll_fn(move |cx| queue.poll_recv(cx));
         let channel = self.channel().await?;
         let open = async {
             let mut responses =
-                LeaseClient::new(channel).lease_keep_alive(self.request(requests)).await?.into_inner();
-            responses.message().await.map(|response| response.zip(Some(responses)))
+                LeaseClient::new(channel).lease_keep_alive(self.request(queued)).await?.into_inner();
+            responses.message().await.map(|response| response.zip(Some(Renewals { requests, responses })))
         };
         let response = self.bounded(open).await??;
         response.ok_or_else(|| CallError::from(tonic::Status::unavailable("transport is closing")))
@@ -66,7 +80,7 @@ impl Client {
             let mut open = None;
             loop {
                 let left = ends_at.saturating_duration_since(Instant::now());
-                match timeout(left, client.renew(id)).await {
+                match timeout(left, client.renew(id, open.take())).await {
                     Ok(Ok((response, stream))) if response.ttl > 0 => {
                         let ttl = Duration::from_secs(response.ttl.unsigned_abs());
                         ends_at = Instant::now() + ttl;
@@ -74,7 +88,9 @@ impl Client {
                             return;
                         }
                         // If the stream breaks or has news, the next renewal comes early.
-                        if let Ok(Ok(None) | Err(_)) = timeout(ttl / 3, open.insert(stream).message()).await {
+                        let news = timeout(ttl / 3, open.insert(stream).responses.message()).await;
+                        if let Ok(Ok(None) | Err(_)) = news {
+                            open = None;
                             sleep(PAUSE.min(ttl / 3)).await;
                         }
                     }

@@ -30,6 +30,13 @@ async fn register(client: &mut Client, key: &str, ttl: i64) -> i64 {
     lease
 }
 
+/// Renews a lease as holdfastctl does.
+async fn keep_alive(lab: &Lab, lease: i64) -> mpsc::Receiver<pb::LeaseKeepAliveResponse> {
+    let config = Config::new(lab.endpoints.clone());
+    let config = Config { dial_timeout: EVENT_TIMEOUT, connect_timeout: EVENT_TIMEOUT, ..config };
+    holdfast_ctl::client::Client::new(config).await.expect("the lab runs").keep_alive(lease).0
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_leases_that_can_be_renewed_survive_a_month() {
     let lab = Lab::start(&[&STABLE_LEADER[..], &["--auto-compaction-retention=1h"]].concat());
@@ -96,16 +103,22 @@ async fn no_time_passes_if_the_lab_cannot_tell_whether_a_holder_lives() {
 async fn holder_notices_an_expired_lease_long_before_its_next_renewal() {
     let lab = Lab::start(&STABLE_LEADER);
     let lease = register(&mut lab.client(0), "lock", 3600).await;
-    let config = Config {
-        dial_timeout: EVENT_TIMEOUT,
-        connect_timeout: EVENT_TIMEOUT,
-        ..Config::new(lab.endpoints.clone())
-    };
-    let holder = holdfast_ctl::client::Client::new(config).await.expect("the lab runs");
-    let (mut renewals, _task) = holder.keep_alive(lease);
+    let mut renewals = keep_alive(&lab, lease).await;
     assert!(renewals.recv().await.is_some());
     lab.act("elapse 1d");
     let done = lab.act(&format!("expire lease {lease:x}"));
     assert_eq!(done, format!("lease {lease:x} has ended; its holder is told at once\n"));
     assert_eq!(in_time(renewals.recv()).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holder_needs_only_one_stream_and_replaces_a_broken_one() {
+    let lab = Lab::start(&["--members=1", "--", "--max-concurrent-streams=1"]);
+    let lease = register(&mut lab.client(0), "lock", 15).await;
+    let mut renewals = keep_alive(&lab, lease).await;
+    for _ in 0..2 {
+        assert!(renewals.recv().await.is_some());
+    }
+    lab.act("close connections");
+    assert!(renewals.recv().await.is_some());
 }
