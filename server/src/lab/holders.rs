@@ -78,7 +78,7 @@ impl Holders {
         }
     }
 
-    /// `asked_at`: a renewal after this time proves that the holder lives.
+    /// `asked_at`: a grant or renewal after this time proves that the holder lives.
     pub fn life(&self, lease: LeaseId, asked_at: Instant) -> Life {
         self.table().holders.get(&lease).map_or(Life::Dead, |holder| holder.life(asked_at))
     }
@@ -104,7 +104,8 @@ impl Holder {
     fn life(&self, asked_at: Instant) -> Life {
         let patience = match (&self.stream, self.interval) {
             _ if self.at.elapsed() >= self.ttl => return Life::Dead,
-            (Some(stream), _) if !stream.is_closed() || self.at >= asked_at => {
+            _ if self.at >= asked_at => return Life::Living { member: self.member },
+            (Some(stream), _) if !stream.is_closed() => {
                 return Life::Living { member: self.member };
             }
             (_, Some(interval)) => 2 * interval + SLACK,
@@ -148,5 +149,26 @@ impl Connections {
 
     fn flags(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<AtomicBool>>> {
         self.flags.lock().expect("no thread panics while it holds the lock")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn lease_that_is_granted_during_the_wait_has_a_living_holder() {
+        let at = Instant::now();
+        let holder = Holder {
+            at,
+            ttl: Duration::from_secs(60),
+            member: 1,
+            stream: None,
+            port: Weak::new(),
+            has_disconnected: Arc::default(),
+            interval: None,
+        };
+        assert_eq!(holder.life(at), Life::Living { member: 1 });
+        assert_eq!(holder.life(at + SLACK), Life::Unknown { until: at + FIRST_RENEWAL_WITHIN });
     }
 }
