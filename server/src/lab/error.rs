@@ -10,6 +10,7 @@ use holdfast_net::go::duration::GoDuration;
 use thiserror::Error;
 
 use super::cluster::PROGRESS_TIMEOUT;
+use super::jumps::YEARS_MAX;
 use super::scenario_file::Unsupported;
 use super::scenario_run::StepError;
 use super::settings::MEMBERS_MAX;
@@ -76,6 +77,8 @@ pub enum ActionError {
         .0.0
     )]
     UnknownHolder(LeaseId),
+    #[error("no time has passed, because the clock of a lab ends after {YEARS_MAX} years")]
+    EndOfClock,
     #[error("there is no follower")]
     NoFollower,
     #[error("{why}; there are {}, leader, follower", names.join(", "))]

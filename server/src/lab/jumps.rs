@@ -28,6 +28,9 @@ const REVOKE_WINDOW: Duration = Duration::from_millis(500);
 /// How long `elapse` may wait for a renewal, in real time.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The clock counts nanoseconds in 64 bits, which last for 584 years.
+pub const YEARS_MAX: u64 = 580;
+
 impl Lab {
     /// Lets time pass in which living clients renew their leases.
     pub(super) async fn elapse(&self, members: &[LabMember], by: Duration) -> Result<String, ActionError> {
@@ -38,7 +41,7 @@ impl Lab {
         let living = self.living_leases(members, leader, by).await;
         time.set_frozen(was_frozen);
         let living = living?;
-        self.advance(members, by, &living).await;
+        self.advance(members, by, &living).await?;
         Ok(format!("{} has passed; leases that clients have kept: {}", duration::format(by), living.len()))
     }
 
@@ -88,7 +91,15 @@ impl Lab {
     }
 
     /// Lets time pass for all nodes, and waits until leases that have expired are gone. Those in `kept` stay.
-    pub(super) async fn advance(&self, members: &[LabMember], by: Duration, kept: &[LeaseId]) {
+    pub(super) async fn advance(
+        &self,
+        members: &[LabMember],
+        by: Duration,
+        kept: &[LeaseId],
+    ) -> Result<(), ActionError> {
+        if self.surroundings.time.elapsed() + by > Duration::from_hours(YEARS_MAX * 365 * 24) {
+            return Err(ActionError::EndOfClock);
+        }
         let requests = &self.surroundings.requests;
         requests.hold().await;
         let (step, steps_max) = self.steps();
@@ -103,6 +114,7 @@ impl Lab {
         }
         self.expire_leases(members, kept).await;
         requests.release();
+        Ok(())
     }
 
     /// Turns the clock, and renews the leases in `kept` at the same moment.

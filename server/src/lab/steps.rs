@@ -151,7 +151,7 @@ impl Lab {
             Step::Start(group) => self.start_members(members, &group).await,
             Step::Advance(ns) => {
                 let by = Duration::from_nanos(ns);
-                self.advance(members, by, &[]).await;
+                self.advance(members, by, &[]).await?;
                 Ok(format!("{} has passed", duration::format(by)))
             }
             Step::CompactAll(to) => self.compact(&members[to.number()]).await,

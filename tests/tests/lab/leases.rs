@@ -122,3 +122,13 @@ async fn holder_needs_only_one_stream_and_replaces_a_broken_one() {
     lab.act("close connections");
     assert!(renewals.recv().await.is_some());
 }
+
+#[test]
+fn jump_beyond_the_end_of_the_clock_is_refused() {
+    let lab = Lab::start(&["--members=1"]);
+    lab.act("elapse 200000d");
+    for words in ["elapse 20000d", "advance 20000d"] {
+        assert!(String::from_utf8_lossy(&lab.run(words).stderr).contains("ends after 580 years"), "{words}");
+    }
+    lab.act("elapse 1d");
+}
