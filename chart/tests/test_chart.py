@@ -44,7 +44,7 @@ def test_scaling_restarts_no_member_and_can_use_old_volumes(release):
         release.apply("members=5")
         assert release.wanted["holdfast-0"] == release[0].spec
         grown = release.settle(5)
-        release[0].ctl("move-leader holdfast-4")
+        assert "Leadership transferred" in release[0].ctl("move-leader holdfast-4")
         release.apply()
         assert release.settle(3) == first
         release.apply("members=5")
@@ -61,6 +61,7 @@ def test_lost_and_removed_members_are_replaced_also_with_authentication(release)
         for number in [0, 1]:
             release.lose_volume(number)
             release.settle(3)
+        # Like etcd, the cluster refuses this until the other members have been connected for five seconds.
         release.until(lambda: "removed from" in release[0].ctl("member remove holdfast-2"))
         assert not release.settle(3) & first
 

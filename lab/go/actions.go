@@ -74,7 +74,7 @@ func (c *Cluster) LoseReplies(count int) {
 	c.must("lose replies %d", count)
 }
 
-// ExpireLease ends a lease, and tells its holder at once.
+// ExpireLease ends a lease, and notifies its holder at once.
 func (c *Cluster) ExpireLease(lease int64) {
 	c.t.Helper()
 	c.must("expire lease %x", lease)

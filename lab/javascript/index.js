@@ -179,7 +179,7 @@ export class Cluster {
   }
 
   /**
-   * Ends a lease, and tells its holder at once.
+   * Ends a lease, and notifies its holder at once.
    * @param {bigint | string} lease
    */
   expireLease(lease) {

@@ -131,7 +131,7 @@ class Cluster:
         return self.act(f"lose replies {count}")
 
     def expire_lease(self, lease: int) -> str:
-        """Ends a lease, and tells its holder at once."""
+        """Ends a lease, and notifies its holder at once."""
         return self.act(f"expire lease {int(lease):x}")
 
     def revoke_lease(self, lease: int) -> str:

@@ -65,7 +65,7 @@ impl Cluster {
         self.act(&format!("lose replies {count}"))
     }
 
-    /// Ends a lease, and tells its holder at once.
+    /// Ends a lease, and notifies its holder at once.
     pub fn expire_lease(&self, lease: i64) -> Result<String, Error> {
         self.act(&format!("expire lease {lease:x}"))
     }

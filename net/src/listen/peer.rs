@@ -54,7 +54,7 @@ pub async fn serve_peers(
     while serving.join_next().await.is_some() {}
 }
 
-/// Tells other hosts that the host `name` has no data, until the future is dropped.
+/// Reports to other hosts that the host `name` has no data, until the future is dropped.
 pub async fn serve_empty_host(listeners: Vec<(Listener, Security)>, name: &str) -> Infallible {
     let host = EmptyHost { name: name.to_owned() };
     let each = |(listener, security)| serve(listener, security, host.clone(), options(), pending());

@@ -1,4 +1,4 @@
-//! Tells a lab who holds which lease. A production server has no witness.
+//! Reports to a lab which client holds which lease. A production server has no witness.
 
 use std::task::Poll;
 

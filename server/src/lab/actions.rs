@@ -181,7 +181,7 @@ impl Lab {
     async fn expire(&self, members: &[LabMember], id: LeaseId) -> Result<String, ActionError> {
         self.revoke(members, id).await?;
         let when = if self.surroundings.holders.notify(id) { "at once" } else { "at its next renewal" };
-        Ok(format!("lease {:x} has ended; its holder is told {when}", id.0))
+        Ok(format!("lease {:x} has ended; its holder notices {when}", id.0))
     }
 
     async fn save(&self, members: &[LabMember], name: String) -> Result<String, ActionError> {

@@ -156,7 +156,7 @@ fn run(
     }
 }
 
-/// Records who uses leases, and who leaves.
+/// Records which clients use leases, and which disconnect.
 async fn follow_holders(
     holders: Arc<Holders>,
     connections: Arc<Connections>,

@@ -53,7 +53,7 @@ impl Lab {
         by: Duration,
     ) -> Result<Vec<LeaseId>, ActionError> {
         let holders = &self.surroundings.holders;
-        let Some(ids) = self.leases(members).await else { return Err(ActionError::NoLeader) };
+        let ids = self.leases(members).await.ok_or(ActionError::NoLeader)?;
         join_all(members.iter().map(LabMember::settle_port)).await;
         let asked_at = Instant::now();
         for id in ids {

@@ -22,7 +22,7 @@ pub enum Action {
     /// `None`: to any follower.
     MoveLeader(Option<MemberWord>),
     RevokeLease(LeaseId),
-    /// Revokes a lease, and tells its holder.
+    /// Revokes a lease, and notifies its holder.
     ExpireLease(LeaseId),
     /// Time passes in which living clients renew their leases.
     Elapse(Duration),
@@ -67,7 +67,7 @@ const ACTIONS: [(&str, &str, &str); 22] = [
     ("close connections", "", "closes the connections of all clients"),
     ("lose replies", "[COUNT]", "applies the next writes, but closes their connections instead of replying"),
     ("revoke lease", "ID", "revokes a lease"),
-    ("expire lease", "ID", "ends a lease, and tells its holder at once"),
+    ("expire lease", "ID", "ends a lease, and notifies its holder at once"),
     ("elapse", "DURATION", "like `advance`, but the leases of living clients stay"),
     ("advance", "DURATION", "moves the clock forward: leases and tokens expire, automatic compaction runs"),
     ("freeze", "", "stops the clock: nothing expires"),

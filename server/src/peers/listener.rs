@@ -25,7 +25,7 @@ mod real {
             self.transport.clone()
         }
 
-        /// Tells other hosts that this one has no data, until the future is dropped.
+        /// Reports to other hosts that this one has no data, until the future is dropped.
         pub async fn serve_empty_host(&self, name: &str) -> std::convert::Infallible {
             let open = |(bound, security): &(Bound, Security)| {
                 let listener = bound.try_clone().and_then(Bound::open);

@@ -107,7 +107,7 @@ async fn holder_notices_an_expired_lease_long_before_its_next_renewal() {
     assert!(renewals.recv().await.is_some());
     lab.act("elapse 1d");
     let done = lab.act(&format!("expire lease {lease:x}"));
-    assert_eq!(done, format!("lease {lease:x} has ended; its holder is told at once\n"));
+    assert_eq!(done, format!("lease {lease:x} has ended; its holder notices at once\n"));
     assert_eq!(in_time(renewals.recv()).await, None);
 }
 

@@ -166,7 +166,7 @@ public final class Cluster implements AutoCloseable {
     return act("lose replies " + count);
   }
 
-  /** Ends a lease, and tells its holder at once. */
+  /** Ends a lease, and notifies its holder at once. */
   public String expireLease(long lease) {
     return act("expire lease " + Long.toString(lease, 16));
   }
