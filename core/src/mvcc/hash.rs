@@ -1,7 +1,8 @@
 //! HashKV: a checksum of the history, equal on all members with the same data.
 
 use super::Mvcc;
-use super::record::{RecordRef, Rev};
+use super::changes::Changes;
+use super::record::{Point, RecordRef, Rev};
 use crate::work::spend_bytes;
 
 /// Computes the hash of all changes up to a revision, in slices.
@@ -90,12 +91,23 @@ impl HashRun {
         };
         let is_compacted = record.main <= self.compact_revision;
         let is_current =
-            (is_compacted || without_keys.is_some()) && mvcc.is_kept(record, self.revision, false);
+            (is_compacted || without_keys.is_some()) && is_current_for_etcd(mvcc, record, self.revision);
         *without_keys = without_keys.filter(|_| !is_current).map(|crc| etcd_crc_of(record, crc));
         if is_current || !is_compacted {
             self.crc = etcd_crc_of(record, self.crc);
         }
     }
+}
+
+/// etcd overlooks a key that the hashed revision deletes and then puts again.
+/// Source: etcd 3.7.4 server/storage/mvcc/key_index.go (doCompact).
+fn is_current_for_etcd(mvcc: &Mvcc, record: &RecordRef, revision: i64) -> bool {
+    let was_deleted = |changes: &Changes| {
+        let before = |next| changes.at(Point { next }).filter(|change| change.main == revision);
+        std::iter::successors(before(record.rev()), |change| before(change.rev())).any(|change| !change.live)
+    };
+    mvcc.is_kept(record, revision, false)
+        && !(record.create == revision && mvcc.index.get(record.key, &mvcc.history).is_some_and(was_deleted))
 }
 
 /// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone. The

@@ -49,6 +49,29 @@ async fn hashes_of_revisions_and_of_compactions_are_those_of_etcd() {
     }
 }
 
+/// etcd accepts such a transaction if its range has no end.
+#[tokio::test]
+async fn hash_is_that_of_etcd_if_one_revision_deletes_and_puts_a_key() {
+    use pb::request_op::Request::{RequestDeleteRange, RequestPut};
+    let Some(plan) = plan(&[], 0) else { return };
+    let pair = Pair::start(&plan.etcd, &[]);
+    let delete = pb::DeleteRangeRequest { key: "b".into(), range_end: "\0".into(), ..Default::default() };
+    let put = pb::PutRequest { key: "k".into(), ..Default::default() };
+    let success = [RequestDeleteRange(delete), RequestPut(put)].map(|op| pb::RequestOp { request: Some(op) });
+    let txn = pb::TxnRequest { success: success.into(), ..Default::default() };
+    // The transaction creates `k`, then replaces it as the only key, and then as one of two.
+    for other_key in ["c", "d", "a"] {
+        let mut hashes = Vec::new();
+        for mut client in pair.clients() {
+            let revision = client.put(other_key, "v").await.expect("served");
+            client.kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("served");
+            client.kv.txn(txn.clone()).await.expect("served");
+            hashes.push(hash(&mut client, 0).await.expect("served"));
+        }
+        assert_eq!(hashes[0], hashes[1], "after {other_key}");
+    }
+}
+
 /// Whether a history for this release of etcd may contain the call.
 pub fn is_suitable(call: &Call, minor: u32) -> bool {
     match call {
