@@ -23,8 +23,10 @@ use std::path::{Path, PathBuf};
 use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::{LogIndex, MemberId, Term};
 use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::conf::{ConfChangeKind, ConfCommand};
+use holdfast_core::raft::BOOTSTRAP_TERM;
 use holdfast_core::state::State;
-use holdfast_core::wal::{Entry, HardState, Identity};
+use holdfast_core::wal::{Entry, EntryKind, HardState, Identity};
 use prost::Message;
 use serde_json::Value;
 use thiserror::Error;
@@ -70,7 +72,7 @@ pub enum Unusable {
     Entry { index: LogIndex, why: UnknownEntry },
     #[error("its cluster has the version {0}, and only {EARLIEST} to {ours} are supported", ours = ClusterVersion::OURS)]
     Version(String),
-    #[error("its database is empty; run etcd with it until it serves clients")]
+    #[error("it has not applied any entry; run etcd with it until it serves clients")]
     Empty,
     #[error(
         "it contains keys of the v2 API, which Holdfast does not have; move the other keys with a backup"
@@ -122,9 +124,13 @@ impl EtcdMember {
             database = Snapshot::read(&received).map_err(Unusable::database(&path))?;
         }
         let records = database.cluster();
-        let backup = Backup { removed: records.removed.clone(), ..database.backup().clone() };
+        let mut backup = Backup { removed: records.removed.clone(), ..database.backup().clone() };
         let version = cluster_version(records, &database.contents().version)?;
-        check_members(&backup, records, &summary)?;
+        if backup.index == LogIndex(0) {
+            backup = with_initial_members(backup, wal, &summary, rules)?;
+        } else {
+            check_members(&backup, records, &summary)?;
+        }
         let Tail { term, hard, entries } = Tail::read(wal, &summary, &backup, rules)?;
         let state = load(&database, Backup { term, ..backup }, version, on_revision);
         Ok(EtcdMember {
@@ -203,10 +209,28 @@ fn cluster_version(records: &ClusterRecords, storage: &str) -> Result<ClusterVer
     }
 }
 
-fn check_members(backup: &Backup, records: &ClusterRecords, summary: &Summary) -> Result<(), Unusable> {
-    if backup.index == LogIndex(0) {
+/// Applies the first entries of the log to an empty database. A new etcd serves clients before it writes its database.
+fn with_initial_members(
+    empty: Backup,
+    wal: &Path,
+    summary: &Summary,
+    rules: Rules,
+) -> Result<Backup, Unusable> {
+    let added = |entry: Entry| match ConfCommand::decode(entry.data).ok()?.change {
+        ConfChangeKind::Add { member, .. } => Some(member),
+        _ => None,
+    };
+    let entries = Tail::read(wal, summary, &empty, rules)?.entries.into_iter();
+    let initial = entries.take_while(|entry| entry.kind == EntryKind::Conf && entry.term == BOOTSTRAP_TERM);
+    let mut members: Vec<_> = initial.map_while(added).collect();
+    if members.is_empty() || empty.revision > 1 {
         return Err(Unusable::Empty);
     }
+    members.sort_by_key(|member| member.id);
+    Ok(Backup { index: LogIndex(members.len() as u64), term: BOOTSTRAP_TERM, members, ..empty })
+}
+
+fn check_members(backup: &Backup, records: &ClusterRecords, summary: &Summary) -> Result<(), Unusable> {
     if backup.removed.contains(&summary.identity.member_id) {
         return Err(Unusable::Removed(summary.identity.member_id));
     }

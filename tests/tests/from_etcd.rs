@@ -164,6 +164,25 @@ async fn killed_cluster_keeps_all_acknowledged_writes() {
     }
 }
 
+/// etcd serves clients before it writes its database for the first time.
+#[tokio::test]
+async fn members_whose_data_is_only_in_the_log_move() {
+    for (_, etcd) in releases() {
+        for size in [1, 3] {
+            let mut cluster = ProcessCluster::start(etcd.clone(), size, &["--backend-batch-interval=1h"]);
+            let leader = cluster.leader().await;
+            cluster.members.swap(leader, size - 1);
+            let revision = Client::new(&cluster.endpoints()[0]).put("k", "v").await.expect("served");
+            let expected = hash(&mut Client::new(&cluster.endpoints()[0]), revision).await.expect("served");
+            for member in &mut cluster.members {
+                member.kill();
+                start(member, &Program::holdfast(), &[STEADY, &["--from-etcd"]].concat());
+                assert_eq!(hash(&mut Client::new(&member.endpoint()), revision).await, Some(expected));
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn directory_is_refused_while_etcd_uses_it_and_without_the_flag() {
     let Some((_, etcd)) = releases().pop() else { return };
