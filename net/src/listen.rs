@@ -46,6 +46,6 @@ pub use peer::{PROTOCOL_HEADER, serve_empty_host, serve_peers};
 #[cfg(not(madsim))]
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 #[cfg(madsim)]
-pub use simulated::{PACE, listen_madsim, listen_peers_madsim};
+pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_empty_host};
 #[cfg(not(madsim))]
 pub use socket::{Options, Security, serve};

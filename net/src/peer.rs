@@ -16,7 +16,6 @@ mod hello;
 mod members;
 mod metrics;
 mod outbox;
-#[cfg(not(madsim))]
 mod presence;
 mod receive;
 mod sending_half;
@@ -38,9 +37,7 @@ pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
-#[cfg(not(madsim))]
 pub(crate) use presence::EmptyHost;
-#[cfg(not(madsim))]
 pub use presence::{Presence, probe};
 #[cfg(madsim)]
 pub use transport::Block;

@@ -4,7 +4,6 @@
 pub(crate) mod discovery;
 pub mod join;
 pub mod listener;
-#[cfg(not(madsim))]
 pub(crate) mod members_file;
 #[cfg(not(madsim))]
 pub(crate) mod names;

@@ -48,7 +48,6 @@ use crate::member::clock::HostClock;
 use crate::member::core_loop::ExitReason;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
-use crate::peers::members_file::{self, Reconciler};
 use crate::tls::jwt::Jwt;
 use crate::tls::ports::Secured;
 
@@ -197,12 +196,8 @@ async fn start_member(
     directory.prepare()?;
     secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
     let peer_listener = new_peer_listener(config, peer_ports, secured);
-    let transport = peer_listener.transport();
-    if let (Some(file), Some(own)) =
-        (&config.cluster.members_file, stored.as_ref().and_then(Stored::identity))
-        && members_file::is_removed(file, &config.cluster, own, &transport).await
-    {
-        stored = None;
+    if let Some(found) = stored {
+        stored = found.unless_removed(&config.cluster, &peer_listener.transport).await;
     }
     if stored.is_none() {
         // The host joins again as a new member.
@@ -213,12 +208,6 @@ async fn start_member(
     let Some(stored) = stored else { return Ok(None) };
     let (writer, journal) = open_journal(config, directory)?;
     let member = start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await?;
-    if let Some(file) = config.cluster.members_file.clone() {
-        let (core_handle, metrics) = (member.core_handle.clone(), member.metrics.clone());
-        tokio::spawn(
-            Reconciler { file, settings: config.cluster.clone(), core_handle, metrics, transport }.run(),
-        );
-    }
     Ok(Some((member, journal)))
 }
 

@@ -1,6 +1,7 @@
 //! The peer port: gRPC for members, plain HTTP for operators and etcd's tools.
 
 use std::convert::Infallible;
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
 use crate::from_etcd::EtcdPeers;
-use crate::peer::{EmptyHost, PeerService, RECEIVE_BYTES_MAX};
+use crate::peer::{EmptyHost, PROTOCOL, PeerService, RECEIVE_BYTES_MAX};
 
 /// A header of every plain HTTP response of a Holdfast peer port. etcd's responses do not have it.
 pub const PROTOCOL_HEADER: &str = "x-holdfast-peer-protocol";
@@ -98,5 +99,21 @@ impl Service<http::Request<Incoming>> for PeerRouter {
         } else {
             Box::pin((self.plain)(request.map(drop)).map(Ok))
         }
+    }
+}
+
+impl<B> Service<http::Request<B>> for EmptyHost {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Ready<Result<Response, Infallible>>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _request: http::Request<B>) -> Self::Future {
+        let mut response: Response = self.refusal().into_http();
+        response.headers_mut().insert(PROTOCOL_HEADER, PROTOCOL.into());
+        ready(Ok(response))
     }
 }

@@ -11,13 +11,14 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
-use crate::peer::PeerService;
+use crate::peer::{EmptyHost, PeerService, ResponseFrames};
 use crate::proto::etcdserverpb::{
     self as pb, auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
     lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
 };
 use crate::proto::healthpb::health_server::HealthServer;
-use crate::proto::holdfast::peer_server::PeerServer;
+use crate::proto::holdfast::peer_server::{Peer, PeerServer};
+use crate::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
 use crate::proto::v3electionpb::election_server::ElectionServer;
 use crate::proto::v3lockpb::lock_server::LockServer;
 use crate::service::{
@@ -49,6 +50,25 @@ pub async fn listen_madsim(address: SocketAddr, core_handle: CoreHandle) -> Resu
 /// Serves members until the simulated node is killed. Errors: the address is not available.
 pub async fn listen_peers_madsim(address: SocketAddr, service: PeerService) -> Result<(), Error> {
     Server::builder().add_service(PeerServer::new(service)).serve(address).await
+}
+
+/// Reports to other hosts that the host `name` has no data, until the future is dropped.
+/// Errors: the address is not available.
+pub async fn serve_empty_host(address: SocketAddr, name: &str) -> Result<(), Error> {
+    Server::builder().add_service(PeerServer::new(EmptyHost { name: name.to_owned() })).serve(address).await
+}
+
+#[tonic::async_trait]
+impl Peer for EmptyHost {
+    type CarryStream = ResponseFrames;
+
+    async fn carry(&self, _: Request<Streaming<PeerFrame>>) -> Result<Response<ResponseFrames>, Status> {
+        Err(self.refusal())
+    }
+
+    async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
+        Err(self.refusal())
+    }
 }
 
 /// A watch service whose responses are delayed by `PACE`.

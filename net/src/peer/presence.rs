@@ -1,17 +1,12 @@
 //! Whether a host runs a member, or waits without data until it can become one.
 
-use std::convert::Infallible;
-use std::future::{Ready, ready};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::time::timeout;
 use tonic::Status;
-use tonic::codegen::Service;
 use tonic::metadata::MetadataValue;
 
 use super::{MemberList, PeerTransport, dial};
-use crate::listen::Response;
 use crate::proto::holdfast::MembersRequest;
 use crate::proto::holdfast::peer_client::PeerClient;
 
@@ -56,20 +51,10 @@ pub(crate) struct EmptyHost {
     pub name: String,
 }
 
-impl<B> Service<http::Request<B>> for EmptyHost {
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Ready<Result<Response, Infallible>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _request: http::Request<B>) -> Self::Future {
+impl EmptyHost {
+    pub fn refusal(&self) -> Status {
         let mut status = Status::unavailable(format!("{} has no data, and waits to join", self.name));
         status.metadata_mut().insert_bin(NAME_KEY, MetadataValue::from_bytes(self.name.as_bytes()));
-        let mut response: Response = status.into_http();
-        response.headers_mut().insert(crate::listen::PROTOCOL_HEADER, super::PROTOCOL.into());
-        ready(Ok(response))
+        status
     }
 }

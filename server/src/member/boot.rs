@@ -31,8 +31,9 @@ use crate::disk::{Disk, remedy_for_lost_data};
 use crate::journal::SIZE_FILE;
 use crate::member::run::Host;
 use crate::peers::join::{self, FirstStart, Joined};
+use crate::peers::members_file;
 #[cfg(not(madsim))]
-use crate::peers::{discovery, members_file, names, srv};
+use crate::peers::{discovery, names, srv};
 
 /// Why a member does not start. Nothing in its directory has been changed.
 #[derive(Debug, Error)]
@@ -117,8 +118,18 @@ pub enum Stored {
 }
 
 impl Stored {
+    /// `None`: a host of the `--members-file` reports that this member has been removed.
+    pub async fn unless_removed(
+        self,
+        settings: &ClusterSettings,
+        transport: &PeerTransport,
+    ) -> Option<Stored> {
+        let (Some(file), Some(own)) = (&settings.members_file, self.identity()) else { return Some(self) };
+        (!members_file::is_removed(file, settings, own, transport).await).then_some(self)
+    }
+
     /// `None`: the directory has no log.
-    pub fn identity(&self) -> Option<Identity> {
+    fn identity(&self) -> Option<Identity> {
         match self {
             Stored::Member(opened) => Some(opened.identity),
             Stored::Nothing(recovered) => recovered.found.as_ref().map(|found| found.identity),
@@ -179,9 +190,8 @@ pub async fn open<D: Disk, C>(
         Stored::Nothing(recovered) => *recovered,
     };
     let first = match &config.cluster.members_file {
-        #[cfg(not(madsim))]
         Some(file) => members_file::wait_for_admission(file, &config.cluster, &host.peer_listener).await,
-        _ => first_start(config, transport).await?,
+        None => first_start(config, transport).await?,
     };
     match &recovered.found {
         Some(found) if found.identity != first.identity => {

@@ -39,6 +39,7 @@ use crate::member::recording::RecordingWriter;
 use crate::member::timeline::TimelineWriter;
 use crate::metrics::Metrics;
 use crate::peers::listener::PeerListener;
+use crate::peers::members_file::Reconciler;
 use crate::peers::unreachable_reporter::UnreachableReporter;
 use crate::peers::{Peers, dial_all};
 #[cfg(not(madsim))]
@@ -131,6 +132,16 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     let published =
         etcd_comparison::start(links.service.shared(), &core_handle, &events, &metrics, published)
             .map_err(StartError::Thread)?;
+    if let Some(file) = config.cluster.members_file.clone() {
+        let reconciler = Reconciler {
+            file,
+            settings: config.cluster.clone(),
+            core_handle: core_handle.clone(),
+            metrics: metrics.clone(),
+            transport: links.peer_listener.transport(),
+        };
+        tokio::spawn(reconciler.run());
+    }
     let peer_core_handle = core_handle.clone();
     worker::start_with_sockets("peers", move || async move {
         let PeerLinks { peer_listener, service, endpoints, dials } = links;

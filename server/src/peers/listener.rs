@@ -56,7 +56,7 @@ mod simulated {
     use std::net::SocketAddr;
 
     use holdfast_net::core_handle::CoreHandle;
-    use holdfast_net::listen::listen_peers_madsim;
+    use holdfast_net::listen::{listen_peers_madsim, serve_empty_host};
     use holdfast_net::peer::PeerTransport;
 
     use super::PeerService;
@@ -72,6 +72,12 @@ mod simulated {
     impl PeerListener {
         pub fn transport(&self) -> PeerTransport {
             self.transport.clone()
+        }
+
+        /// Reports to other hosts that this one has no data, until the future is dropped.
+        pub async fn serve_empty_host(&self, name: &str) -> std::convert::Infallible {
+            let served = serve_empty_host(self.address, name).await;
+            unreachable!("nothing else uses the simulated port: {served:?}")
         }
 
         /// Serves other members until the simulated machine or the core loop ends.

@@ -61,6 +61,7 @@ impl SimCluster {
                 && !member.is_removed()
                 && !member.is_removed_by_operator()
                 && !member.is_wiped()
+                && member.is_wanted()
         };
         self.members.iter().filter(is_voter).map(|member| member.number).collect()
     }

@@ -27,10 +27,12 @@ impl SharedDisk {
         SharedDisk { disk: Arc::new(Mutex::new(SimDisk::new(seed, faults))), digest: Arc::default() }
     }
 
-    /// Replaces the disk by an empty one with the same faults.
+    /// Replaces the disk by an empty one with the same faults and counts.
     pub fn wipe(&self, seed: u64) {
         let mut disk = self.lock();
+        let counts = disk.counts;
         *disk = SimDisk::new(derive(seed, 1), disk.faults.clone());
+        disk.counts = counts;
     }
 
     /// Fills the disk completely, until `free`.

@@ -1,10 +1,12 @@
 //! The machine of one member: everything that outlives its process, and the process.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_core::boundary::Limits;
+use holdfast_core::node::BootError;
 use holdfast_core::wal::LayoutConfig;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::listen::listen_madsim;
@@ -12,10 +14,10 @@ use holdfast_net::peer::{Block, PeerTransport};
 use holdfast_server::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
 use holdfast_server::host::Progress;
 use holdfast_server::journal::JournalWriter;
-use holdfast_server::member::boot::StartError;
+use holdfast_server::member::boot::{self, StartError};
 use holdfast_server::member::clock::HostClock;
 use holdfast_server::member::core_loop::ExitReason;
-use holdfast_server::member::run::{Host, Member, start};
+use holdfast_server::member::run::{Host, Member, start, start_from};
 use holdfast_server::metrics::Metrics;
 use holdfast_server::peers::join::JOIN_TIMEOUT;
 use holdfast_server::peers::listener::PeerListener;
@@ -70,6 +72,10 @@ pub struct SimMember {
     is_removed_by_operator: AtomicBool,
     /// Whether it has lost its disk, and must not run again.
     is_wiped: AtomicBool,
+    /// False while an orchestrator keeps it stopped.
+    is_wanted: AtomicBool,
+    /// How often the process gave up the data of a removed member.
+    pub data_set_aside: AtomicU64,
     /// How often the process ended by itself, after a failed flush or on a full disk.
     pub stopped_by_disk_error: AtomicU64,
     /// How often the process found a checkpoint when it started.
@@ -116,6 +122,8 @@ impl SimMember {
             is_removed: AtomicBool::new(false),
             is_removed_by_operator: AtomicBool::new(false),
             is_wiped: AtomicBool::new(false),
+            is_wanted: AtomicBool::new(true),
+            data_set_aside: AtomicU64::new(0),
             stopped_by_disk_error: AtomicU64::new(0),
             checkpoints_found: AtomicU64::new(0),
             failed,
@@ -158,7 +166,7 @@ impl SimMember {
         self.serves.load(Ordering::Relaxed)
     }
 
-    /// Whether it has applied its own removal from the cluster.
+    /// Whether it has applied its own removal from the cluster, and cannot join again.
     pub fn is_removed(&self) -> bool {
         self.is_removed.load(Ordering::Relaxed)
     }
@@ -168,11 +176,26 @@ impl SimMember {
         self.is_removed_by_operator.store(true, Ordering::Relaxed);
     }
 
-    /// Loses the disk and ends the process. The member must not run again under its old id.
+    /// Loses the disk and ends the process. The member must not run again under its old id. With a members file, the
+    /// process ensures that by itself.
     pub fn wipe(&self) {
         self.kill(false);
         self.disk.wipe(self.seed);
-        self.is_wiped.store(true, Ordering::Relaxed);
+        self.is_wiped.store(!self.has_members_file(), Ordering::Relaxed);
+    }
+
+    fn has_members_file(&self) -> bool {
+        self.config.cluster.members_file.is_some()
+    }
+
+    /// Starts the process, or ends it and keeps it stopped.
+    pub fn set_wanted(&self, is_wanted: bool) {
+        self.is_wanted.store(is_wanted, Ordering::Relaxed);
+        if is_wanted { self.start() } else { self.kill(false) }
+    }
+
+    pub fn is_wanted(&self) -> bool {
+        self.is_wanted.load(Ordering::Relaxed)
     }
 
     pub fn is_wiped(&self) -> bool {
@@ -198,9 +221,9 @@ impl SimMember {
         }
     }
 
-    /// Starts the process, unless it is running.
+    /// Starts the process, unless it is running or not wanted.
     pub fn start(&self) {
-        if !self.is_up() {
+        if !self.is_up() && self.is_wanted() {
             self.is_up.store(true, Ordering::Relaxed);
             Handle::current().restart(self.name());
         }
@@ -226,7 +249,7 @@ impl SimMember {
             progress: Progress::default(),
         };
         let began = tokio::time::Instant::now();
-        let started = start(&self.config, self.limits.clone(), host).await;
+        let started = self.start_member(host).await;
         let Member { core_handle, metrics, mut core, published, .. } = match started {
             Ok(member) => member,
             // Faults may hide all members that have applied the addition for longer than a joining member waits.
@@ -248,13 +271,27 @@ impl SimMember {
             biased;
             ended = &mut core.ended => match ended {
                 Ok(Err(ExitReason::Removed)) => {
-                    self.is_removed.store(true, Ordering::Relaxed);
+                    self.is_removed.store(!self.has_members_file(), Ordering::Relaxed);
                     self.kill(false);
                 }
                 ended => self.end(&format!("ended by itself: {ended:?}")),
             },
             served = served => self.fail(format!("closed its client port: {served:?}")),
         }
+    }
+
+    /// With a members file, a removed member starts again without its data, as the program does.
+    async fn start_member(&self, host: Host<SharedDisk>) -> Result<Member, StartError> {
+        let stored = match boot::read(&self.config, &host, &self.limits, None) {
+            Err(StartError::Boot(BootError::Removed { .. })) if self.has_members_file() => None,
+            stored => stored?.unless_removed(&self.config.cluster, &self.transport).await,
+        };
+        if let Some(stored) = stored {
+            return start_from(&self.config, self.limits.clone(), host, stored).await;
+        }
+        self.disk.wipe(host.seed);
+        self.data_set_aside.fetch_add(1, Ordering::Relaxed);
+        start(&self.config, self.limits.clone(), host).await
     }
 
     /// Handles a process that ended by itself. This is correct if a flush failed, or if there was no space for the boot
@@ -283,6 +320,11 @@ pub fn peer_url(number: usize) -> String {
     format!("http://{}:2380", ip(number))
 }
 
+/// `NAME=PEER_URL` for each of these members.
+pub fn named_urls(members: impl IntoIterator<Item = usize>) -> Vec<String> {
+    members.into_iter().map(|m| format!("m{m}={}", peer_url(m))).collect()
+}
+
 /// The cluster of a member that starts for the first time.
 #[derive(Clone, Debug)]
 pub enum Start {
@@ -290,23 +332,26 @@ pub enum Start {
     New(usize),
     /// The member joins these members.
     Join(Vec<usize>),
+    /// The hosts in this file create or change their cluster.
+    MembersFile(PathBuf),
 }
 
 /// The configuration with which a member is started.
 pub fn config(number: usize, start: &Start, own: &[String]) -> ServerConfig {
     let host = ip(number);
-    let members = match start {
-        Start::New(count) => (0..*count).collect(),
-        Start::Join(others) => [others.as_slice(), &[number]].concat(),
+    let initial = |members: Vec<usize>| format!("--initial-cluster={}", named_urls(members).join(","));
+    let cluster = match start {
+        Start::New(count) => initial((0..*count).collect()),
+        Start::Join(others) => initial([others.as_slice(), &[number]].concat()),
+        Start::MembersFile(file) => format!("--members-file={}", file.display()),
     };
-    let all: Vec<String> = members.iter().map(|m| format!("m{m}={}", peer_url(*m))).collect();
     let mut flags = vec![
         format!("--name=m{number}"),
         format!("--listen-client-urls=http://{host}:2379"),
         format!("--advertise-client-urls=http://{host}:2379"),
         format!("--initial-advertise-peer-urls={}", peer_url(number)),
         format!("--listen-peer-urls={}", peer_url(number)),
-        format!("--initial-cluster={}", all.join(",")),
+        cluster,
     ];
     if matches!(start, Start::Join(_)) {
         flags.push("--initial-cluster-state=existing".to_owned());

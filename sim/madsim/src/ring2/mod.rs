@@ -14,6 +14,7 @@ pub mod disk;
 mod firewalls;
 mod joining;
 mod member;
+mod orchestrator;
 pub mod random_run;
 mod requests;
 pub mod runner;

@@ -1,5 +1,5 @@
 //! Runs with three members. In the fault phase, all faults that the seed selects happen while clients send requests.
-//! Then everything is repaired.
+//! Then everything is repaired. In some seeds, an orchestrator also changes the hosts of the cluster.
 //!
 //! Checks: every response must match the revisions that are read at the end, the black-box checker must accept the
 //! whole history with its watches, all members must have the same hash, and they must make progress after the faults.
@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use holdfast_core::boundary::Limits;
 use holdfast_core::lease::ttl_min_s;
 use holdfast_core::wal::LayoutConfig;
@@ -23,6 +24,7 @@ use super::disk::SharedDisk;
 use super::firewalls::Firewalls;
 use super::joining::JoiningMember;
 use super::member::{Parts, Start, config};
+use super::orchestrator::{self, Orchestrator};
 use super::{on_own_thread, replay};
 use crate::clients::client::{Client, Server, Shared};
 use crate::clients::history::{History, Keys, Marks};
@@ -45,10 +47,11 @@ const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 const DRIFT: f64 = 0.1;
 
 /// Events that must happen at least once in a large set of seeds.
-pub const MARKS: [&str; 26] = [
+pub const MARKS: [&str; 30] = [
     "cancelled",
     "checkpoints_found",
     "clocks_wrong",
+    "data_set_aside",
     "deadlines",
     "deaths",
     "elections",
@@ -66,10 +69,13 @@ pub const MARKS: [&str; 26] = [
     "power_cuts",
     "replies_cut",
     "replies_lost",
+    "scaled_down",
+    "scaled_up",
     "sectors_lost",
     "sectors_torn",
     "slow_watchers",
     "two_way_cuts",
+    "volumes_lost",
     "watch_events",
     "watch_resumes",
 ];
@@ -103,6 +109,7 @@ struct RunSettings {
     timeout: Duration,
     ttl_min_s: i64,
     joining: bool,
+    fault_phase: Duration,
 }
 
 /// Runs one seed on its own thread. Errors: a broken guarantee, or a panic.
@@ -120,34 +127,45 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     let mut settings = RunSettings::draw(&mut rng);
     settings.faults.keeps_failed_pages = Rng::named(seed, "failed pages").chance(0.5);
     let mut cluster = SimCluster::default();
-    for m in 0..3 {
-        cluster.add(settings.parts(seed, m));
+    let mut orchestrator = Orchestrator::draw(seed);
+    if let Some(orchestrator) = &orchestrator {
+        settings.lengthen_for_an_orchestrator();
+        (0..orchestrator::HOSTS)
+            .for_each(|m| cluster.add(settings.parts(seed, m, &orchestrator.start_of(m))));
+        orchestrator.set_wanted_hosts(&cluster);
+    } else {
+        (0..3).for_each(|m| cluster.add(settings.parts(seed, m, &Start::New(3))));
     }
     let shared = settings.shared();
-    let until = shared.began + FAULT_PHASE;
+    let until = shared.began + settings.fault_phase;
     let mut watcher_ends = Vec::new();
     let mut clients_running = settings.start_clients(seed, &mut rng, &cluster, &shared, &mut watcher_ends);
     let cluster = Arc::new(Mutex::new(cluster));
-    if let Some(firewalls) = Firewalls::draw(seed) {
+    // With a members file, each host must be able to connect to the others.
+    if let Some(firewalls) = Firewalls::draw(seed).filter(|_| orchestrator.is_none()) {
         firewalls.close(&cluster, &shared);
     }
     let faults = FaultMix::draw(&mut rng, &mut Rng::named(seed, "later harms"));
     if settings.joining {
-        let joining_member =
-            JoiningMember { parts: settings.parts(seed, 3), rng: Rng::named(seed, "newcomer"), until };
-        joining_member.start(&cluster, &shared);
+        let parts = settings.parts(seed, 3, &Start::Join(vec![0, 1, 2]));
+        JoiningMember { parts, rng: Rng::named(seed, "newcomer"), until }.start(&cluster, &shared);
     }
     let fault_sequences = [0, 1].map(|n| {
         let (rng, faults) = (Rng::named(seed, &format!("harm {n}")), faults.clone());
         inject_faults(rng, faults, cluster.clone(), shared.clone(), until)
     });
     let [first, second] = fault_sequences;
-    tokio::join!(first, second, observe(&cluster, &shared, until));
+    let changes = OptionFuture::from(orchestrator.as_mut().map(|it| it.run(&cluster, &shared, until)));
+    tokio::join!(first, second, observe(&cluster, &shared, until), changes);
     lock(&cluster).end_faults();
     // A flush that was in progress may have failed since, and ended its process.
     sleep_until(until + RECOVERY / 3).await;
     lock(&cluster).end_faults();
     sleep_until(until + RECOVERY).await;
+    if let Some(orchestrator) = &orchestrator {
+        orchestrator.settle(&cluster).await?;
+        sleep(RECOVERY).await;
+    }
     let revisions = settle(seed, &cluster, &shared).await;
     sleep(LAST_EVENTS_TIMEOUT).await;
     // Each watcher has its own channel. A channel with several receivers would wake them in an order that does not
@@ -195,7 +213,7 @@ async fn settle(seed: u64, cluster: &Mutex<SimCluster>, shared: &Shared) -> Resu
     revisions.map_err(|why| format!("liveness/progress  {why}"))
 }
 
-fn servers_and_clients(cluster: &Mutex<SimCluster>) -> (Vec<Server>, NodeHandle) {
+pub(super) fn servers_and_clients(cluster: &Mutex<SimCluster>) -> (Vec<Server>, NodeHandle) {
     let cluster = lock(cluster);
     let clients = madsim::runtime::Handle::current().get_node(cluster.clients.id());
     (cluster.servers(), clients.expect("the clients' machine runs"))
@@ -237,6 +255,7 @@ fn report(cluster: &SimCluster, shared: &Shared, revisions: &[Keys]) -> Result<R
         let counts = member.disk.lock().counts;
         count_up("deaths", member.stopped_by_disk_error.load(Ordering::Relaxed));
         count_up("checkpoints_found", member.checkpoints_found.load(Ordering::Relaxed));
+        count_up("data_set_aside", member.data_set_aside.load(Ordering::Relaxed));
         count_up("sectors_lost", counts.sectors_lost);
         count_up("sectors_torn", counts.sectors_torn);
     }
@@ -290,12 +309,20 @@ impl RunSettings {
             timeout: Duration::from_nanos(rng.log_between(200_000_000, 2_000_000_000)),
             ttl_min_s: ttl_min_s(election_ms / heartbeat_ms, heartbeat_ms * 1_000_000),
             joining: has_joining_member,
+            fault_phase: FAULT_PHASE,
         }
     }
 
-    fn parts(&self, seed: u64, m: usize) -> Parts {
-        let (rate, wall_clock_error_s) = self.clocks[m];
-        let start = if m < 3 { Start::New(3) } else { Start::Join(vec![0, 1, 2]) };
+    /// Each change of the members takes seconds, so the same number of calls is spread over a longer time.
+    fn lengthen_for_an_orchestrator(&mut self) {
+        const FACTOR: u32 = 4;
+        self.fault_phase *= FACTOR;
+        self.think_ns.1 *= u64::from(FACTOR);
+        self.joining = false;
+    }
+
+    fn parts(&self, seed: u64, m: usize, start: &Start) -> Parts {
+        let (rate, wall_clock_error_s) = self.clocks[m % self.clocks.len()];
         let seed = derive(seed, m as u64);
         Parts {
             number: m,
@@ -304,7 +331,7 @@ impl RunSettings {
             clock: HostClock::new(rate, WallClock { ahead_s: wall_clock_error_s }),
             limits: self.limits.clone(),
             layout: self.layout,
-            config: config(m, &start, &self.flags),
+            config: config(m, start, &self.flags),
         }
     }
 
@@ -335,7 +362,7 @@ impl RunSettings {
         shared: &Shared,
         watcher_ends: &mut Vec<watch::Sender<Option<i64>>>,
     ) -> Vec<tokio::task::JoinHandle<()>> {
-        let (servers, until) = (cluster.servers(), shared.began + FAULT_PHASE);
+        let (servers, until) = (cluster.servers(), shared.began + self.fault_phase);
         let mut clients_running: Vec<_> = (0..self.clients)
             .map(|n| {
                 let client = Client::new(n, seed, shared.clone(), &servers);

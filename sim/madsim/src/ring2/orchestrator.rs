@@ -1,0 +1,170 @@
+//! An orchestrator such as Kubernetes, for hosts with `--members-file`. It scales between three and five hosts, loses
+//! volumes, and updates each host's copy of the file late. It never destroys a majority.
+//!
+//! Checks: in the end, exactly the wanted hosts are voters. No member is removed that has its data and is in every file.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use holdfast_net::proto::etcdserverpb::{self as pb, cluster_client::ClusterClient};
+use holdfast_sim::rng::Rng;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::cluster::SimCluster;
+use super::member::{Start, named_urls};
+use super::random_run::{lock, servers_and_clients};
+use crate::clients::client::Shared;
+
+/// The number of hosts in the large cluster.
+pub const HOSTS: usize = 5;
+
+/// The number of hosts in the small one.
+const HOSTS_MIN: usize = 3;
+
+/// The share of the seeds that have an orchestrator.
+const SHARE: f64 = 0.08;
+
+/// Time limit for the members to match the file after the faults have ended.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub struct Orchestrator {
+    rng: Rng,
+    /// A real directory with the file of each host.
+    files: TempDir,
+    /// The first hosts are wanted, up to this number.
+    size: usize,
+    /// What the cluster may not have repaired yet. A further loss could cost its majority.
+    loss: Option<Loss>,
+    /// The hosts that have ever lost their volume.
+    wiped: BTreeSet<usize>,
+}
+
+#[derive(Clone, Copy)]
+enum Loss {
+    Volume(usize),
+    LastHosts,
+}
+
+impl Orchestrator {
+    /// `None`: this seed has no orchestrator.
+    pub fn draw(seed: u64) -> Option<Orchestrator> {
+        let mut rng = Rng::named(seed, "orchestrator");
+        if !rng.chance(SHARE) {
+            return None;
+        }
+        let files = tempfile::tempdir().expect("a scratch directory");
+        let size = *rng.pick(&[HOSTS_MIN, HOSTS]);
+        let orchestrator = Orchestrator { rng, files, size, loss: None, wiped: BTreeSet::new() };
+        (0..HOSTS).for_each(|host| orchestrator.update_file(host));
+        Some(orchestrator)
+    }
+
+    pub fn start_of(&self, host: usize) -> Start {
+        Start::MembersFile(self.file_of(host))
+    }
+
+    pub fn set_wanted_hosts(&self, cluster: &SimCluster) {
+        cluster.members[HOSTS_MIN..].iter().for_each(|member| member.set_wanted(member.number < self.size));
+    }
+
+    /// Changes the hosts until `until`.
+    pub async fn run(&mut self, cluster: &Mutex<SimCluster>, shared: &Shared, until: Instant) {
+        while Instant::now() < until {
+            sleep(Duration::from_nanos(self.rng.log_between(10_000_000, 2_000_000_000))).await;
+            let host = self.rng.below(self.size as u64) as usize;
+            self.update_file(host);
+            let is_settled = self.check_members(cluster).await.is_ok();
+            if is_settled {
+                self.loss = None;
+            }
+            if self.rng.chance(if is_settled { 0.5 } else { 0.1 })
+                && let Some(mark) = self.change(&lock(cluster), is_settled)
+            {
+                shared.record(|history, now_ns| {
+                    history.add_to_hash(&format!("{now_ns} {mark} {:?}", self.wiped));
+                    history.mark(mark);
+                });
+            }
+        }
+    }
+
+    /// Makes a random change, and returns its mark. `None`: the cluster might not survive it.
+    fn change(&mut self, cluster: &SimCluster, is_settled: bool) -> Option<&'static str> {
+        if self.rng.chance(0.5) {
+            let host = match self.loss {
+                None => self.rng.below(self.size as u64) as usize,
+                Some(Loss::Volume(host)) => host,
+                Some(Loss::LastHosts) => return None,
+            };
+            self.loss = Some(Loss::Volume(host));
+            self.wiped.insert(host);
+            cluster.members[host].wipe();
+            cluster.members[host].start();
+            Some("volumes_lost")
+        } else if self.size == HOSTS_MIN {
+            self.size = HOSTS;
+            self.set_wanted_hosts(cluster);
+            Some("scaled_up")
+        } else if is_settled {
+            self.size = HOSTS_MIN;
+            self.loss = Some(Loss::LastHosts);
+            self.set_wanted_hosts(cluster);
+            Some("scaled_down")
+        } else {
+            None
+        }
+    }
+
+    /// Updates all files, and restarts processes until the members match them. Errors: a check has failed.
+    pub async fn settle(&self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+        (0..HOSTS).for_each(|host| self.update_file(host));
+        let began = Instant::now();
+        while let Err(why) = self.check_members(cluster).await {
+            lock(cluster).failure().map_err(|why| format!("died/member  {why}"))?;
+            if began.elapsed() > SETTLE_TIMEOUT {
+                return Err(format!("liveness/members  {} hosts are wanted, but {why}", self.size));
+            }
+            lock(cluster).end_faults();
+            sleep(Duration::from_secs(1)).await;
+        }
+        let was_removed =
+            |host: usize| lock(cluster).members[host].data_set_aside.load(Ordering::Relaxed) > 0;
+        match (0..HOSTS_MIN).find(|host| was_removed(*host) && !self.wiped.contains(host)) {
+            Some(host) => Err(format!("safety/removed  m{host} had its data and was in every file")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that each wanted host lists exactly the wanted hosts, as voters.
+    async fn check_members(&self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+        let (servers, clients) = servers_and_clients(cluster);
+        let wanted: Vec<_> = (0..self.size).map(|host| format!("voter m{host}")).collect();
+        for (host, server) in servers[..self.size].iter().enumerate() {
+            let mut client = ClusterClient::new(server.channel());
+            let list = async move { client.member_list(pb::MemberListRequest { linearizable: true }).await };
+            let Ok(Ok(Ok(list))) = clients.spawn(timeout(Duration::from_millis(500), list)).await else {
+                return Err(format!("m{host} does not serve"));
+            };
+            let describe =
+                |it: &pb::Member| format!("{} {}", if it.is_learner { "learner" } else { "voter" }, it.name);
+            let mut listed: Vec<_> = list.get_ref().members.iter().map(describe).collect();
+            listed.sort();
+            if listed != wanted {
+                return Err(format!("m{host} lists {listed:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn file_of(&self, host: usize) -> PathBuf {
+        self.files.path().join(host.to_string())
+    }
+
+    fn update_file(&self, host: usize) {
+        std::fs::write(self.file_of(host), named_urls(0..self.size).join("\n")).expect("it is writable");
+    }
+}
