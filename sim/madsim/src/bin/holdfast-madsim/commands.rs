@@ -65,6 +65,9 @@ struct Replay {
     /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
+    /// Print the logs of the members first.
+    #[arg(long)]
+    logs: bool,
 }
 
 pub fn main() -> ExitCode {
@@ -176,6 +179,9 @@ fn check(scenarios: &[PathBuf]) -> ExitCode {
 
 impl Replay {
     fn run(&self) -> ExitCode {
+        if self.logs {
+            madsim::runtime::init_logger();
+        }
         let Some(path) = &self.scenario else { return self.print(replay_random_seed(self.seed)) };
         match read_supported(path) {
             Ok(scenario) => self.print(replay_scenario(scenario.plan(self.seed))),
