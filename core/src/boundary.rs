@@ -420,3 +420,7 @@ impl Default for Limits {
         }
     }
 }
+
+/// How the reason of an `Effect::Halt` ends if the member's data is older than the cluster knows it to be.
+pub const OUTDATED_DATA: &str =
+    "the data directory was lost or replaced; remove the member and add it again under a new id";

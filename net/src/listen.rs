@@ -42,10 +42,10 @@ pub(crate) use large_response::{respond_in_chunks, respond_with_stream};
 #[cfg(not(madsim))]
 pub use listener::{Bound, Listener, keep_alive};
 #[cfg(not(madsim))]
-pub use peer::{PROTOCOL_HEADER, serve_empty_host, serve_peers};
+pub use peer::{PROTOCOL_HEADER, serve_peers, serve_waiting_host};
 #[cfg(not(madsim))]
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 #[cfg(madsim)]
-pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_empty_host};
+pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_waiting_host};
 #[cfg(not(madsim))]
 pub use socket::{Options, Security, serve};

@@ -37,8 +37,7 @@ pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
-pub(crate) use presence::EmptyHost;
-pub use presence::{Presence, probe};
+pub use presence::{Presence, WaitingHost, probe};
 #[cfg(madsim)]
 pub use transport::Block;
 pub use transport::PeerTransport;

@@ -125,12 +125,8 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
         biased;
         ending = signals.next() => return Ok(ending),
         ended = &mut member.core.ended => return exit_result(ended),
-        published = &mut member.published => {
-            // If the sender was dropped, the core loop is ending and its result contains the reason.
-            if published.is_err() {
-                return exit_result((&mut member.core.ended).await);
-            }
-        }
+        // If the sender is dropped, the core loop is ending and its result contains the reason.
+        Ok(()) = &mut member.published => {}
     }
     let acceptor = secured.clients.clone();
     serving.extend(context.serve(&member, &client_ports, Surface::Client, acceptor)?);
@@ -207,8 +203,16 @@ async fn start_member(
     }
     let Some(stored) = stored else { return Ok(None) };
     let (writer, journal) = open_journal(config, directory)?;
-    let member = start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await?;
-    Ok(Some((member, journal)))
+    match start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await {
+        // An earlier start has stored nothing but an id that the cluster does not have.
+        Err(StartError::Boot(BootError::BootstrapChanged { .. }))
+            if config.cluster.members_file.is_some() =>
+        {
+            directory.set_aside()?;
+            Ok(None)
+        }
+        started => Ok(Some((started?, journal))),
+    }
 }
 
 /// `None`: the data shows that the member was removed from its cluster.

@@ -1,22 +1,35 @@
 //! `--members-file`. The tests of the chart add TLS, scaling and a restore.
 
 use std::fs;
+use std::process::Command;
 
 use holdfast_tests::client::Client;
+use holdfast_tests::cluster::STEADY;
 use holdfast_tests::process::{Program, Server};
 use holdfast_tests::wait::{until, until_logged};
 
-#[tokio::test]
-async fn empty_hosts_wait_for_a_silent_one_and_a_lost_member_is_replaced() {
-    let scratch = tempfile::tempdir().expect("a scratch directory");
+fn three_hosts(scratch: &tempfile::TempDir) -> [Server; 3] {
     let file = scratch.path().join("members");
     let mut hosts =
         ["a", "b", "c"].map(|name| Server::new(Program::holdfast(), &scratch.path().join(name), name));
     let lines = hosts.each_ref().map(|host| format!("{}={}\n", host.name(), host.peer_url()));
     fs::write(&file, lines.concat()).expect("scratch is writable");
     let flag = format!("--members-file={}", file.display());
-    hosts.iter_mut().for_each(|host| host.set_flags(&[&flag]));
+    hosts.iter_mut().for_each(|host| host.set_flags(&[STEADY, &[&flag]].concat()));
+    hosts
+}
 
+async fn until_it_votes_and_has_the_colour(host: &Server) {
+    // A learner refuses this read.
+    let mut client = Client::new(&host.endpoint());
+    until("the new member votes", async || client.get("colour", 0).await.is_ok_and(|found| found.is_some()))
+        .await;
+}
+
+#[tokio::test]
+async fn empty_hosts_wait_for_a_silent_one_and_a_lost_member_is_replaced() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut hosts = three_hosts(&scratch);
     hosts[..2].iter_mut().for_each(Server::spawn);
     until_logged(&hosts[0], &["waits to join", "c does not respond"]).await;
     hosts[2].spawn();
@@ -26,9 +39,35 @@ async fn empty_hosts_wait_for_a_silent_one_and_a_lost_member_is_replaced() {
     hosts[0].kill();
     fs::remove_dir_all(hosts[0].directory()).expect("scratch is writable");
     hosts[0].spawn();
-    // A learner refuses this read.
-    let mut client = Client::new(&hosts[0].endpoint());
-    until("the new member votes", async || client.get("colour", 0).await.is_ok_and(|found| found.is_some()))
-        .await;
+    until_it_votes_and_has_the_colour(&hosts[0]).await;
     assert!(hosts.iter().any(|host| host.log().contains("remove a, which has lost its data")));
+}
+
+#[tokio::test]
+async fn member_with_an_old_copy_of_its_data_is_replaced() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut hosts = three_hosts(&scratch);
+    hosts.iter_mut().for_each(Server::spawn);
+    hosts.iter_mut().for_each(Server::wait_ready);
+    let host = &mut hosts[0];
+    host.terminate();
+    let copy = scratch.path().join("copy");
+    assert!(
+        Command::new("cp").arg("-Rp").args([host.directory(), &copy]).status().expect("cp runs").success()
+    );
+    // After two runs, the log shows that the copy is old, whichever member leads.
+    for _ in 0..2 {
+        host.spawn();
+        host.wait_ready();
+        Client::new(&host.endpoint()).put("colour", "blue").await.expect("there is a leader");
+        host.terminate();
+    }
+    fs::remove_dir_all(host.directory()).expect("scratch is writable");
+    fs::rename(copy, host.directory()).expect("scratch is writable");
+    host.spawn();
+    until_logged(host, &["has outdated data"]).await;
+    until("it has been removed", async || host.has_ended()).await;
+    host.spawn();
+    until_it_votes_and_has_the_colour(host).await;
+    assert!(host.directory().join("removed/member").exists());
 }

@@ -1,7 +1,7 @@
 //! The turn in progress: its time and its effects.
 
 use crate::base::{Instant, MemberId, WaiterId};
-use crate::boundary::{Effect, Note};
+use crate::boundary::{Effect, Note, OUTDATED_DATA};
 use crate::peer::{Caller, DataHash, PeerMessage, PeerResponse};
 use crate::raft::MessageError;
 use crate::read::ReadResult;
@@ -78,9 +78,7 @@ impl<'a> Turn<'a> {
 
     /// Stops this member, because its data is older than the cluster knows it to be.
     pub fn halt_for_lost_disk(&mut self, why: &str) {
-        let what =
-            "the data directory was lost or replaced; remove the member and add it again under a new id";
-        self.halt(format!("{why}: {what}"));
+        self.halt(format!("{why}: {OUTDATED_DATA}"));
     }
 }
 

@@ -20,7 +20,7 @@ use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
 use crate::from_etcd::EtcdPeers;
-use crate::peer::{EmptyHost, PROTOCOL, PeerService, RECEIVE_BYTES_MAX};
+use crate::peer::{PROTOCOL, PeerService, RECEIVE_BYTES_MAX, WaitingHost};
 
 /// A header of every plain HTTP response of a Holdfast peer port. etcd's responses do not have it.
 pub const PROTOCOL_HEADER: &str = "x-holdfast-peer-protocol";
@@ -55,9 +55,8 @@ pub async fn serve_peers(
     while serving.join_next().await.is_some() {}
 }
 
-/// Reports to other hosts that the host `name` has no data, until the future is dropped.
-pub async fn serve_empty_host(listeners: Vec<(Listener, Security)>, name: &str) -> Infallible {
-    let host = EmptyHost { name: name.to_owned() };
+/// Reports to other hosts why this one runs no member, until the future is dropped.
+pub async fn serve_waiting_host(listeners: Vec<(Listener, Security)>, host: WaitingHost) -> Infallible {
     let each = |(listener, security)| serve(listener, security, host.clone(), options(), pending());
     join_all(listeners.into_iter().map(each)).await;
     pending().await
@@ -102,7 +101,7 @@ impl Service<http::Request<Incoming>> for PeerRouter {
     }
 }
 
-impl<B> Service<http::Request<B>> for EmptyHost {
+impl<B> Service<http::Request<B>> for WaitingHost {
     type Response = Response;
     type Error = Infallible;
     type Future = Ready<Result<Response, Infallible>>;
@@ -112,7 +111,7 @@ impl<B> Service<http::Request<B>> for EmptyHost {
     }
 
     fn call(&mut self, _request: http::Request<B>) -> Self::Future {
-        let mut response: Response = self.refusal().into_http();
+        let mut response: Response = self.refusal.clone().into_http();
         response.headers_mut().insert(PROTOCOL_HEADER, PROTOCOL.into());
         ready(Ok(response))
     }

@@ -1,5 +1,6 @@
 //! Serves clients and members on the simulated network, which has no encoding, HTTP, limits or layers.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
-use crate::peer::{EmptyHost, PeerService, ResponseFrames};
+use crate::peer::{PeerService, ResponseFrames, WaitingHost};
 use crate::proto::etcdserverpb::{
     self as pb, auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
     lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
@@ -52,22 +53,25 @@ pub async fn listen_peers_madsim(address: SocketAddr, service: PeerService) -> R
     Server::builder().add_service(PeerServer::new(service)).serve(address).await
 }
 
-/// Reports to other hosts that the host `name` has no data, until the future is dropped.
-/// Errors: the address is not available.
-pub async fn serve_empty_host(address: SocketAddr, name: &str) -> Result<(), Error> {
-    Server::builder().add_service(PeerServer::new(EmptyHost { name: name.to_owned() })).serve(address).await
+/// Reports to other hosts why this one runs no member, until the future is dropped.
+pub async fn serve_waiting_host(address: SocketAddr, host: WaitingHost) -> Infallible {
+    loop {
+        // A simulated address is in use until the last connection of its previous server has ended.
+        Server::builder().add_service(PeerServer::new(host.clone())).serve(address).await.ok();
+        sleep(Duration::from_millis(10)).await;
+    }
 }
 
 #[tonic::async_trait]
-impl Peer for EmptyHost {
+impl Peer for WaitingHost {
     type CarryStream = ResponseFrames;
 
     async fn carry(&self, _: Request<Streaming<PeerFrame>>) -> Result<Response<ResponseFrames>, Status> {
-        Err(self.refusal())
+        Err(self.refusal.clone())
     }
 
     async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
-        Err(self.refusal())
+        Err(self.refusal.clone())
     }
 }
 

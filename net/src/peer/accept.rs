@@ -97,6 +97,7 @@ impl peer_server::Peer for PeerService {
             sent_at: Instant::now(),
             outboxes,
         };
+        let events = self.shared.events.clone();
         // Neither half waits for the other: a member that reads slowly can still send.
         tokio::spawn(async move {
             let ended = tokio::select! {
@@ -104,6 +105,7 @@ impl peer_server::Peer for PeerService {
                 () = responses.closed() => Ok(()),
                 received = receiving.receive() => received,
                 sent = sending.send() => sent,
+                () = events.closed() => Ok(()),
             };
             if let Err(status) = ended {
                 // The other side may have closed the connection already.

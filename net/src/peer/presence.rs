@@ -1,4 +1,4 @@
-//! Whether a host runs a member, or waits without data until it can become one.
+//! Whether a host runs a member, or waits until it can become one.
 
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use super::{MemberList, PeerTransport, dial};
 use crate::proto::holdfast::MembersRequest;
 use crate::proto::holdfast::peer_client::PeerClient;
 
-/// The metadata with the name of an empty host. With an outdated DNS record, another host may respond than was meant.
-const NAME_KEY: &str = "holdfast-empty-host-bin";
+/// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
+const EMPTY_KEY: &str = "holdfast-empty-host-bin";
+const OUTDATED_KEY: &str = "holdfast-outdated-host-bin";
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -23,21 +24,24 @@ pub enum Presence {
     Member(MemberList),
     /// It has no data.
     Empty,
+    /// Its member has stopped, because its data lacks entries that it had acknowledged.
+    Outdated,
     /// It does not respond, for this reason.
     Silent(String),
 }
 
 /// Asks the host `name` at `url`.
 pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence {
-    let is_empty = |status: &Status| {
-        let reported = status.metadata().get_bin(NAME_KEY).and_then(|value| value.to_bytes().ok());
+    let has_name = |status: &Status, key| {
+        let reported = status.metadata().get_bin(key).and_then(|value| value.to_bytes().ok());
         reported.is_some_and(|reported| reported == name)
     };
     let request = async {
         let channel = transport.connect(&transport.look_up(url).await?).await?;
         match PeerClient::new(channel).members(MembersRequest {}).await {
             Ok(response) => MemberList::decode(response.into_inner()).map(Presence::Member),
-            Err(status) if is_empty(&status) => Ok(Presence::Empty),
+            Err(status) if has_name(&status, EMPTY_KEY) => Ok(Presence::Empty),
+            Err(status) if has_name(&status, OUTDATED_KEY) => Ok(Presence::Outdated),
             Err(status) => Err(dial::reason(&status)),
         }
     };
@@ -45,16 +49,25 @@ pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence
     response.unwrap_or_else(|_| Err("no response in time".to_owned())).unwrap_or_else(Presence::Silent)
 }
 
-/// The service on the peer port of an empty host. It refuses every request.
+/// The service on the peer port of a host that runs no member. It refuses every request.
 #[derive(Clone, Debug)]
-pub(crate) struct EmptyHost {
-    pub name: String,
+#[non_exhaustive]
+pub struct WaitingHost {
+    pub(crate) refusal: Status,
 }
 
-impl EmptyHost {
-    pub fn refusal(&self) -> Status {
-        let mut status = Status::unavailable(format!("{} has no data, and waits to join", self.name));
-        status.metadata_mut().insert_bin(NAME_KEY, MetadataValue::from_bytes(self.name.as_bytes()));
-        status
+impl WaitingHost {
+    pub fn empty(name: &str) -> WaitingHost {
+        WaitingHost::new(name, EMPTY_KEY, "has no data, and waits to join")
+    }
+
+    pub fn outdated(name: &str) -> WaitingHost {
+        WaitingHost::new(name, OUTDATED_KEY, "has outdated data, and waits for its removal")
+    }
+
+    fn new(name: &str, key: &'static str, situation: &str) -> WaitingHost {
+        let mut refusal = Status::unavailable(format!("{name} {situation}"));
+        refusal.metadata_mut().insert_bin(key, MetadataValue::from_bytes(name.as_bytes()));
+        WaitingHost { refusal }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::boundary::{FurtherInput, Limits};
+use holdfast_core::boundary::{FurtherInput, Limits, OUTDATED_DATA};
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::{AutoCompaction, Node};
 use holdfast_core::request;
@@ -132,24 +132,49 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     let published =
         etcd_comparison::start(links.service.shared(), &core_handle, &events, &metrics, published)
             .map_err(StartError::Thread)?;
-    if let Some(file) = config.cluster.members_file.clone() {
-        let reconciler = Reconciler {
-            file,
-            settings: config.cluster.clone(),
-            core_handle: core_handle.clone(),
-            metrics: metrics.clone(),
-            transport: links.peer_listener.transport(),
-        };
-        tokio::spawn(reconciler.run());
-    }
+    let reconciler = config.cluster.members_file.clone().map(|file| Reconciler {
+        file,
+        settings: config.cluster.clone(),
+        core_handle: core_handle.clone(),
+        metrics: metrics.clone(),
+        port: links.peer_listener.clone(),
+    });
     let peer_core_handle = core_handle.clone();
     worker::start_with_sockets("peers", move || async move {
         let PeerLinks { peer_listener, service, endpoints, dials } = links;
         tokio::join!(dial_all(dials), peer_listener.open(service, endpoints, peer_core_handle));
     })
     .map_err(StartError::Thread)?;
-    let core = worker::start("core", move || core.run()).map_err(StartError::Thread)?;
+    let mut core = worker::start("core", move || core.run()).map_err(StartError::Thread)?;
+    if let Some(reconciler) = reconciler {
+        core = worker::start_with_sockets("members-file", move || reconcile(reconciler, identity, core))
+            .map_err(StartError::Thread)?;
+    }
     Ok(Member { core_handle, identity, metrics, events, core, watermark, published })
+}
+
+/// Follows the `--members-file` until the core loop ends, and returns its result. A member with outdated data would halt
+/// again at each start, so it first has itself removed.
+async fn reconcile(
+    reconciler: Reconciler,
+    identity: Identity,
+    mut core: Worker<Result<(), ExitReason>>,
+) -> Result<(), ExitReason> {
+    let ended = tokio::select! {
+        biased;
+        ended = &mut core.ended => ended,
+        () = reconciler.run() => core.ended.await,
+    };
+    let result = ended.expect("the core loop does not panic");
+    if let Err(ExitReason::Halted(why)) = &result
+        && let Some(reason) = why.strip_suffix(&format!(": {OUTDATED_DATA}"))
+    {
+        tracing::warn!(reason, "this member has outdated data, and waits to be replaced");
+        if reconciler.wait_for_removal(identity).await {
+            return Err(ExitReason::Removed);
+        }
+    }
+    result
 }
 
 async fn assemble<D: Disk, C: MemberClock>(

@@ -6,8 +6,8 @@ use holdfast_net::peer::PeerService;
 #[cfg(not(madsim))]
 mod real {
     use holdfast_net::core_handle::CoreHandle;
-    use holdfast_net::listen::{Bound, Security, serve_empty_host, serve_peers};
-    use holdfast_net::peer::PeerTransport;
+    use holdfast_net::listen::{Bound, Listener, Security, serve_peers, serve_waiting_host};
+    use holdfast_net::peer::{PeerTransport, WaitingHost};
 
     use super::PeerService;
     use crate::http::peer_port::PeerEndpoints;
@@ -25,28 +25,40 @@ mod real {
             self.transport.clone()
         }
 
-        /// Reports to other hosts that this one has no data, until the future is dropped.
-        pub async fn serve_empty_host(&self, name: &str) -> std::convert::Infallible {
-            let open = |(bound, security): &(Bound, Security)| {
-                let listener = bound.try_clone().and_then(Bound::open);
-                (listener.expect("the limit of open files was checked"), security.clone())
-            };
-            serve_empty_host(self.listeners.iter().map(open).collect(), name).await
+        /// Reports to other hosts why this one runs no member, until the future is dropped.
+        pub async fn serve_waiting_host(&self, host: WaitingHost) -> std::convert::Infallible {
+            serve_waiting_host(self.clone().into_listeners(), host).await
         }
 
         /// Serves other members until the core loop ends.
         pub async fn open(self, service: PeerService, endpoints: PeerEndpoints, core_handle: CoreHandle) {
-            let open = |(bound, security): (Bound, _)| {
-                (bound.open().expect("the socket is in non-blocking mode"), security)
-            };
-            let listeners = self.listeners.into_iter().map(open).collect();
             let (close, closed) = tokio::sync::watch::channel(false);
-            let serving = serve_peers(listeners, service, plain_peer_http(endpoints), closed);
+            let serving = serve_peers(self.into_listeners(), service, plain_peer_http(endpoints), closed);
             let closing = async {
                 core_handle.stopped().await;
                 close.send_replace(true);
             };
             tokio::join!(serving, closing);
+        }
+
+        fn into_listeners(self) -> Vec<(Listener, Security)> {
+            let open = |(bound, security): (Bound, _)| {
+                (bound.open().expect("the socket is in non-blocking mode"), security)
+            };
+            self.listeners.into_iter().map(open).collect()
+        }
+    }
+
+    /// Clones share their sockets.
+    impl Clone for PeerListener {
+        fn clone(&self) -> PeerListener {
+            let share = |(bound, security): &(Bound, Security)| {
+                (bound.try_clone().expect("the limit of open files was checked"), security.clone())
+            };
+            PeerListener {
+                listeners: self.listeners.iter().map(share).collect(),
+                transport: self.transport(),
+            }
         }
     }
 }
@@ -56,14 +68,14 @@ mod simulated {
     use std::net::SocketAddr;
 
     use holdfast_net::core_handle::CoreHandle;
-    use holdfast_net::listen::{listen_peers_madsim, serve_empty_host};
-    use holdfast_net::peer::PeerTransport;
+    use holdfast_net::listen::{listen_peers_madsim, serve_waiting_host};
+    use holdfast_net::peer::{PeerTransport, WaitingHost};
 
     use super::PeerService;
     use crate::http::peer_port::PeerEndpoints;
 
     /// The address of the peer port, and the transport to other members.
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     pub struct PeerListener {
         pub address: SocketAddr,
         pub transport: PeerTransport,
@@ -74,10 +86,9 @@ mod simulated {
             self.transport.clone()
         }
 
-        /// Reports to other hosts that this one has no data, until the future is dropped.
-        pub async fn serve_empty_host(&self, name: &str) -> std::convert::Infallible {
-            let served = serve_empty_host(self.address, name).await;
-            unreachable!("nothing else uses the simulated port: {served:?}")
+        /// Reports to other hosts why this one runs no member, until the future is dropped.
+        pub async fn serve_waiting_host(&self, host: WaitingHost) -> std::convert::Infallible {
+            serve_waiting_host(self.address, host).await
         }
 
         /// Serves other members until the simulated machine or the core loop ends.

@@ -16,7 +16,7 @@ use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_net::core_handle::CoreHandle;
-use holdfast_net::peer::{PeerTransport, Presence, probe};
+use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe};
 use thiserror::Error;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -67,7 +67,7 @@ pub async fn wait_for_admission(file: &Path, settings: &ClusterSettings, port: &
     tokio::select! {
         biased;
         first_start = rounds => first_start,
-        never = port.serve_empty_host(&settings.name) => match never {},
+        never = port.serve_waiting_host(WaitingHost::empty(&settings.name)) => match never {},
     }
 }
 
@@ -83,17 +83,18 @@ pub async fn is_removed(
     rules::lists(&seen).any(|list| list.cluster_id == own.cluster_id && list.removed.contains(&own.member_id))
 }
 
-/// Changes the membership whenever this member leads.
+/// The work of a host that has a member.
 pub struct Reconciler {
     pub file: PathBuf,
     pub settings: ClusterSettings,
     pub core_handle: CoreHandle,
     pub metrics: Metrics,
-    pub transport: PeerTransport,
+    pub port: PeerListener,
 }
 
 impl Reconciler {
-    pub async fn run(self) {
+    /// Changes the membership whenever this member leads.
+    pub async fn run(&self) {
         let mut logged = None;
         while !self.core_handle.is_closing() {
             if self.metrics.raft.is_leader.get() == 1 {
@@ -107,6 +108,25 @@ impl Reconciler {
         }
     }
 
+    /// Asks for the removal of this member, which has stopped with outdated data. Returns false if the process shuts down
+    /// before that.
+    pub async fn wait_for_removal(&self, own: Identity) -> bool {
+        let rounds = async {
+            while !self.core_handle.is_closing() {
+                if is_removed(&self.file, &self.settings, own, &self.port.transport).await {
+                    return true;
+                }
+                sleep(PAUSE).await;
+            }
+            false
+        };
+        tokio::select! {
+            biased;
+            is_removed = rounds => is_removed,
+            never = self.port.serve_waiting_host(WaitingHost::outdated(&self.settings.name)) => match never {},
+        }
+    }
+
     async fn round(&self) -> Result<(), Obstacle> {
         let hosts = read(&self.file, &self.settings)?;
         // The list must be older than the responses. Otherwise a host that has just started would seem to have lost its data.
@@ -116,7 +136,7 @@ impl Reconciler {
         };
         let unlisted = members.iter().filter(|member| !hosts.iter().any(|host| host.runs(member)));
         let unlisted = unlisted.map(Host::of).collect();
-        let ask = |hosts| ask_all(hosts, &self.settings.name, &self.transport);
+        let ask = |hosts| ask_all(hosts, &self.settings.name, &self.port.transport);
         let (listed, unlisted) = tokio::join!(ask(hosts), ask(unlisted));
         let own = self.core_handle.identity();
         let Some(change) = rules::next_change(own.member_id, &members, &listed, &unlisted)? else {

@@ -51,30 +51,34 @@ pub enum Change {
 /// Decides how the empty host `name` starts. `seen`: all hosts of the file, including this one.
 pub fn first_start(name: &str, token: &str, seen: &[Seen]) -> Result<FirstStart, Wait> {
     let own = &seen.iter().find(|seen| seen.host.name == name).expect("the file has this host").host;
-    let all_respond = seen.iter().filter(|seen| seen.host != *own).try_for_each(Seen::check_responds);
-    let members = seen.iter().map(|Seen { host, .. }| (host.name.clone(), host.urls.clone())).collect();
-    let bootstrap = Bootstrap { token: token.to_owned(), members, name: name.to_owned() };
-    let initial = FirstStart::of_new_cluster(bootstrap).expect("the file has this host");
-    if lists(seen).next().is_none() {
-        all_respond?;
+    let others = || seen.iter().filter(|seen| seen.host != *own);
+    if !seen.iter().any(|seen| matches!(seen.presence, Presence::Member(_) | Presence::Outdated)) {
+        others().try_for_each(Seen::check_responds)?;
         // Two founders with different copies of the file would create two clusters.
         let founder = &seen[0].host;
-        return if founder == own { Ok(initial) } else { Err(Wait::Founder(founder.name.clone())) };
+        if founder != own {
+            return Err(Wait::Founder(founder.name.clone()));
+        }
+        return Ok(new_cluster(name, token, seen.iter().map(|seen| seen.host.clone())));
     }
     let is_used = |id| lists(seen).any(|list| has_started(list, id) || list.removed.contains(&id));
     let mut places = lists(seen).flat_map(|list| list.members.iter().map(move |member| (list, member)));
     let (list, member) =
         places.find(|(_, member)| own.runs(member) && !is_used(member.id)).ok_or(Wait::Leader)?;
-    if !member.is_learner {
-        // A silent host may be the only one to know that this voter has run before.
-        all_respond?;
-    }
+    // A silent member may be the only one to know that this one has run before, or has been promoted.
+    let is_member = |seen: &&Seen| list.members.iter().any(|other| seen.host.runs(other));
+    others().filter(is_member).try_for_each(Seen::check_responds)?;
     let identity = Identity { cluster_id: list.cluster_id, member_id: member.id };
-    Ok(if identity == initial.identity {
-        initial
-    } else {
-        FirstStart::joining(identity, list.members.clone())
-    })
+    // The founder may crash before it has stored the first entries, so the other initial members write them too.
+    let hosts = list.members.iter().map(|other| if other == member { own.clone() } else { Host::of(other) });
+    let initial = Some(new_cluster(name, token, hosts)).filter(|initial| initial.identity == identity);
+    Ok(initial.unwrap_or_else(|| FirstStart::joining(identity, list.members.clone())))
+}
+
+fn new_cluster(name: &str, token: &str, hosts: impl Iterator<Item = Host>) -> FirstStart {
+    let members = hosts.map(|host| (host.name, host.urls)).collect();
+    let bootstrap = Bootstrap { token: token.to_owned(), members, name: name.to_owned() };
+    FirstStart::of_new_cluster(bootstrap).expect("this host is one of them")
 }
 
 /// Decides what the leader changes. `listed`: the hosts of the file; `unlisted`: those of the other members.
@@ -95,10 +99,11 @@ pub fn next_change(
         }
     }
     for seen in listed {
+        // A member that has not started has no name.
+        let lost = |member| Change::RemoveLost(Member { name: seen.host.name.clone(), ..member });
         match (member_at(seen), &seen.presence) {
-            (Some(member), Presence::Empty) if member.is_started() => {
-                changes.push(Change::RemoveLost(member))
-            }
+            (Some(member), Presence::Empty) if member.is_started() => changes.push(lost(member)),
+            (member, Presence::Outdated) => changes.extend(member.map(lost)),
             (Some(member), Presence::Member(_)) if member.is_learner && member.is_started() => {
                 changes.push(Change::Promote(member));
             }

@@ -1,4 +1,5 @@
 use holdfast_core::base::{ClusterId, MemberId};
+use holdfast_core::members::Bootstrap;
 use holdfast_core::node::Start;
 use holdfast_core::request::Member;
 use holdfast_net::peer::{MemberList, Presence};
@@ -23,10 +24,11 @@ fn members(letters: &str) -> Vec<Member> {
     (0..).zip(letters.chars()).filter(|(_, letter)| *letter != '-').map(member).collect()
 }
 
-/// A word for each host: `empty`, `silent`, or the members that it reports.
+/// A word for each host: `empty`, `outdated`, `silent`, or the members that it reports.
 fn seen(words: &str) -> Vec<Seen> {
     let presence = |word| match word {
         "empty" => Presence::Empty,
+        "outdated" => Presence::Outdated,
         "silent" => Presence::Silent("refused".to_owned()),
         letters => Presence::Member(MemberList {
             cluster_id: ClusterId(7),
@@ -50,16 +52,34 @@ fn empty_host_starts_only_if_no_data_can_be_lost() {
         ("m0", "silent empty silent", silent()),
         ("m0", "silent empty VVV", Err(Wait::Leader)),
         ("m1", "vvv silent empty", Ok("joins")),
+        ("m1", "Vl silent silent", Ok("joins")),
+        ("m1", "Vvv silent outdated", Ok("joins")),
+        ("m0", "silent empty outdated", Err(Wait::Leader)),
         // The list of m0 is outdated in these cases.
         ("m1", "vvv silent silent", silent()),
         ("m1", "vvv silent vVV", Err(Wait::Leader)),
         ("m1", "VlV silent V-V", Err(Wait::Leader)),
-        ("m1", "VlV silent silent", Ok("joins")),
+        ("m1", "VlV silent silent", silent()),
     ] {
         let start = first_start(name, "token", &seen(hosts)).map(|first| first.start);
         let start = start.map(|start| if matches!(start, Start::Join) { "joins" } else { "founds" });
         assert_eq!(start, expected, "{name} sees {hosts}");
     }
+}
+
+#[test]
+fn initial_member_writes_the_first_entries_also_if_its_file_has_grown() {
+    let founder = first_start("m0", "token", &seen("silent empty empty")).expect("all hosts are empty");
+    let Start::New(bootstrap) = founder.start else { panic!("m0 creates the cluster") };
+    let mut hosts = seen("vvv silent empty empty empty");
+    let Presence::Member(list) = &mut hosts[0].presence else { unreachable!("m0 has a list") };
+    list.cluster_id = bootstrap.cluster_id();
+    for (number, member) in (0..).zip(&mut list.members) {
+        member.id =
+            Bootstrap { name: host(number).name, ..bootstrap.clone() }.member_id().expect("it is listed");
+    }
+    let second = first_start("m1", "token", &hosts).expect("it is a member");
+    assert!(matches!(second.start, Start::New(own) if own.cluster_id() == bootstrap.cluster_id()));
 }
 
 #[test]
@@ -70,6 +90,8 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
         ("VVv", "silent V empty", 3, "nothing"),
         ("VVl", "silent V V", 3, "nothing"),
         ("VVV", "silent V empty", 3, "remove m2, which has lost its data"),
+        ("VVl", "silent V outdated", 3, "remove m2, which has lost its data"),
+        ("VV", "silent V outdated", 3, "nothing"),
         ("VV", "silent V empty", 3, "add m2 as a learner"),
         ("V-L", "silent empty V", 3, "promote m2"),
         ("VV-VV", "silent V empty V empty", 5, "remove m4, which has lost its data"),

@@ -256,6 +256,9 @@ impl SimMember {
             Err(StartError::Join(_)) if self.joins && began.elapsed() >= JOIN_TIMEOUT => {
                 return self.kill(false);
             }
+            Err(StartError::Boot(BootError::BootstrapChanged { .. })) if self.has_members_file() => {
+                return self.wipe();
+            }
             Err(_) if self.is_wiped() => return self.kill(false),
             Err(why) => return self.end(&format!("failed to start: {why}")),
         };
