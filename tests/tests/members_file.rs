@@ -40,7 +40,9 @@ async fn empty_hosts_wait_for_a_silent_one_and_a_lost_member_is_replaced() {
     fs::remove_dir_all(hosts[0].directory()).expect("scratch is writable");
     hosts[0].spawn();
     until_it_votes_and_has_the_colour(&hosts[0]).await;
-    assert!(hosts.iter().any(|host| host.log().contains("remove a, which has lost its data")));
+    let logs = hosts.each_ref().map(Server::log).concat();
+    assert!(logs.contains("changed the members to match --members-file"));
+    assert!(logs.contains("remove a, which has lost its data"));
 }
 
 #[tokio::test]
