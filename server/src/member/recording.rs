@@ -44,7 +44,9 @@ pub struct RecordingWriter {
     frames: Option<SyncSender<Bytes>>,
     /// Is disconnected when the thread has written everything.
     written: Receiver<()>,
-    has_ticked: bool,
+    /// Whether a frame ends with this turn. One ends with each tick, and with the first turn, without which a file
+    /// cannot be replayed at all.
+    ends_frame: bool,
 }
 
 impl RecordingWriter {
@@ -66,7 +68,7 @@ impl RecordingWriter {
                 }
                 drop(is_writing);
             })?;
-            Ok(RecordingWriter { recorder, frames: Some(frames), written, has_ticked: false })
+            Ok(RecordingWriter { recorder, frames: Some(frames), written, ends_frame: true })
         };
         start().map_err(|error| RecordingError { directory: settings.directory.clone(), error })
     }
@@ -76,13 +78,13 @@ impl RecordingWriter {
     }
 
     pub fn before_turn(&mut self, now: Instant, inputs: &[Input]) {
-        self.has_ticked = matches!(inputs.last(), Some(Input::Tick));
+        self.ends_frame |= matches!(inputs.last(), Some(Input::Tick));
         self.recorder.inputs(now, inputs);
     }
 
     pub fn after_turn(&mut self, effects: &[Effect]) {
         self.recorder.effects(effects);
-        if self.has_ticked || self.recorder.pending_bytes() >= FRAME_BYTES {
+        if std::mem::take(&mut self.ends_frame) || self.recorder.pending_bytes() >= FRAME_BYTES {
             self.send();
         }
     }

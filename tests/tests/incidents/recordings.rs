@@ -71,6 +71,8 @@ fn replay_answers_reads_at_any_turn_and_ends_where_the_file_does() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let directory = path_in(scratch.path(), "recordings");
     let flags = ["--recording-dir", &directory, "--recording-bytes=100KB", "--bcrypt-cost=4"];
+    // The run ends before its first tick, so the file has as few frames as it can have.
+    let flags = [&flags[..], &["--heartbeat-interval=5000", "--election-timeout=50000"]].concat();
     let mut server = Server::start(Program::holdfast(), scratch.path(), &flags);
     ctl(&server, &["user", "add", "root:pw"]);
     hold(&server, "dir/a", "600");
