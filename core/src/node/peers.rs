@@ -1,6 +1,5 @@
 //! Passes the messages of other members to the parts that they concern.
 
-use super::proposals::log_forwarded;
 use super::{Node, Turn, View};
 use crate::base::MemberId;
 use crate::peer::{Caller, PeerMessage};
@@ -44,7 +43,7 @@ impl Node {
                 self.cluster.versions.releases.insert(from, (version, turn.now));
             }
             PeerMessage::Forward { commands } => {
-                log_forwarded(&mut self.consensus, commands, self.requests.proposals.imitates_etcd)
+                self.requests.proposals.log_forwarded(&mut self.consensus, commands)
             }
             PeerMessage::Request { epoch, number, request } => {
                 let caller = Caller::Peer { member: from, epoch, number };

@@ -34,6 +34,9 @@ pub(super) struct Proposals {
     queued: VecDeque<Queued>,
     /// In the log, or forwarded to the leader; by counter.
     in_flight: BTreeMap<u64, Queued>,
+    /// A membership change from another member. It waits until this one, as the leader of the term, has applied the
+    /// previous change and the entries of earlier terms.
+    forwarded_change: Option<(Term, Bytes)>,
     /// The proposals in flight up to this counter are repeated at the takeover.
     awaits_takeover: u64,
     /// Those up to this counter are never repeated.
@@ -87,6 +90,7 @@ impl Proposals {
             counter: 0,
             queued,
             in_flight,
+            forwarded_change: None,
             awaits_takeover: 0,
             unrepeatable: 0,
             imitates_etcd: false,
@@ -171,7 +175,8 @@ impl Proposals {
 
     /// Whether a leader could append one of the queued proposals now. Membership changes count only if `may_change`.
     pub fn has_queued(&self, may_change: bool) -> bool {
-        self.queued.iter().any(|queued| may_change || matches!(queued.proposal, Proposal::Command(_)))
+        (may_change && self.forwarded_change.is_some())
+            || self.queued.iter().any(|queued| may_change || matches!(queued.proposal, Proposal::Command(_)))
     }
 
     /// Removes a proposal that was applied, and returns its caller.
@@ -227,6 +232,7 @@ impl Proposals {
     /// Appends queued proposals to the log of this member, which is the leader, in order. A membership change stays
     /// queued while an earlier one is not applied. Returns the callers whose proposals are refused.
     pub fn log(&mut self, consensus: &mut Consensus) -> Vec<(Caller, Status)> {
+        self.log_forwarded_change(consensus);
         let term = consensus.term();
         let mut refused = Vec::new();
         let mut batch = Vec::new();
@@ -246,6 +252,39 @@ impl Proposals {
         }
         refused.extend(self.log_batch(consensus, batch));
         refused
+    }
+
+    /// Appends the commands that another member forwards. If this member is not the leader, it drops them: the sender
+    /// repeats them when it learns of another leader.
+    pub fn log_forwarded(&mut self, consensus: &mut Consensus, commands: Vec<Proposal>) {
+        if !consensus.is_leader() {
+            return;
+        }
+        let mut batch = Vec::new();
+        for proposal in commands {
+            match proposal {
+                // A command that cannot be decoded would stop every member that applies it.
+                Proposal::Command(bytes) if Command::decode(bytes.clone()).is_ok() => batch.push(bytes),
+                // The sender has checked this change without knowing of the other one. Its caller gets a timeout.
+                Proposal::Conf(_) if consensus.is_committing_change() => {}
+                Proposal::Conf(bytes) if ConfCommand::decode(bytes.clone()).is_ok() => {
+                    self.forwarded_change = Some((consensus.term(), bytes));
+                    self.log_forwarded_change(consensus);
+                }
+                Proposal::Command(_) | Proposal::Conf(_) => {}
+            }
+        }
+        if !batch.is_empty() {
+            let _dropped_if_overloaded = propose(consensus, batch, self.imitates_etcd);
+        }
+    }
+
+    fn log_forwarded_change(&mut self, consensus: &mut Consensus) {
+        if let Some((term, bytes)) = self.forwarded_change.take_if(|_| !consensus.has_open_change())
+            && term == consensus.term()
+        {
+            let _dropped_like_a_command = consensus.propose_conf(bytes);
+        }
     }
 
     /// Proposes consecutive commands together.
@@ -332,29 +371,6 @@ fn unproposed_status(proposal: &Proposal) -> Status {
         return Status::Timeout;
     }
     Status::ContextDeadlineExceeded
-}
-
-/// Appends the commands that another member forwards. If this member is not the leader, it drops them: the sender
-/// repeats them when it learns of another leader.
-pub(super) fn log_forwarded(consensus: &mut Consensus, commands: Vec<Proposal>, imitates_etcd: bool) {
-    if !consensus.is_leader() {
-        return;
-    }
-    let mut batch = Vec::new();
-    for proposal in commands {
-        match proposal {
-            // A command that cannot be decoded would stop every member that applies it.
-            Proposal::Command(bytes) if Command::decode(bytes.clone()).is_ok() => batch.push(bytes),
-            Proposal::Conf(bytes) if ConfCommand::decode(bytes.clone()).is_ok() => {
-                // It is dropped if another change is pending. The caller on the other member then gets a timeout.
-                let _dropped_if_another_is_pending = consensus.propose_conf(bytes);
-            }
-            Proposal::Command(_) | Proposal::Conf(_) => {}
-        }
-    }
-    if !batch.is_empty() {
-        let _dropped_if_overloaded = propose(consensus, batch, imitates_etcd);
-    }
 }
 
 fn propose(consensus: &mut Consensus, commands: Vec<Bytes>, imitates_etcd: bool) -> Result<(), Dropped> {

@@ -40,6 +40,13 @@ impl Consensus {
         self.raw.raft.has_pending_conf()
     }
 
+    /// On a leader: whether it has appended a membership change that is not committed.
+    pub fn is_committing_change(&self) -> bool {
+        let raft = &self.raw.raft;
+        let index = raft.pending_conf_index;
+        index > raft.raft_log.committed && raft.raft_log.match_term(index, raft.term)
+    }
+
     /// On a leader: the last entry of a member's log that is known to match the leader's.
     pub fn matched(&self, member: MemberId) -> Option<LogIndex> {
         self.raw.raft.prs().get(member.0).map(|progress| LogIndex(progress.matched))
