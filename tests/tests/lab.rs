@@ -190,6 +190,18 @@ async fn cluster_serves_clients_while_one_member_fails() {
 }
 
 #[tokio::test]
+async fn restarted_member_receives_writes_while_time_stands_still() {
+    let lab = Lab::start(&STABLE_LEADER);
+    for words in ["move leader n1", "freeze", "kill n2"] {
+        lab.act(words);
+    }
+    lab.client(0).put("a", "").await.expect("two members are a quorum");
+    lab.act("restart n2");
+    lab.act("move leader n2");
+    in_time(lab.client(0).put("a", "")).await.expect("n1 forwards it");
+}
+
+#[tokio::test]
 async fn leadership_moves_to_the_chosen_member() {
     let lab = Lab::start(&STABLE_LEADER);
     let follower = member_in(&lab.act("move leader"));

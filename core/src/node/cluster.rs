@@ -28,7 +28,7 @@ pub(super) struct ClusterView {
     silence_ns: u64,
     connections: BTreeMap<MemberId, Connection>,
     /// Members that missed a message from this one, and when. A later message from the member removes its entry.
-    unreachable: BTreeMap<MemberId, Instant>,
+    unreachable: BTreeMap<MemberId, Loss>,
     /// Removed members that are still connected, until they have been sent the commit of their removal.
     pub leaving: Vec<MemberId>,
     /// The current leader with its term. The same member can lead two terms in succession, and lose requests in
@@ -48,6 +48,13 @@ struct Connection {
     last_message: Instant,
     /// First message after the last long silence.
     since: Instant,
+}
+
+/// When a message was lost, by the clock and in ticks. Ticks continue while the clock of a lab stands still.
+#[derive(Clone, Copy, Debug)]
+struct Loss {
+    at: Instant,
+    tick: u64,
 }
 
 impl ClusterView {
@@ -70,12 +77,12 @@ impl ClusterView {
     /// Records a message from a member. Returns true if it starts a connection, after a long silence.
     pub fn on_message_from(&mut self, member: MemberId, now: Instant) -> bool {
         // A message that arrives right after the loss was sent before it.
-        if self
-            .unreachable
-            .get(&member)
-            .is_some_and(|at| now.since_ns(*at) > self.silence_ns / LATE_MESSAGE_DIVISOR)
-        {
-            self.unreachable.remove(&member);
+        if let Some(loss) = self.unreachable.get(&member) {
+            let whole_ticks = (self.ticks - loss.tick).saturating_sub(1);
+            let age_ns = now.since_ns(loss.at).max(whole_ticks * self.heartbeat_ns);
+            if age_ns > self.silence_ns / LATE_MESSAGE_DIVISOR {
+                self.unreachable.remove(&member);
+            }
         }
         let is_new_connection = self.connected_since(member, now).is_none();
         let connection =
@@ -95,7 +102,7 @@ impl ClusterView {
 
     /// A message to `member` was lost.
     pub fn on_unreachable(&mut self, member: MemberId, now: Instant) {
-        self.unreachable.insert(member, now);
+        self.unreachable.insert(member, Loss { at: now, tick: self.ticks });
     }
 
     /// Whether messages to `member` are currently likely to be lost.
