@@ -24,7 +24,7 @@ use crate::clock::WallClock;
 use crate::equality::Equality;
 use crate::proto::holdfast::v1::ClientsResponse;
 use crate::request_memory::RequestMemory;
-use crate::service::LeaseWitness;
+use crate::service::{Gate, LeaseWitness};
 use crate::tokens::SignedTokens;
 
 /// What services send to the core loop.
@@ -103,6 +103,7 @@ pub struct CoreHandle {
     /// The origin of calls that do not name another one.
     origin: Origin,
     pub(crate) lease_witness: Option<LeaseWitness>,
+    pub(crate) session_gate: Option<Arc<Gate>>,
 }
 
 #[derive(Debug)]
@@ -142,6 +143,7 @@ impl CoreHandle {
                 batcher: None,
                 origin: Origin::Member,
                 lease_witness: None,
+                session_gate: None,
             },
             inbox,
         )
@@ -161,6 +163,11 @@ impl CoreHandle {
     /// Returns a handle for services that report the grants and renewals of their clients.
     pub fn with_lease_witness(self, witness: LeaseWitness) -> CoreHandle {
         CoreHandle { lease_witness: Some(witness), ..self }
+    }
+
+    /// Returns a handle with which each step of a lock or an election passes `gate`.
+    pub fn with_session_gate(self, gate: Arc<Gate>) -> CoreHandle {
+        CoreHandle { session_gate: Some(gate), ..self }
     }
 
     pub fn identity(&self) -> &ServerInfo {

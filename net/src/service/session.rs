@@ -43,6 +43,10 @@ impl Session {
     }
 
     async fn call(&self, request: Request) -> Result<Response, Status> {
+        let _in_flight = match &self.core_handle.session_gate {
+            Some(gate) => Some(gate.pass().await),
+            None => None,
+        };
         self.core_handle.call(self.credentials.clone(), request).await.map_err(with_unknown_code)
     }
 

@@ -67,7 +67,7 @@ impl Lab {
         self.surroundings.time.set_frozen(false);
         self.surroundings.time.begin_first_election();
         start_all(members, &self.surroundings).await?;
-        self.surroundings.requests.hold().await;
+        self.hold_requests(members).await;
         let emptied = self.empty(members).await;
         self.surroundings.requests.release();
         emptied.map(|()| "the cluster is empty and has no faults".to_owned())
@@ -198,7 +198,7 @@ impl Lab {
             || ActionError::NotSaved { name: name.to_owned(), names: all.keys().cloned().collect() };
         let saved = all.get(name).ok_or_else(not_saved)?;
         let leader = members[self.leader(members).await?].core_handle().ok_or(ActionError::LeaderEnded)?;
-        self.surroundings.requests.hold().await;
+        self.hold_requests(members).await;
         let loaded = saved.load(leader, self.txn_ops_max).await;
         self.surroundings.requests.release();
         loaded.map(|()| format!("loaded {name}: {}", saved.describe()))

@@ -123,8 +123,9 @@ fn run(
             let (witness, uses) = mpsc::unbounded_channel();
             let (disconnections, left) = mpsc::unbounded_channel();
             tokio::spawn(follow_holders(Arc::clone(&served.holders), Arc::clone(&connections), uses, left));
+            let gate = Arc::clone(&served.requests.gate);
             let router = HttpRouter::new(
-                &served.core_handle.with_batcher().with_lease_witness(witness),
+                &served.core_handle.with_batcher().with_lease_witness(witness).with_session_gate(gate),
                 &snapshots,
                 &served.journal,
                 Arc::clone(&plain),

@@ -31,6 +31,10 @@ use crate::metrics::Metrics;
 /// of the lab should reach this limit, even on a busy machine.
 pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long an action waits for requests in flight. During a fault, they may never end.
+const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(3);
+const IN_FLIGHT_TIMEOUT_DURING_FAULT: Duration = Duration::from_millis(100);
+
 /// How long a lab waits for a leader while faults prevent a quorum. A pause may end in this time.
 pub const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -135,6 +139,20 @@ impl Lab {
         let is_reached = |other: &&LabMember| self.surroundings.links.connects(index, other.index);
         let reached = members.iter().filter(is_reached).filter(|other| can_write(other));
         can_write(&members[index]) && reached.count() > members.len() / 2
+    }
+
+    /// Holds new requests of clients, and waits for those in flight.
+    pub(super) async fn hold_requests(&self, members: &[LabMember]) {
+        let can_respond = |leader: usize, member: &LabMember| {
+            let disk_works = !member.disk_faults.is_full() && !member.disk_faults.is_slow();
+            disk_works && member.serves_clients() && self.surroundings.links.connects(member.index, leader)
+        };
+        let all_can_respond = self.current_leader(members).is_some_and(|leader| {
+            let mut running = members.iter().filter(|member| member.is_running());
+            self.reaches_quorum(members, leader) && running.all(|member| can_respond(leader, member))
+        });
+        let limit = if all_can_respond { IN_FLIGHT_TIMEOUT } else { IN_FLIGHT_TIMEOUT_DURING_FAULT };
+        self.surroundings.requests.hold(limit).await;
     }
 
     /// How long to wait for a leader.

@@ -26,6 +26,10 @@ impl DiskFaults {
         self.delay_ns.store(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
+    pub fn is_slow(&self) -> bool {
+        self.delay_ns.load(Ordering::Relaxed) > 0
+    }
+
     pub fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
     }

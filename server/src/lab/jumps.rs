@@ -1,5 +1,6 @@
 //! `advance` and `elapse`: time that passes at once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -56,8 +57,9 @@ impl Lab {
         let ids = self.leases(members).await.ok_or(ActionError::NoLeader)?;
         join_all(members.iter().map(LabMember::settle_port)).await;
         let asked_at = Instant::now();
-        for id in ids {
-            let Life::Unknown { until } = holders.life(id, asked_at) else { continue };
+        let lives: BTreeMap<_, _> = ids.into_iter().map(|id| (id, holders.life(id, asked_at))).collect();
+        for (&id, &life) in &lives {
+            let Life::Unknown { until } = life else { continue };
             if outlasts(leader, id, by).await? {
                 continue;
             }
@@ -73,9 +75,13 @@ impl Lab {
         };
         // Clients may have come during the wait.
         let mut ids = self.leases(members).await.ok_or(ActionError::NoLeader)?;
-        ids.retain(
-            |id| matches!(holders.life(*id, asked_at), Life::Living { member } if reaches_leader(member)),
-        );
+        ids.retain(|id| match (holders.life(*id, asked_at), lives.get(id).copied()) {
+            // In the second case, the holder has just ended the stream of its last renewal.
+            (Life::Living { member }, _) | (Life::Unknown { .. }, Some(Life::Living { member })) => {
+                reaches_leader(member)
+            }
+            _ => false,
+        });
         Ok(ids)
     }
 
@@ -100,8 +106,7 @@ impl Lab {
         if self.surroundings.time.elapsed() + by > Duration::from_hours(YEARS_MAX * 365 * 24) {
             return Err(ActionError::EndOfClock);
         }
-        let requests = &self.surroundings.requests;
-        requests.hold().await;
+        self.hold_requests(members).await;
         let (step, steps_max) = self.steps();
         let mut left = by;
         let mut next = by.saturating_sub(step.saturating_mul(steps_max));
@@ -113,7 +118,7 @@ impl Lab {
             next = if self.take_turn(members).await { Duration::ZERO } else { left };
         }
         self.expire_leases(members, kept).await;
-        requests.release();
+        self.surroundings.requests.release();
         Ok(())
     }
 

@@ -5,24 +5,22 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use holdfast_core::request::Request;
 use holdfast_net::listen::{Incoming, is_grpc};
+use holdfast_net::service::Gate;
 use holdfast_net::tls::Remote;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tower_service::Service;
 
 use super::client_port::PortCommand;
 use super::holders::Connections;
-
-/// How long a change of time waits for requests in flight. Those without a quorum may never end.
-const IN_FLIGHT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Methods that change data, over gRPC and through the JSON gateway.
 const WRITES: [&str; 12] = [
@@ -53,7 +51,8 @@ pub fn is_write(request: &Request) -> bool {
     )
 }
 
-/// Services whose calls wait for other clients, for instance until a lock is free.
+/// Services whose calls wait for other clients, for instance until a lock is free. Their steps pass the gate one by
+/// one.
 const WAITING: [&str; 4] = ["/v3lockpb.", "/v3electionpb.", "/v3/lock/", "/v3/election/"];
 
 /// How often each method was called, by method and error; the error is empty for successful calls.
@@ -62,26 +61,24 @@ pub type Counts = BTreeMap<(String, String), u64>;
 /// The requests of all clients of a lab.
 #[derive(Debug, Default)]
 pub struct Requests {
-    in_flight: AtomicUsize,
-    is_held: watch::Sender<bool>,
+    pub gate: Arc<Gate>,
     /// The number of writes whose replies will be lost.
     replies_to_lose: AtomicU64,
     counts: Mutex<Counts>,
 }
 
 impl Requests {
-    /// Holds new requests, and waits for those in flight. If a request was in flight while time is turned, it would time
-    /// out.
-    pub async fn hold(&self) {
-        self.is_held.send_replace(true);
-        let deadline = Instant::now() + IN_FLIGHT_TIMEOUT;
-        while self.in_flight.load(Ordering::SeqCst) > 0 && Instant::now() < deadline {
+    /// Holds new requests, and waits at most `limit` for those in flight.
+    pub async fn hold(&self, limit: Duration) {
+        self.gate.set_closed(true);
+        let deadline = Instant::now() + limit;
+        while self.gate.has_requests_in_flight() && Instant::now() < deadline {
             sleep(Duration::from_millis(1)).await;
         }
     }
 
     pub fn release(&self) {
-        self.is_held.send_replace(false);
+        self.gate.set_closed(false);
     }
 
     /// Sets for how many writes the client receives no reply.
@@ -99,18 +96,6 @@ impl Requests {
         self.counts.lock().expect("no thread panics while it holds the lock").clone()
     }
 
-    async fn begin(&self) {
-        loop {
-            self.in_flight.fetch_add(1, Ordering::SeqCst);
-            if !*self.is_held.borrow() {
-                return;
-            }
-            self.in_flight.fetch_sub(1, Ordering::SeqCst);
-            // The sender is a part of `self`.
-            self.is_held.subscribe().wait_for(|is_held| !is_held).await.ok();
-        }
-    }
-
     fn count(&self, path: &str, error: String) {
         let mut counts = self.counts.lock().expect("no thread panics while it holds the lock");
         *counts.entry((path.to_owned(), error)).or_default() += 1;
@@ -120,15 +105,6 @@ impl Requests {
     pub fn take_lost_reply(&self) -> bool {
         let take_one = |left: u64| left.checked_sub(1);
         self.replies_to_lose.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_ok()
-    }
-}
-
-/// Ends a request in flight, also if its connection closes.
-struct InFlight(Arc<Requests>);
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -167,10 +143,7 @@ where
         Box::pin(async move {
             let in_flight = match WAITING.iter().any(|service| path.starts_with(service)) {
                 true => None,
-                false => {
-                    requests.begin().await;
-                    Some(InFlight(Arc::clone(&requests)))
-                }
+                false => Some(requests.gate.pass().await),
             };
             let Ok(response) = services.call(request).await;
             drop(in_flight);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_net::proto::v3lockpb::{LockRequest, UnlockRequest};
 use holdfast_tests::client::{Client, requests};
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -121,6 +122,27 @@ async fn holder_needs_only_one_stream_and_replaces_a_broken_one() {
     }
     lab.act("close connections");
     assert!(renewals.recv().await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_do_not_time_out_while_time_passes() {
+    let lab = Lab::start(&STABLE_LEADER);
+    let compete = async |mut client: Client| {
+        let lease = client.grant(1_000_000).await.expect("there is a leader");
+        loop {
+            let locked = client.lock.lock(LockRequest { name: "job".into(), lease }).await;
+            let key = locked.expect("the others unlock it").into_inner().key;
+            client.lock.unlock(UnlockRequest { key }).await.expect("there is a leader");
+        }
+    };
+    let clients = [0, 1, 2].map(|member| tokio::spawn(compete(lab.client(member))));
+    for _ in 0..30 {
+        lab.act("advance 1h");
+    }
+    for client in clients {
+        client.abort();
+        assert!(client.await.is_err_and(|end| end.is_cancelled()));
+    }
 }
 
 #[test]
