@@ -233,10 +233,10 @@ impl Hub {
                 },
                 Some((feed, responses)) = feed_responses.recv() => self.coalescer.on_response(feed, responses, &mut effects),
             }
-            effects.drain(..).for_each(|effect| self.perform(effect));
             let counts = self.coalescer.counts();
             self.metrics.watchers_shared.set(counts.watchers_shared);
             self.metrics.events_shared.inc_by(counts.events_shared - before.events_shared);
+            effects.drain(..).for_each(|effect| self.perform(effect));
         }
     }
 
