@@ -104,6 +104,8 @@ class Release:
     def apply(self, *values):
         """Like `helm upgrade --install`, except that a changed pod is not replaced."""
         command = ["helm", "template", "holdfast", os.environ["CHART"], "--namespace=shop", "--set=backup.every=1s"]
+        # A busy machine must not cause an election.
+        command.append("--set=flags={--auto-compaction-retention=1h,--election-timeout=3000}")
         self.wanted = {}
         for each in yaml.safe_load_all(subprocess.check_output(command + [f"--set={value}" for value in values])):
             name, spec = each["metadata"]["name"], each.get("spec")
@@ -153,15 +155,14 @@ class Release:
     def settle(self, count):
         """Waits until all pods are ready, and the cluster consists of this many voters. Returns their ids."""
 
-        def members():
-            return [line.split(", ") for line in self[0].ctl("member list").splitlines()]
-
         def is_settled():
-            return sorted((member[2], member[5]) for member in members()) == voters
+            members[:] = [line.split(", ") for line in self[0].ctl("member list").splitlines()]
+            return sorted((member[2], member[5]) for member in members) == voters
 
+        members = []
         voters = [(f"holdfast-{number}", "false") for number in range(count)]
         self.until(lambda: all(pod.is_ready() for pod in self.pods.values()) and is_settled())
-        return {member[0] for member in members()}
+        return {member[0] for member in members}
 
 
 @pytest.fixture(scope="session")

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use holdfast_report::{is_installed, is_linux};
 use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::wait::block_until;
 use tempfile::TempDir;
 
 /// Removes the files that earlier releases do not write.
@@ -297,6 +298,8 @@ fn earlier_copy_that_is_copied_back_starts_or_names_the_remedy() {
     let mut server = machine.member("data", None);
     start(&mut server);
     ctl(&server, &["put", "k", "1"]);
+    // `cp` fails if a file is renamed while it runs.
+    block_until("the size is written", || Path::new(&machine.path("data/member/db-size")).exists());
     machine.sh("cp -r data backup");
     ctl(&server, &["put", "k", "2"]);
     server.terminate();

@@ -187,8 +187,26 @@ async fn compare(etcd: &Program, seed: u64, steps: u64) -> (Vec<String>, usize) 
     let (mut theirs, mut ours) = tokio::join!(Side::open("etcd", theirs), Side::open("holdfast", ours));
     let (mut rng, mut script) = (ChaCha8Rng::seed_from_u64(seed), Script::new(seed));
     let (mut found, mut count, mut recent_steps) = (Vec::new(), 0, Vec::new());
-    for index in 0..steps {
+    let mut may_be_unread = true;
+    for index in 0..=steps {
         let step = draw(&mut rng, &mut script);
+        // In etcd, these steps change or drop the events that it has not sent yet.
+        let overtakes = matches!(step, WatchStep::Cancel(_) | WatchStep::Write(Request::Compact(_)));
+        // Waits for all responses, so that a watch begins and ends between the same writes on both servers.
+        if overtakes || !may_be_unread {
+            let revision = script.revision;
+            let (wanted, got) = tokio::join!(theirs.catch_up(revision), ours.catch_up(revision));
+            count += wanted.values().map(Vec::len).sum::<usize>();
+            if wanted != got {
+                found.push(format!(
+                    "seed {seed} step {index}, after {recent_steps:?}\n  etcd: {wanted:?}\n  ours: {got:?}\n"
+                ));
+                if found.len() == SHOWN_MAX {
+                    break;
+                }
+            }
+            recent_steps.clear();
+        }
         match &step {
             WatchStep::Create(create) => {
                 tokio::join!(theirs.create(create.clone()), ours.create(create.clone()));
@@ -206,24 +224,8 @@ async fn compare(etcd: &Program, seed: u64, steps: u64) -> (Vec<String>, usize) 
                 }
             }
         }
-        // Waits for all responses, so that a watch begins and ends between the same writes on both servers.
-        let is_write = matches!(step, WatchStep::Write(_));
+        may_be_unread = matches!(step, WatchStep::Write(_)) && rng.random_range(0..4) > 0;
         recent_steps.push(step);
-        if is_write && rng.random_range(0..4) > 0 {
-            continue;
-        }
-        let revision = script.revision;
-        let (wanted, got) = tokio::join!(theirs.catch_up(revision), ours.catch_up(revision));
-        count += wanted.values().map(Vec::len).sum::<usize>();
-        if wanted != got {
-            found.push(format!(
-                "seed {seed} step {index}, after {recent_steps:?}\n  etcd: {wanted:?}\n  ours: {got:?}\n"
-            ));
-            if found.len() == SHOWN_MAX {
-                break;
-            }
-        }
-        recent_steps.clear();
     }
     (found, count)
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Output;
 
 use holdfast_report::skip;
+use holdfast_tests::cluster::STEADY;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Program, Schemes, Server, built, ctl_command};
@@ -24,6 +25,7 @@ fn size_key(token: &str) -> String {
 fn member(scratch: &Path, name: &str, service: &Server, token: &str) -> Server {
     let mut member = Server::new(Program::holdfast(), &scratch.join(name), name);
     member.bootstrap(&["--discovery-token", token, "--discovery-endpoints", &service.endpoint()]);
+    member.set_flags(STEADY);
     member
 }
 

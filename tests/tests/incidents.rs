@@ -95,6 +95,8 @@ async fn timelines_survive_kill_9_and_are_read_from_the_directories() {
     let leader = cluster.leader().await;
     hold(&cluster.members[leader], "private/lock", "5");
     wait_until_deleted(&cluster.members[leader], "private/lock");
+    // The election flushes the timelines, so each member must have applied the expiry before it.
+    cluster.members.iter().for_each(|member| assert_eq!(ctl(member, &["get", "private/lock"]), ""));
     cluster.members[leader].kill();
     let name = cluster.members[leader].name().to_owned();
     let other = (leader + 1) % 3;

@@ -10,7 +10,7 @@ use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::{Program, Server, built, ctl_command, http_get, run_ctl};
-use holdfast_tests::wait::block_until;
+use holdfast_tests::wait::{block_until, until_logged};
 
 fn describe(ctl: &Path, server: &Server, args: &[&str]) -> String {
     let (is_done, text) = run_ctl(ctl, server, args);
@@ -144,6 +144,8 @@ async fn refused_requests_do_not_displace_actions_and_their_loss_is_reported() {
 async fn abandoned_action_is_recorded_and_can_be_read_without_a_quorum() {
     let ctl = built("holdfastctl");
     let mut cluster = ProcessCluster::start(Program::holdfast(), 2, &[]);
+    // Until then, the pending proposal could be the member's own.
+    until_logged(&cluster.members[0], &["updated the version of the cluster's state"]).await;
     cluster.members[1].kill();
     let survivor = &cluster.members[0];
     let mut client = ctl_command(&ctl, &survivor.endpoint());

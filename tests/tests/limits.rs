@@ -1,7 +1,6 @@
 //! When a member reaches one of its limits, it informs the operator and keeps running.
 
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use holdfast_net::proto::etcdserverpb as pb;
@@ -10,20 +9,20 @@ use holdfast_tests::cluster::status;
 use holdfast_tests::process::{Program, Server};
 use holdfast_tests::wait::until;
 
-/// A server with a limit of open files.
-fn with_files(scratch: &Path, files: u32) -> Program {
-    let script = scratch.join("with-files");
-    let text =
-        format!("#!/bin/sh\nulimit -n {files}\nexec {} \"$@\"\n", Program::holdfast().path().display());
-    std::fs::write(&script, text).expect("scratch is writable");
-    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).expect("the file was just written");
-    Program::Holdfast(script)
+/// Starts a server with a limit of open files.
+fn spawn_with_files(scratch: &Path, files: u32) -> Server {
+    let mut server = Server::new(Program::holdfast(), &scratch.join("data"), "default");
+    server.bootstrap(&["--initial-cluster", &format!("default={}", server.peer_url())]);
+    server.set_launcher(&["/bin/sh", "-ec", &format!("ulimit -n {files}; exec \"$@\""), "sh"]);
+    server.spawn();
+    server
 }
 
 #[tokio::test]
 async fn connections_leave_enough_open_files_for_the_log() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let server = Server::start(with_files(scratch.path(), 250), scratch.path(), &[]);
+    let mut server = spawn_with_files(scratch.path(), 250);
+    server.wait_ready();
     let mut client = Client::new(&server.endpoint());
     client.put("before", "1").await.expect("it serves");
     // All of them connect: the system accepts those that the server leaves waiting.
@@ -41,8 +40,7 @@ async fn connections_leave_enough_open_files_for_the_log() {
 #[test]
 fn too_low_limit_of_open_files_prevents_the_start() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
-    let mut server = Server::new(with_files(scratch.path(), 150), &scratch.path().join("data"), "default");
-    server.spawn();
+    let mut server = spawn_with_files(scratch.path(), 150);
     assert_eq!(server.wait_end().code(), Some(1));
     let log = server.log();
     assert!(log.contains("file descriptor limit of etcd process is too low; please set higher"), "{log}");

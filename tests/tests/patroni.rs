@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 const LEADER: &str = "/service/demo/leader";
 /// In seconds. The first leader does not renew its lease.
-const TTL: i64 = 2;
+const TTL: i64 = 6;
 
 fn base64(text: &str) -> String {
     STANDARD.encode(text)

@@ -14,7 +14,7 @@ use holdfast_tests::etcd::etcdctl;
 use holdfast_tests::pki::Authority;
 use holdfast_tests::process::{Program, Server, Signal, built, clear_settings, free_port, http_get};
 use holdfast_tests::proxy_process::ProxyProcess;
-use holdfast_tests::wait::{CTL_TIMEOUTS, until};
+use holdfast_tests::wait::{CTL_TIMEOUTS, until, until_logged};
 use pb::watch_request::RequestUnion;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -207,8 +207,8 @@ async fn plain_http_can_have_separate_ports() {
     assert_eq!(range.status, 200, "the gateway is on the HTTP port");
     let refused = Client::new(&format!("http://127.0.0.1:{metrics}")).put("k", "v").await;
     assert!(refused.is_err(), "gRPC on the HTTP port");
-    let log = server.log();
-    assert!(log.contains(r#""traffic":"grpc","#) && log.contains(r#""traffic":"http","#), "{log}");
+    until_logged(&server, &[r#""traffic":"grpc","#]).await;
+    until_logged(&server, &[r#""traffic":"http","#]).await;
 }
 
 #[tokio::test]

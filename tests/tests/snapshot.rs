@@ -149,8 +149,8 @@ fn snapshot_has_all_acknowledged_writes_and_only_whole_txns() {
         bench.run_holdfastctl(&server, &format!("put filler{n} {}", "f".repeat(50_000)));
     }
     let is_over = AtomicBool::new(false);
-    let written = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
             let mut written = 0;
             while !is_over.load(Ordering::Relaxed) {
                 written += 1;
@@ -162,17 +162,18 @@ fn snapshot_has_all_acknowledged_writes_and_only_whole_txns() {
                     .expect("it reads");
                 assert!(txn.wait().expect("it ends").success());
             }
-            written
         });
+        let mut before = String::new();
         for n in 0..5 {
-            let before = bench.run_holdfastctl(&server, "get a --print-value-only");
+            block_until("there is a new write", || {
+                let value = bench.run_holdfastctl(&server, "get a --print-value-only");
+                std::mem::replace(&mut before, value) != before
+            });
             bench.run_holdfastctl(&server, &format!("snapshot save s{n}.db"));
-            fs::write(bench.path().join(format!("before{n}")), before).expect("scratch is writable");
+            fs::write(bench.path().join(format!("before{n}")), &before).expect("scratch is writable");
         }
         is_over.store(true, Ordering::Relaxed);
-        writer.join().expect("the writer does not panic")
     });
-    assert!(written > 5, "{written} writes in five snapshots");
     for n in 0..5 {
         let mut restored = bench.restore(&bench.utl, &format!("s{n}.db"), Program::holdfast(), &[]);
         restored.spawn();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{ProcessCluster, status};
+use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::process::{Program, Schemes, Server, free_port, http_get};
 use holdfast_tests::wait::until;
 use holdfast_tests::wait::until_logged;
@@ -41,8 +41,8 @@ async fn elections_and_heartbeats_follow_the_configured_times() {
 #[tokio::test]
 async fn strict_check_refuses_a_change_that_endangers_the_quorum() {
     let mut cluster =
-        ProcessCluster::prepare(&std::env::temp_dir(), Program::holdfast(), Schemes::PLAIN, 2, &[]);
-    cluster.members[0].set_flags(&["--strict-reconfig-check=false"]);
+        ProcessCluster::prepare(&std::env::temp_dir(), Program::holdfast(), Schemes::PLAIN, 2, STEADY);
+    cluster.members[0].set_flags(&[STEADY, &["--strict-reconfig-check=false"]].concat());
     cluster.start_all();
     let add_absent_voter = async |member: &Server| {
         let peer_ur_ls = vec![format!("http://127.0.0.1:{}", free_port())];

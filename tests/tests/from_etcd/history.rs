@@ -85,6 +85,11 @@ pub fn is_suitable(call: &Call, minor: u32) -> bool {
     }
 }
 
+/// etcd 3.5 responds to a membership change before Raft accepts the next one, and would drop that. A read waits for Raft.
+async fn finish_change(client: &mut Client) {
+    client.get("k", 0).await.expect("served");
+}
+
 /// Sends random requests of several users, and changes the members.
 async fn make_history(server: &Server, minor: u32, seed: u64) {
     let mut client = Client::new(&server.endpoint());
@@ -100,9 +105,12 @@ async fn make_history(server: &Server, minor: u32, seed: u64) {
             .member
             .unwrap_or_default()
             .id;
+        finish_change(&mut client).await;
         client.cluster.member_add(add).await.expect_err("the URL is taken");
+        finish_change(&mut client).await;
         if is_removed {
             client.cluster.member_remove(pb::MemberRemoveRequest { id }).await.expect("served");
+            finish_change(&mut client).await;
         }
     }
     let mut callers = Callers::new(client);
