@@ -16,7 +16,9 @@ use crate::lease::effective_ttl;
 use crate::members::{derive_added_member_id, read_peer_urls};
 use crate::permit;
 use crate::read::{AuthQuery, Query};
-use crate::request::{Alarm, AuthRequest, DowngradeAction, Identity, Member, Request, Secret};
+use crate::request::{
+    Alarm, AuthRequest, DowngradeAction, Identity, Member, PASSWORD_BYTES_MAX, Request, Secret, given_hash,
+};
 use crate::state::{DOWNGRADES_SINCE, State};
 use crate::status::Status;
 use crate::txn::{is_read_only, is_serializable, quota_cost_bytes};
@@ -72,9 +74,6 @@ pub enum Admitted {
         change: AuthChange,
     },
 }
-
-/// Longest password that bcrypt accepts, in bytes.
-const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Checks `request` against the flags and the state. `identity`: the authenticated user, or the error for an invalid
 /// token.
@@ -142,11 +141,41 @@ pub fn admit(
     })
 }
 
+/// Whether a request reads keys, and has to see everything that was acknowledged before it.
+pub(crate) fn is_linearizable_read(request: &Request) -> bool {
+    match request {
+        Request::Range(range) => !range.serializable,
+        Request::Txn(txn) => is_read_only(txn) && !is_serializable(txn),
+        _ => false,
+    }
+}
+
+/// Whether a member needs a quorum to serve a request for the user of its credentials.
+pub(crate) fn needs_quorum(request: &Request) -> bool {
+    match request {
+        Request::Range(range) => !range.serializable,
+        Request::Txn(txn) => !is_read_only(txn) || !is_serializable(txn),
+        Request::MemberList { linearizable } => *linearizable,
+        Request::Auth(AuthRequest::Authenticate { .. })
+        | Request::LeaseLeases
+        | Request::HashKv { .. }
+        | Request::Hash
+        | Request::Backup
+        | Request::BackupHistory(_)
+        | Request::Status
+        | Request::Defragment
+        | Request::HandOver => false,
+        _ => true,
+    }
+}
+
 /// Checked before the caller's permissions, because etcd hashes passwords first.
 fn check_password(request: &Request) -> Result<(), Status> {
     let password = match request {
         Request::Auth(AuthRequest::UserAdd { password, no_password: false, .. }) => password,
-        Request::Auth(AuthRequest::UserChangePassword { password, .. }) => password,
+        Request::Auth(AuthRequest::UserChangePassword { password, .. }) if given_hash(password).is_none() => {
+            password
+        }
         _ => return Ok(()),
     };
     if password.0.len() > PASSWORD_BYTES_MAX { Err(Status::PasswordTooLong) } else { Ok(()) }
@@ -222,14 +251,13 @@ fn admit_auth(request: AuthRequest) -> Admitted {
         AuthRequest::UserAdd { name, password, no_password: false } => {
             return hash(password, AuthChange::UserAdd { name, password_hash, no_password: false });
         }
-        AuthRequest::UserChangePassword { name, password } if !password.0.is_empty() => {
-            return hash(password, AuthChange::UserChangePassword { name, password_hash });
-        }
+        AuthRequest::UserChangePassword { name, password } => match given_hash(&password) {
+            Some(password_hash) => AuthChange::UserChangePassword { name, password_hash },
+            None if password.0.is_empty() => AuthChange::UserChangePassword { name, password_hash },
+            None => return hash(password, AuthChange::UserChangePassword { name, password_hash }),
+        },
         AuthRequest::UserAdd { name, no_password: true, .. } => {
             AuthChange::UserAdd { name, password_hash, no_password: true }
-        }
-        AuthRequest::UserChangePassword { name, .. } => {
-            AuthChange::UserChangePassword { name, password_hash }
         }
         AuthRequest::Enable => AuthChange::Enable,
         AuthRequest::Disable => AuthChange::Disable,

@@ -332,6 +332,7 @@ impl Node {
         self.consensus.has_ready()
             || (may_apply && (self.machine.is_applying() || !self.consensus.output.committed.is_empty()))
             || self.requests.reads.has_work()
+            || self.requests.pending.has_work()
             || self.watch.has_work(&self.machine.state.kv)
             || self.machine.has_work()
             || self.may_remove_history()

@@ -60,7 +60,7 @@ pub enum Caller {
     Local(WaiterId),
     /// A member that sent the request `number` in its run `epoch`.
     Peer { member: MemberId, epoch: u64, number: u64 },
-    /// A client's login on this member, which takes several steps.
+    /// A client's login on this member, or the check of its token, which take several steps.
     Login { job: u64 },
     /// This member's own comparison of the members' data, number `round` in this run.
     Integrity { round: u64 },

@@ -131,7 +131,7 @@ impl Read {
 
 impl Query {
     /// Whether only the leader can execute this query.
-    fn needs_leader(&self) -> bool {
+    pub(crate) fn needs_leader(&self) -> bool {
         matches!(self, Query::KeepAlive(_) | Query::TimeToLive { .. })
     }
 
@@ -278,6 +278,11 @@ impl Reads {
         self.jobs.has_work()
     }
 
+    /// Takes the reads of the oldest confirmed round, if its index is applied.
+    pub(crate) fn take_confirmed(&mut self, applied: LogIndex) -> Option<Vec<Read>> {
+        self.confirmed.pop_front_if(|(index, _)| *index <= applied).map(|(_, reads)| reads)
+    }
+
     /// Executes reads in slices. Renewals, new reads and long reads may each do `work`.
     pub fn step(
         &mut self,
@@ -287,10 +292,7 @@ impl Reads {
         results: &mut Vec<ReadReply>,
     ) {
         let state = ctx.state;
-        while let Some((index, _)) = self.confirmed.front()
-            && *index <= state.applied
-        {
-            let (_, reads) = self.confirmed.pop_front().expect("the queue is not empty");
+        while let Some(reads) = self.take_confirmed(state.applied) {
             reads.into_iter().for_each(|read| self.jobs.start(read));
         }
         if !self.delayed.is_empty() {

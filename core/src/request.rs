@@ -7,6 +7,7 @@ mod backup;
 mod response;
 
 pub use auth::{AuthRequest, AuthResponse, Credentials, Identity, Permission, PermissionKind, Secret};
+pub(crate) use auth::{PASSWORD_BYTES_MAX, given_hash};
 pub use backup::{Backup, HistoryChunk, HistoryRequest};
 pub use response::{
     DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, StatusResponse, TxnResponse,

@@ -61,8 +61,6 @@ async fn signed_token_is_valid_on_every_member_until_auth_changes() {
     let token = log_in(first, "ann", "secret").await;
     assert_eq!(token.split('.').count(), 3, "{token}");
     for member in [first, second, third] {
-        // A member ignores tokens until it has applied `auth enable`, which a login waits for.
-        log_in(member, "ann", "secret").await;
         assert_eq!(with_token(member, &token, &["put", "a", "1"]), (true, "OK\n".to_owned()));
         let (ok, printed) = with_token(member, &token, &["put", "c", "1"]);
         assert!(!ok && printed.contains("permission denied"), "{printed}");

@@ -78,6 +78,10 @@ impl Auth {
         self.revision
     }
 
+    pub(crate) fn has_user(&self, name: &str) -> bool {
+        self.users.contains_key(name)
+    }
+
     /// Whether nothing was ever changed, so that checkpoints and backups need not contain this.
     pub fn is_fresh(&self) -> bool {
         // etcd accepts a backup with users and roles that has no auth revision.

@@ -46,6 +46,11 @@ impl Tokens {
         Some(&entry.user)
     }
 
+    /// The user of a token that has not expired. Does not extend its lifetime.
+    pub(crate) fn user_if_valid(&self, token: &Secret, now: Instant) -> Option<&str> {
+        self.by_token.get(token).filter(|entry| entry.until > now).map(|entry| entry.user.as_str())
+    }
+
     /// The user of a token, for audit records. Does not extend its lifetime.
     pub fn peek(&self, token: &Secret) -> Option<&str> {
         self.by_token.get(token).map(|entry| entry.user.as_str())

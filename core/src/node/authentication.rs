@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use super::Turn;
 use super::proposals::ClientCommand;
+use crate::admit::{Admitted, needs_quorum};
 use crate::auth::{Auth, AuthEvent, Tokens, token_index, token_prefix};
 use crate::base::{Instant, LogIndex, StreamId, WaiterId};
 use crate::boundary::{Effect, Input, StreamOp, WatchCreate};
 use crate::command::{Action, AuthChange};
 use crate::peer::Caller;
 use crate::permit;
-use crate::read::ReadResult;
+use crate::read::{Read, ReadResult};
 use crate::request::{Credentials, Identity, RangeRequest, Response, Secret};
 use crate::state::State;
 use crate::status::Status;
@@ -22,13 +23,16 @@ pub(super) struct Authentication {
     tokens_from: LogIndex,
     /// Credentials of watch streams whose client has sent some.
     streams: BTreeMap<StreamId, Credentials>,
+    /// The tokens of linearizable reads. The entries for which such a read waits may assign or revoke its token.
+    read_tokens: BTreeMap<WaiterId, Secret>,
     jobs: BTreeMap<u64, Job>,
     next_job: u64,
 }
 
-/// A request that waits for a password to be hashed or checked.
+/// A request that waits for a password to be hashed or checked, or for this member to catch up.
 enum Job {
     Login(Login),
+    CatchUp(WaiterId),
     Change { waiter: WaiterId, identity: Option<Identity>, change: AuthChange },
 }
 
@@ -46,6 +50,7 @@ impl Authentication {
             tokens: Tokens::new(token_ttl_ns),
             tokens_from,
             streams: BTreeMap::new(),
+            read_tokens: BTreeMap::new(),
             jobs: BTreeMap::new(),
             next_job: 0,
         }
@@ -84,19 +89,60 @@ impl Authentication {
         credentials: &Credentials,
         auth: &Auth,
     ) -> Result<Option<Identity>, Status> {
-        if !auth.is_enabled() {
-            return Ok(None);
+        match credentials {
+            _ if !auth.is_enabled() => Ok(None),
+            Credentials::Token(token) => identity_of_token(self.tokens.user_of(token, now)),
+            _ => Ok(named_identity(credentials)),
         }
-        let identity = |user: &str, auth_revision| Some(Identity { user: user.to_owned(), auth_revision });
-        Ok(match credentials {
-            Credentials::None => None,
-            Credentials::Certificate(name) => identity(name, None),
-            Credentials::Signed { user, auth_revision } => identity(user, Some(*auth_revision)),
-            Credentials::Token(token) => {
-                let user = self.tokens.user_of(token, now).ok_or(Status::InvalidAuthToken)?;
-                identity(user, None)
-            }
-        })
+    }
+
+    /// Keeps the token of a linearizable read for `identify_read`.
+    pub fn keep_token(&mut self, waiter: WaiterId, credentials: &Credentials) {
+        if let Credentials::Token(token) = credentials {
+            self.read_tokens.insert(waiter, token.clone());
+        }
+    }
+
+    /// Drops the token of a read that has ended.
+    pub fn drop_token(&mut self, waiter: WaiterId) {
+        self.read_tokens.remove(&waiter);
+    }
+
+    /// The number of reads that have not passed `identify_read` yet.
+    pub fn kept_token_count(&self) -> usize {
+        self.read_tokens.len()
+    }
+
+    /// Sets the user of a linearizable read, once the state contains everything that the read has to see.
+    /// Errors: `InvalidAuthToken`.
+    /// Source: etcd 3.7.4 server/etcdserver/v3_server.go (Range, doSerialize).
+    pub fn identify_read(&mut self, now: Instant, read: &mut Read, auth: &Auth) -> Result<(), Status> {
+        if let Caller::Local(waiter) = read.caller
+            && let Some(token) = self.read_tokens.remove(&waiter)
+            && auth.is_enabled()
+        {
+            read.identity = identity_of_token(self.tokens.user_if_valid(&token, now))?;
+        }
+        Ok(())
+    }
+
+    /// Begins to catch up, if auth is off here and the token of a request names an entry that is not applied. Either
+    /// this member has missed `auth enable`, or the token is from before a restore and its entry never comes. Returns
+    /// the caller for a barrier, after which the state shows which is true.
+    pub fn catch_up(&mut self, input: &Input, state: &State) -> Option<Caller> {
+        let Input::Client { waiter, credentials: Credentials::Token(token), request } = input else {
+            return None;
+        };
+        let is_due =
+            !state.auth.is_enabled() && missing_entry(token, state).is_some() && needs_quorum(request);
+        is_due.then(|| Caller::Login { job: self.add_job(Job::CatchUp(*waiter)) })
+    }
+
+    /// Ends `job` if `catch_up` has begun it, and returns the client that waits for it.
+    pub fn take_caught_up(&mut self, job: u64) -> Option<WaiterId> {
+        let Some(&Job::CatchUp(waiter)) = self.jobs.get(&job) else { return None };
+        self.jobs.remove(&job);
+        Some(waiter)
     }
 
     /// The user of a simple token, without renewing the token.
@@ -112,11 +158,7 @@ impl Authentication {
             _ => return None,
         };
         match credentials {
-            Credentials::Token(token) if state.auth.is_enabled() => {
-                // A token of etcd names the entry before its own.
-                let index = token_index(token)?.0.saturating_add(state.follows_etcd().into());
-                Some(LogIndex(index)).filter(|index| *index > state.applied)
-            }
+            Credentials::Token(token) if state.auth.is_enabled() => missing_entry(token, state),
             _ => None,
         }
     }
@@ -247,4 +289,41 @@ impl Authentication {
     pub fn expire_tokens(&mut self, now: Instant) {
         self.tokens.expire(now);
     }
+}
+
+/// The entry that assigns a token, if it is not applied yet.
+fn missing_entry(token: &Secret, state: &State) -> Option<LogIndex> {
+    // A token of etcd names the entry before its own.
+    let index = token_index(token)?.0.saturating_add(state.follows_etcd().into());
+    Some(LogIndex(index)).filter(|index| *index > state.applied)
+}
+
+fn identity_of_token(user: Option<&str>) -> Result<Option<Identity>, Status> {
+    let user = user.ok_or(Status::InvalidAuthToken)?;
+    Ok(Some(Identity { user: user.to_owned(), auth_revision: None }))
+}
+
+/// The user that a certificate or a signed token names.
+fn named_identity(credentials: &Credentials) -> Option<Identity> {
+    let (user, auth_revision) = match credentials {
+        Credentials::Certificate(user) => (user, None),
+        Credentials::Signed { user, auth_revision } => (user, Some(*auth_revision)),
+        Credentials::None | Credentials::Token(_) => return None,
+    };
+    Some(Identity { user: user.clone(), auth_revision })
+}
+
+/// The user of a request while auth is off here. Auth may be on where the request takes effect.
+pub(super) fn presumed_identity(
+    credentials: &Credentials,
+    admitted: &Admitted,
+    auth: &Auth,
+) -> Option<Identity> {
+    // If the user is added later, the entry is refused for its auth revision. So its name would only lengthen the
+    // entries of clusters that have certificates and no users.
+    let is_unknown = matches!(credentials, Credentials::Certificate(user) if !auth.has_user(user));
+    if is_unknown && !matches!(admitted, Admitted::Linearizable(_)) {
+        return None;
+    }
+    named_identity(credentials)
 }

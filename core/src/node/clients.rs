@@ -34,6 +34,9 @@ impl Node {
         match admitted {
             Admitted::Local(query) => requests.reads.local(Read { caller, query, identity, deadline }),
             Admitted::Linearizable(query) => {
+                if !query.needs_leader() {
+                    requests.authentication.keep_token(waiter, credentials);
+                }
                 requests.read_linearizable(Read { caller, query, identity, deadline });
             }
             Admitted::Propose { action, physical } => {

@@ -35,6 +35,10 @@ pub(super) enum Until {
     Applied { index: LogIndex, deadline: Instant },
     /// The state has the version that the request needs. After the deadline, the request is refused.
     StateVersion { version: u32, deadline: Instant },
+    /// A barrier has ended, so that this member knows whether auth is on.
+    CaughtUp,
+    /// The next turn.
+    Resumed,
 }
 
 struct PendingCaller {
@@ -70,10 +74,24 @@ impl Pending {
     /// Takes the inputs for which `state` is recent enough, or whose deadline has passed.
     pub fn take_applied(&mut self, state: &State, now: Instant) -> Vec<Input> {
         self.take_inputs(|until| match until {
-            Until::Booted => false,
+            Until::Booted | Until::CaughtUp => false,
+            Until::Resumed => true,
             Until::Applied { index, deadline } => index <= state.applied || deadline <= now,
             Until::StateVersion { version, deadline } => version <= state.version || deadline <= now,
         })
+    }
+
+    /// Lets the request of `waiter` continue in the next turn, unless its client has gone.
+    pub fn on_caught_up(&mut self, waiter: WaiterId) {
+        let is_its = |input: &Input| matches!(input, Input::Client { waiter: other, .. } if *other == waiter);
+        if let Some(pending) = self.inputs.iter_mut().find(|pending| is_its(&pending.input)) {
+            pending.until = Until::Resumed;
+        }
+    }
+
+    /// Whether an input waits only for the next turn.
+    pub fn has_work(&self) -> bool {
+        self.inputs.iter().any(|pending| pending.until == Until::Resumed)
     }
 
     fn take_inputs(&mut self, is_ready: impl Fn(Until) -> bool) -> Vec<Input> {
@@ -85,7 +103,7 @@ impl Pending {
     pub fn entry_of_stream(&self, stream: StreamId) -> Option<LogIndex> {
         let last = self.inputs.iter().rfind(|pending| is_of_stream(&pending.input, stream))?;
         match last.until {
-            Until::Booted | Until::StateVersion { .. } => None,
+            Until::Booted | Until::StateVersion { .. } | Until::CaughtUp | Until::Resumed => None,
             Until::Applied { index, .. } => Some(index),
         }
     }

@@ -3,13 +3,13 @@
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use super::authentication::Authentication;
+use super::authentication::{Authentication, presumed_identity};
 use super::pending::{Event, Pending, Until};
 use super::proposals::{ClientCommand, Proposals};
 use super::quota::is_full;
 use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
-use crate::admit::{AdmitConfig, Admitted, admit, raise_alarm};
+use crate::admit::{AdmitConfig, Admitted, admit, is_linearizable_read, raise_alarm};
 use crate::base::{LeaseId, LogIndex, MemberId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::command::Action;
@@ -83,6 +83,11 @@ impl Requests {
         if let Input::Stream { op: StreamOp::Close, stream } = input {
             self.pending.close_stream(*stream);
         }
+        if let Some(caller) = self.authentication.catch_up(input, view.state) {
+            let barrier = Read { caller, query: Query::Barrier, identity: None, deadline: turn.deadline };
+            self.reads.linearizable(barrier);
+            return Some(Until::CaughtUp);
+        }
         let needed = self.authentication.needed_entry(input, view.state);
         let index = match input {
             // Operations of one watch stream keep their order.
@@ -106,6 +111,9 @@ impl Requests {
             return Err(Status::NotSupportedForLearner);
         }
         let authenticated = self.authentication.identify(turn.now, credentials, &view.state.auth);
+        // `identify_read` decides about the token of such a read.
+        let authenticated =
+            authenticated.or_else(|status| is_linearizable_read(&request).then_some(None).ok_or(status));
         let identity = authenticated.as_ref().map(Option::as_ref).map_err(|status| *status);
         let quota_bytes = view.machine.quota_bytes(view.config);
         let config = AdmitConfig { quota_bytes, ..view.config.admit.clone() };
@@ -113,7 +121,12 @@ impl Requests {
         if must_wait_for_disk(&admitted, view.consensus) {
             return Err(Status::DiskStalled);
         }
-        Ok((admitted, authenticated.unwrap_or_default()))
+        let identity = if view.state.auth.is_enabled() {
+            authenticated.unwrap_or_default()
+        } else {
+            presumed_identity(credentials, &admitted, &view.state.auth)
+        };
+        Ok((admitted, identity))
     }
 
     /// Queues a read of a client or of another member that has to see everything acknowledged before it.
@@ -175,6 +188,14 @@ impl Requests {
     pub fn execute_reads(&mut self, turn: &mut Turn<'_>, view: &View<'_>, deadlines: Option<&mut Deadlines>) {
         let mut work = view.config.limits.work_max;
         let mut results = Vec::new();
+        while let Some(reads) = self.reads.take_confirmed(view.state.applied) {
+            for mut read in reads {
+                match self.authentication.identify_read(turn.now, &mut read, &view.state.auth) {
+                    Ok(()) => self.reads.local(read),
+                    Err(status) => results.push((read.caller, ReadResult::Done(Err(status)))),
+                }
+            }
+        }
         self.reads.step(&view.machine.read_context(turn.now), deadlines, &mut work, &mut results);
         self.reply_all(turn, view.state, results);
     }
@@ -242,15 +263,27 @@ impl Requests {
     ) {
         for (caller, result) in results {
             match caller {
-                Caller::Login { job } => self.authentication.on_login_result(turn, job, result, &state.auth),
+                // If the barrier has timed out, the request continues with the state that this member has.
+                Caller::Login { job } => match self.authentication.take_caught_up(job) {
+                    Some(waiter) => self.pending.on_caught_up(waiter),
+                    None => self.authentication.on_login_result(turn, job, result, &state.auth),
+                },
                 Caller::Integrity { round } => self.hash_results.push(HashResult::Own { round, result }),
-                Caller::Local(_) | Caller::Peer { .. } => turn.reply_to_read(caller, result),
+                Caller::Local(waiter) => {
+                    self.authentication.drop_token(waiter);
+                    turn.reply_to_read(caller, result);
+                }
+                Caller::Peer { .. } => turn.reply_to_read(caller, result),
             }
         }
     }
 
     pub fn assert_invariants(&self, consensus: &Consensus) {
         assert!(self.renewals.is_empty(), "a renewal counts in the turn in which it arrives");
+        assert!(
+            self.authentication.kept_token_count() <= self.reads.count(),
+            "a token is dropped with its read"
+        );
         self.proposals.assert_invariants();
         self.pending.assert_invariants(consensus.is_booted());
         self.reads.jobs.assert_invariants();

@@ -208,7 +208,8 @@ impl QueryJob {
                     self.run = run;
                     self.header = ctx.state.header();
                     let auth = &ctx.state.auth;
-                    let rechecks = self.read.identity.is_some() && self.read.query.is_checked_twice();
+                    let has_user = auth.is_enabled() && self.read.identity.is_some();
+                    let rechecks = has_user && self.read.query.is_checked_twice();
                     self.checked_revision = rechecks.then(|| auth.revision());
                     &mut self.run
                 }

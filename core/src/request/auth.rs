@@ -60,6 +60,25 @@ pub enum AuthRequest {
     RoleRevokePermission { role: String, key: Bytes, range_end: Bytes },
 }
 
+/// Longest password that bcrypt accepts, in bytes.
+pub(crate) const PASSWORD_BYTES_MAX: usize = 72;
+
+/// Precedes a hash in the place of a password. No password begins like this: it would be too long, and not UTF-8.
+const HASH_MARK: [u8; PASSWORD_BYTES_MAX] = [0xff; PASSWORD_BYTES_MAX];
+
+impl AuthRequest {
+    /// A request that replaces the password of a user with one of which the client has only the bcrypt hash.
+    pub fn user_change_password_hash(name: String, hash: &[u8]) -> AuthRequest {
+        AuthRequest::UserChangePassword { name, password: Secret::new([&HASH_MARK, hash].concat()) }
+    }
+}
+
+/// The hash that `AuthRequest::user_change_password_hash` has put in the place of a password.
+pub(crate) fn given_hash(password: &Secret) -> Option<Secret> {
+    let hash = password.0.strip_prefix(&HASH_MARK).filter(|hash| !hash.is_empty())?;
+    Some(Secret::new(hash.to_vec()))
+}
+
 /// The response to an `AuthRequest`, without the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]

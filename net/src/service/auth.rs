@@ -1,9 +1,12 @@
 //! Users, roles and tokens.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use holdfast_core::request::{self as core, AuthRequest, AuthResponse, Secret};
+use holdfast_core::status::Status as Refusal;
 use tonic::{Request, Response, Status};
 
-use super::{call_core, mismatched};
+use super::{call_core, mismatched, refusal};
 use crate::convert;
 use crate::core_handle::CoreHandle;
 use crate::proto::etcdserverpb as pb;
@@ -66,6 +69,35 @@ fn user_add(message: pb::AuthUserAddRequest) -> AuthRequest {
     }
 }
 
+/// Converts a request to change a password. A hash counts only if there is no password.
+/// Errors: the hash is not in base64, or no password could match it. etcd stores the latter, and locks the user out.
+/// Source: etcd 3.7.4 server/etcdserver/v3_server.go (UserChangePassword), server/auth/store.go (selectPassword).
+fn user_change_password(message: &pb::AuthUserChangePasswordRequest) -> Result<AuthRequest, Status> {
+    let name = message.name.clone();
+    if !message.password.is_empty() || message.hashed_password.is_empty() {
+        return Ok(AuthRequest::UserChangePassword { name, password: Secret::new(message.password.clone()) });
+    }
+    let text = message.hashed_password.replace(['\r', '\n'], "");
+    let hash = STANDARD.decode(text).map_err(|_| refusal(Refusal::NoPasswordUser))?;
+    // A file or a pipe may have added a newline, which Go's bcrypt ignores.
+    let hash = hash.trim_ascii_end();
+    if !is_bcrypt_hash(hash) {
+        return Err(Status::invalid_argument("holdfast: hashedPassword is not a bcrypt hash in base64"));
+    }
+    Ok(AuthRequest::user_change_password_hash(name, hash))
+}
+
+/// Whether `hash` consists of a version, a cost from 4 to 31, and 53 characters for the salt and the checksum.
+fn is_bcrypt_hash(hash: &[u8]) -> bool {
+    let [b'$', b'2', b'a' | b'b' | b'x' | b'y', b'$', tens, ones, b'$', rest @ ..] = hash else {
+        return false;
+    };
+    let is_cost = ones.is_ascii_digit() && (*b"04"..=*b"31").contains(&[*tens, *ones]);
+    is_cost
+        && rest.len() == 53
+        && rest.iter().all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(byte))
+}
+
 fn role_revoke_permission(message: pb::AuthRoleRevokePermissionRequest) -> AuthRequest {
     let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = message;
     AuthRequest::RoleRevokePermission { role, key, range_end }
@@ -101,11 +133,6 @@ auth_service! {
         user_add(AuthUserAddRequest) -> AuthUserAddResponse = user_add;
         user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse
             = |message| AuthRequest::UserDelete { name: message.name };
-        user_change_password(AuthUserChangePasswordRequest) -> AuthUserChangePasswordResponse
-            = |message| AuthRequest::UserChangePassword {
-                name: message.name,
-                password: Secret::new(message.password),
-            };
         user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse
             = |message| AuthRequest::UserGrantRole { name: message.user, role: message.role };
         user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse
@@ -123,6 +150,15 @@ auth_service! {
             = role_revoke_permission;
     }
     also {
+        async fn user_change_password(
+            &self,
+            request: Request<pb::AuthUserChangePasswordRequest>,
+        ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+            let change = user_change_password(request.get_ref())?;
+            let header = self.change(request, |_| change).await?;
+            Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
+        }
+
         async fn auth_status(
             &self,
             request: Request<pb::AuthStatusRequest>,

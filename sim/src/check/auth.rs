@@ -231,8 +231,10 @@ pub fn check(
             }
             _ => {
                 let is_signed = matches!(op.credentials, Credentials::Signed { .. });
+                // A member logs the name in a certificate or a signed token even while auth is off.
+                let names_user = is_signed || matches!(op.credentials, Credentials::Certificate(_));
                 let may_own_entry = may_be_known(model, &op.credentials, *own_floor)
-                    && span.clone().any(|position| accounts(position).is_enabled)
+                    && (names_user || span.clone().any(|position| accounts(position).is_enabled))
                     && (is_signed
                         || is_known_since(model, span.clone(), entry)
                         || may_own_another_entry(history, applied_log, op, *own_floor, *position));

@@ -204,7 +204,7 @@ fn position_of_read(
         },
     };
     let position = (low..=high).find(|position| {
-        has_permission(&applied_log.model, *position, op, floor.own)
+        has_permission(&applied_log.model, *position, op, floor.all)
             && fits(&applied_log.model, *position, op, &response.result)
     });
     position.ok_or_else(|| wrong_read(&applied_log.model, op, response, floor.all, low..=high))
@@ -277,7 +277,7 @@ fn position_of_refused(
     None
 }
 
-/// Whether the client has permission at a log position.
+/// Whether the client has permission at a log position. The member has read its credentials at `own_floor` or later.
 fn has_permission(model: &Model, position: usize, op: &Op, own_floor: usize) -> bool {
     let is_enabled_at = |position: usize| model.accounts_at(position).is_enabled;
     // Credentials are not checked while auth is off, and some requests need no permission.
@@ -307,7 +307,10 @@ fn position_of_refusal(
     } else {
         model.position().min(response.applied as usize)
     };
-    let position = auth::position_of_refusal(model, op, *status, low..=high, floor.own);
+    // A member that serves a read itself finds the user after it has caught up.
+    let is_identified_late = *status == Status::UserEmpty && !is_own && !needs_leader(&op.request);
+    let identified_from = if is_identified_late { floor.all } else { floor.own };
+    let position = auth::position_of_refusal(model, op, *status, low..=high, identified_from);
     position.ok_or_else(|| {
         let what = format!(
             "{:?} by {:?} was refused with {status:?}, which is wrong at all entries from {low} to {high}",
