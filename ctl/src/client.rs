@@ -11,6 +11,7 @@ pub mod lease;
 pub mod page;
 pub mod pass;
 pub mod pool;
+mod protection;
 pub mod queue;
 pub mod rpc;
 pub mod tls;
@@ -278,14 +279,17 @@ impl Client {
         picked.with_endpoint(response).map(Response::into_inner)
     }
 
-    /// Replaces the endpoints by the client URLs of the cluster's members.
+    /// Replaces the endpoints by the client URLs of the cluster's members. If the configured endpoints use TLS, URLs
+    /// without it are left out.
     /// Source: etcd 3.7.4 client/v3/client.go (Sync).
     ///
     /// Errors: the list of members cannot be read, or contains no usable URLs.
     pub async fn sync_endpoints(&self) -> Result<(), CallError> {
         let members = self.member_list(pb::MemberListRequest { linearizable: true }).await?.members;
         let members = members.into_iter().filter(|member| !member.name.is_empty() && !member.is_learner);
-        let endpoints: Vec<String> = members.flat_map(|member| member.client_ur_ls).collect();
+        // Even an anonymous client may pass on the tokens of others.
+        let urls = members.flat_map(|member| member.client_ur_ls);
+        let endpoints: Vec<String> = urls.filter(|url| self.config.protects_secrets(url)).collect();
         self.set_endpoints(&endpoints)
     }
 

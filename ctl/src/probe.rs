@@ -16,11 +16,9 @@ use holdfast_net::tls::certificate::Certificate;
 use tokio::join;
 use tokio::time::timeout;
 use tonic::Response;
-use tonic::transport::Channel;
 
-use crate::client::connect::Connector;
 use crate::client::page::{Visit, visit};
-use crate::client::{CallError, Client, Endpoint, tls};
+use crate::client::{CallError, Client, tls};
 use crate::diagnosis::why_silent;
 
 /// The result of the check of an endpoint.
@@ -65,13 +63,6 @@ impl ClockOffset {
     }
 }
 
-/// Opens a connection for calls to one endpoint.
-///
-/// Errors: why it cannot be reached.
-pub async fn channel(endpoint: &str, tls: Option<Arc<tls::Config>>) -> Result<Channel, String> {
-    Connector::new(Endpoint::parse(endpoint), tls)?.channel().await
-}
-
 /// Checks an endpoint. This takes at most `within`, and a little longer if the reason for a failure has to be found.
 /// `client`: the user of the request.
 pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe {
@@ -104,8 +95,9 @@ async fn status(
     tls: Option<Arc<tls::Config>>,
     within: Duration,
 ) -> Result<Response<StatusResponse>, String> {
+    client.config().check_protection(endpoint)?;
     let call = async {
-        let channel = channel(endpoint, tls.clone()).await.map_err(|why| (why, true))?;
+        let channel = client.channel_to(endpoint).await.map_err(|why| (why, true))?;
         let response = MaintenanceClient::new(channel).status(client.request(StatusRequest {})).await;
         response.map_err(|status| match CallError::from(status) {
             CallError::Connection { why, .. } => (why, true),

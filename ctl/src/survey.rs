@@ -1,5 +1,6 @@
 //! Sends a request to each member of a cluster at once, for what each of them records for itself.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use tonic::transport::Channel;
 use crate::cli::globals::Timeouts;
 use crate::client::{CallError, Client};
 use crate::exit::Exit;
-use crate::probe::channel;
 
 pub const NO_TIMELINE: &str = "no member has returned a timeline";
 
@@ -50,7 +50,7 @@ impl Survey<'_> {
     /// Reads the member list, which needs no leader. Errors: no endpoint responds.
     pub async fn new(client: &Client, timeouts: Timeouts) -> Result<Survey<'_>, Exit> {
         let members = client.member_list(pb::MemberListRequest { linearizable: false }).await?.members;
-        let advertised = members.iter().flat_map(|member| &member.client_ur_ls);
+        let advertised = members.iter().flat_map(|member| client.config().usable_urls(&member.client_ur_ls));
         let endpoints = client.config().endpoints.iter().chain(advertised).cloned().collect();
         Ok(Survey { client, endpoints, members, timeouts })
     }
@@ -66,7 +66,10 @@ impl Survey<'_> {
         T: Message + Default,
     {
         let contacts = join_all(self.endpoints.iter().map(|endpoint| self.contact(endpoint))).await;
-        let contacts: Vec<(&String, Result<Contact, String>)> = self.endpoints.iter().zip(contacts).collect();
+        let mut contacts: Vec<(&String, Result<Contact, String>)> =
+            self.endpoints.iter().zip(contacts).collect();
+        // Responses contain keys and users, so a member is asked over its best connection.
+        contacts.sort_by_key(|(endpoint, _)| Reverse(self.client.config().protection(endpoint)));
         let ask_member = async |member: &pb::Member| {
             let mut reached = contacts.iter().filter_map(|(_, contact)| contact.as_ref().ok());
             let Some(contact) = reached.find(|contact| contact.header.member_id == member.id) else {
@@ -118,7 +121,7 @@ impl Survey<'_> {
 
     /// Finds out which member is at an endpoint. Errors: why it does not respond.
     async fn contact(&self, endpoint: &str) -> Result<Contact, String> {
-        let connected = timeout(self.timeouts.dial, channel(endpoint, self.client.tls())).await;
+        let connected = timeout(self.timeouts.dial, self.client.channel_to(endpoint)).await;
         let channel = connected.map_err(|_| no_response(self.timeouts.dial).to_string())??;
         let path = "/etcdserverpb.Maintenance/Status";
         let status: Result<pb::StatusResponse, _> =

@@ -30,6 +30,9 @@ pub mod http_client;
 pub mod journal;
 pub mod listen;
 pub mod peer;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod private_file;
 pub mod proto;
 pub mod request_memory;
 pub mod request_message;

@@ -292,8 +292,8 @@ impl Endpoints {
 
     /// `/debug/vars`: the variables of Go's expvar page that exist in this server.
     async fn debug_vars(&self) -> HttpResponse {
-        let arguments: Vec<String> =
-            std::env::args_os().map(|text| text.to_string_lossy().into_owned()).collect();
+        let arguments = std::env::args_os().map(|text| text.to_string_lossy().into_owned());
+        let arguments = crate::config::environment::redacted_arguments(arguments);
         let limit = file_descriptors().map_or(0, |(_, limit)| limit);
         let mut body =
             format!(r#"{{"cmdline":{},"file_descriptor_limit":{limit}"#, serde_json::json!(arguments));

@@ -25,6 +25,7 @@ use journal::Journal;
 use rotation::RotatingFile;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tracing::Metadata;
@@ -79,7 +80,12 @@ impl Outputs {
                         Some(rotation) => {
                             RotatingFile::open(path, rotation).map(Mutex::new).map(Sink::Rotating)
                         }
-                        None => OpenOptions::new().append(true).create(true).open(path).map(Sink::File),
+                        None => OpenOptions::new()
+                            .append(true)
+                            .create(true)
+                            .mode(0o600)
+                            .open(path)
+                            .map(Sink::File),
                     };
                     sink.map_err(|error| LogError::File { path: path.clone(), error })?
                 }

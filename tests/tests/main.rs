@@ -45,6 +45,7 @@ mod quirks;
 mod recipes;
 mod restart;
 mod ring3;
+mod secrets;
 mod snapshot;
 mod srv;
 mod start_scripts;

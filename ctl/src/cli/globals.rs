@@ -182,7 +182,14 @@ fn check_environment(parsed: &ParsedArgs) -> Result<(), Exit> {
 
 fn print_flags(parsed: &ParsedArgs) {
     for flag in FLAGS {
-        let value = parsed.formatted(flag);
+        let mut value = parsed.formatted(flag);
+        // Users paste this output into reports.
+        let is_secret = [PASSWORD.spec.name, AUTH_JWT_TOKEN.spec.name].contains(&flag.name);
+        if is_secret && !value.is_empty() {
+            value = "***".to_owned();
+        } else if let Some((user, _)) = value.split_once(':').filter(|_| flag.name == USER.spec.name) {
+            value = format!("{user}:***");
+        }
         crate::output::print_error_line(&format!("{}={value}", variable(PREFIX, flag.name)));
     }
 }

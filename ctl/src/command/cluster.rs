@@ -123,7 +123,8 @@ impl Observer {
             }
             list => list?,
         };
-        let advertised = list.members.iter().flat_map(|member| &member.client_ur_ls);
+        let advertised =
+            list.members.iter().flat_map(|member| self.client.config().usable_urls(&member.client_ur_ls));
         self.endpoints = self.client.config().endpoints.iter().chain(advertised).cloned().collect();
         let probes = self.probe().await;
         let mut overview = Overview::new(Utc::now().timestamp_millis(), &list, &probes);

@@ -54,6 +54,8 @@ Members with the same data have the same hash at the same revision and compact r
 .flags(&[REV.spec]);
 
 /// The endpoints from the flags, or with `--cluster` those of all members.
+///
+/// Errors: the members cannot be listed, or one has no URL that may receive the user's password or token.
 pub async fn endpoints(parsed: &ParsedArgs, config: &Config) -> Result<Vec<String>, Exit> {
     if !parsed.get(CLUSTER) {
         return Ok(config.endpoints.clone());
@@ -64,7 +66,8 @@ pub async fn endpoints(parsed: &ParsedArgs, config: &Config) -> Result<Vec<Strin
     let response = response.map_err(|error| {
         Exit::error(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
-    Ok(response.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    let urls = response.members.iter().flat_map(|member| config.usable_urls(&member.client_ur_ls));
+    urls.map(|url| config.check_protection(url).map(|()| url.clone()).map_err(Exit::error)).collect()
 }
 
 async fn health(parsed: &ParsedArgs) -> CommandResult {

@@ -139,7 +139,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn write(path: &Path, text: &str) -> CommandResult {
-    fs::write(path, text)
+    holdfast_net::private_file::write(path, text)
         .map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))
 }
 

@@ -17,6 +17,22 @@ pub fn redacted<'a>(name: &str, text: &'a str) -> &'a str {
     if SECRETS.contains(&name) { "..." } else { text }
 }
 
+/// Returns a command line with `...` in the place of credentials.
+pub(crate) fn redacted_arguments(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    let is_secret = |flag: &str| flag.starts_with('-') && SECRETS.contains(&flag.trim_start_matches('-'));
+    let mut follows_secret_flag = false;
+    let redact = |argument: String| {
+        if std::mem::replace(&mut follows_secret_flag, is_secret(&argument)) {
+            return "...".to_owned();
+        }
+        match argument.split_once('=') {
+            Some((flag, _)) if is_secret(flag) => format!("{flag}=..."),
+            _ => argument,
+        }
+    };
+    arguments.map(redact).collect()
+}
+
 /// Returns the flag that this environment variable sets.
 pub fn flag_of(variable: &str) -> Option<&'static Flag> {
     let name = variable.strip_prefix("ETCD_")?;

@@ -9,7 +9,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -47,7 +47,7 @@ impl SyscallLog {
     /// Creates the record, or continues the one of earlier runs.
     /// Errors: the file cannot be opened.
     pub fn open(path: &Path) -> io::Result<SyscallLog> {
-        let file = OpenOptions::new().create(true).append(true).open(path)?;
+        let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
         Ok(SyscallLog(Some(Arc::new(Mutex::new(file)))))
     }
 

@@ -23,7 +23,7 @@ fn read_copy<T>(
     member: &Path,
     read: impl FnOnce(&sled::Db) -> sled::Result<T> + UnwindSafe,
 ) -> sled::Result<T> {
-    let copy = tempfile::tempdir()?;
+    let copy = holdfast_net::private_file::temporary_directory("holdfast-journal-")?;
     copy_directory(&member.join(super::DIR), copy.path())?;
     let path = copy.path();
     // sled panics on some kinds of damage.

@@ -6,6 +6,8 @@
 //! (`Past::note`). All moments of the last hour are kept, then one per second for a day, then one per minute: at most
 //! 250,000.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use holdfast_core::boundary::PastRevision;
@@ -50,6 +52,8 @@ impl Store {
     /// Opens the database at `path`, or creates it. Errors: the disk is full, or the database is damaged. sled panics
     /// on some kinds of damage.
     pub fn open(path: &Path, now: Clocks) -> sled::Result<Store> {
+        // sled cannot be told the mode of its files.
+        DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let config =
             sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_MS));
         let db = config.open()?;

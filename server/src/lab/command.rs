@@ -118,7 +118,7 @@ pub async fn open(
 }
 
 pub fn journal_directory() -> Result<TempDir, Exit> {
-    TempDir::with_prefix("holdfast-lab-")
+    holdfast_net::private_file::temporary_directory("holdfast-lab-")
         .map_err(|error| Exit::error(format!("cannot create a temporary directory: {error}")))
 }
 

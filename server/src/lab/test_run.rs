@@ -90,7 +90,7 @@ pub async fn run(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn write(path: &OsStr, text: &str) -> CommandResult {
-    std::fs::write(path, text)
+    holdfast_net::private_file::write(path.as_ref(), text)
         .map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))
 }
 

@@ -11,7 +11,7 @@ use super::overview::Overview;
 use super::problem::Problem;
 use crate::client::Client;
 use crate::output::screen::plain;
-use crate::probe::{Probe, channel};
+use crate::probe::Probe;
 
 /// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.
 const HASHED_BYTES_MAX: i64 = 100 << 20;
@@ -45,7 +45,7 @@ pub async fn ask(
     let revision =
         revision.filter(|revision| compares_data && is_small && members.len() > 1 && *revision > 0);
     let opinion = async |probe: &Probe| {
-        let channel = channel(&probe.endpoint, client.tls()).await.ok()?;
+        let channel = client.channel_to(&probe.endpoint).await.ok()?;
         let request = pb::MemberListRequest { linearizable: false };
         let list: pb::MemberListResponse =
             client.unary_on(channel.clone(), "/etcdserverpb.Cluster/MemberList", &request).await.ok()?;

@@ -1,8 +1,7 @@
 //! A file that gets its name when it is complete.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use holdfast_net::go::system::error_text;
@@ -19,8 +18,7 @@ pub struct PartialFile {
 impl PartialFile {
     /// Creates the file, or empties the one that a killed process has left.
     pub fn create(path: PathBuf) -> Result<PartialFile, Exit> {
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        let file = file.map_err(|error| {
+        let file = holdfast_net::private_file::create(&path).map_err(|error| {
             let shown = path.display();
             interrupted(format!("could not open {shown} (open {shown}: {})", error_text(&error)))
         })?;

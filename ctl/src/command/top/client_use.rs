@@ -9,7 +9,6 @@ use super::prefixes::{Prefixes, Usage};
 use crate::client::Client;
 use crate::client::keys::prefix_end;
 use crate::client::page::page;
-use crate::probe::channel;
 
 /// Name of the metric with the number of watchers of a member.
 const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total ";
@@ -41,7 +40,7 @@ pub struct ClientUse {
 
 /// Queries one member. `client`: the user of the request.
 pub async fn request(client: &Client, endpoint: &str) -> MemberClients {
-    let channel = match channel(endpoint, client.tls()).await {
+    let channel = match client.channel_to(endpoint).await {
         Ok(channel) => channel,
         Err(why) => return MemberClients::Refused(why),
     };

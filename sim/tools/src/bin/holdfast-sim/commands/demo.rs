@@ -1,5 +1,8 @@
 //! `demo`: describes a split brain line by line, then finds, replays and shrinks a planted bug.
 
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -95,10 +98,11 @@ fn about_planted() -> String {
     format!("{} ({})", PLANTED.about(), PLANTED.name())
 }
 
-/// Writes a file, and creates its parent folders.
+/// Writes a file, and creates its parent folders. Only its owner may read it, since a run can be a real incident.
 pub fn write(path: &Path, text: &str) -> std::io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    std::fs::write(path, text)
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(text.as_bytes())
 }
