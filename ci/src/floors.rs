@@ -24,7 +24,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         let mut names = path[SERVER.len()..].trim_end_matches(".rs").split('/');
         let module = names.next().unwrap_or_default();
         let is_top = names.clone().next().is_none();
-        if ["bin", "lib"].contains(&module) || names.any(|name| name == "tests") {
+        if ["bin", "earlier_names", "lib"].contains(&module) || names.any(|name| name == "tests") {
             continue;
         }
         let Some(floor) = floor_of(module) else {

@@ -126,6 +126,7 @@ pub mod watch;
 pub mod work;
 
 mod byte_queue;
+mod earlier_names;
 mod keyset;
 #[cfg(test)]
 mod kv_fixture;

@@ -422,3 +422,6 @@ impl Node {
         self.config.id()
     }
 }
+
+#[doc(hidden)]
+pub use self::ElectionStatus as Standing;

@@ -488,6 +488,9 @@ fn decode_raft(d: &mut Decoder) -> Result<Message, DecodeError> {
 #[doc(hidden)]
 pub type SnapshotPiece = SnapshotChunk;
 
+#[doc(hidden)]
+pub use {PeerRequest as Question, PeerResponse as Answer};
+
 #[cfg(test)]
 #[path = "peer_tests.rs"]
 mod tests;

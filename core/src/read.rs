@@ -323,6 +323,9 @@ impl Reads {
     }
 }
 
+#[doc(hidden)]
+pub use {ReadContext as Here, ReadReply as Answer, ReadResult as Told};
+
 #[cfg(test)]
 #[path = "read_tests.rs"]
 mod tests;

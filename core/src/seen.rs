@@ -92,6 +92,9 @@ impl AppliedRequests {
     }
 }
 
+#[doc(hidden)]
+pub use AppliedRequests as Seen;
+
 #[cfg(test)]
 mod tests {
     use super::*;

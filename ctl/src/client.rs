@@ -393,3 +393,6 @@ impl Client {
         }
     }
 }
+
+#[doc(hidden)]
+pub use LoginMethod as Identity;

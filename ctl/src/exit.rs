@@ -46,3 +46,6 @@ impl Exit {
 }
 
 pub type CommandResult = Result<(), Exit>;
+
+#[doc(hidden)]
+pub use CommandResult as Outcome;

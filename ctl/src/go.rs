@@ -2,3 +2,9 @@
 
 pub mod humanize;
 pub mod json;
+
+#[doc(hidden)]
+pub use {
+    crate::earlier_names::{duration, number},
+    holdfast_net::go::{quote, system},
+};

@@ -10,6 +10,7 @@ pub mod client;
 pub mod command;
 pub mod console;
 mod diagnosis;
+mod earlier_names;
 pub mod exit;
 pub mod go;
 pub mod log;

@@ -40,3 +40,6 @@ mod tests {
         assert_eq!(super::run("test", || panic!("on purpose")).await, None::<()>);
     }
 }
+
+#[doc(hidden)]
+pub use lower_priority as stand_back;

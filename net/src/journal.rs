@@ -57,3 +57,6 @@ impl Journal {
         response.await.ok()
     }
 }
+
+#[doc(hidden)]
+pub use JournalRequest as Ask;

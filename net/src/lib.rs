@@ -40,3 +40,9 @@ pub mod service;
 pub mod tls;
 pub mod tokens;
 pub mod wire;
+
+#[cfg(not(madsim))]
+mod earlier_names;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use earlier_names::*;

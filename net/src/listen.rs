@@ -49,3 +49,9 @@ pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_waiting_host};
 #[cfg(not(madsim))]
 pub use socket::{Options, Security, serve};
+
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use crate::{
+    from_etcd::is_etcd as is_real_etcd, listen::ConnectionLimit as Room, listen::HttpRouter as Edge,
+};

@@ -244,3 +244,10 @@ impl Shared {
         permit.expect("the semaphore is never closed")
     }
 }
+
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use self::{
+    ConnectionKind as Lane, MemberList as Answered, PeerMetrics as Meters, PeerTimeouts as Patience,
+    PeerTransport as Way, PostResult as Posted, ResponseFrames as Carried, request_members as ask_members,
+};

@@ -19,6 +19,9 @@ pub mod healthpb {
 pub mod holdfast {
     tonic::include_proto!("holdfast");
 
+    #[doc(hidden)]
+    pub use {MembersRequest as MembersQuestion, MembersResponse as MembersAnswer, PeerFrame as Parcel};
+
     pub mod v1 {
         tonic::include_proto!("holdfast.v1");
     }

@@ -58,3 +58,7 @@ pub use settings::{Settings, Version};
 pub use stream::{Remote, Socket, Stream};
 #[cfg(not(madsim))]
 pub use tokio_rustls::{client, rustls, server};
+
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use self::PortRole as Door;

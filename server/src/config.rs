@@ -23,7 +23,7 @@ pub mod help;
 mod hint;
 mod listen;
 mod logs;
-mod machine;
+pub(crate) mod machine;
 mod memory;
 mod misspelt_keys;
 mod monitoring;
@@ -226,3 +226,7 @@ pub(crate) fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &ReadCont
 pub fn parse_process() -> Result<StartAction, Exit> {
     with_process_context(|arguments, context| parse(&arguments, context))
 }
+
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use crate::earlier_names::config::*;

@@ -63,3 +63,7 @@ pub(crate) fn remedy_for_lost_data(dir: &Path) -> String {
         dir.display()
     )
 }
+
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use crate::earlier_names::tape;

@@ -379,5 +379,8 @@ pub(crate) fn health_body(reason: Option<&str>) -> String {
     format!(r#"{{"health":"{healthy}","reason":{}}}"#, serde_json::json!(reason.unwrap_or_default()))
 }
 
+#[doc(hidden)]
+pub use HttpResponse as Answer;
+
 #[cfg(test)]
 mod tests;

@@ -23,7 +23,14 @@ pub mod proxy;
 #[cfg(not(madsim))]
 pub mod relay;
 #[cfg(not(madsim))]
-mod serve;
+#[doc(hidden)]
+pub mod serve;
 #[cfg(not(madsim))]
 pub mod tls;
 mod users;
+
+#[cfg(not(madsim))]
+mod earlier_names;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use earlier_names::top::*;

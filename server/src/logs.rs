@@ -35,7 +35,8 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
 
-use crate::config::{LogLevel, LogOutput, LogSettings};
+#[doc(hidden)]
+pub use crate::config::{LogFormat, LogLevel, LogOutput, LogSettings};
 
 /// Target of events after which the process ends. `tracing` has no level above error; events with this target are
 /// written with the level `fatal`, and are the only ones that `--log-level=fatal` allows.
@@ -167,3 +168,6 @@ fn is_logged(level: LogLevel, metadata: &Metadata<'_>) -> bool {
     let is_own = target.starts_with("holdfast");
     *metadata.level() <= level.as_tracing() && (is_own || *metadata.level() <= tracing::Level::WARN)
 }
+
+#[doc(hidden)]
+pub use holdfast_net::go::system::error_text as io_text;

@@ -12,3 +12,6 @@ mod recording;
 pub mod run;
 pub mod streams;
 mod timeline;
+
+#[doc(hidden)]
+pub use crate::host::worker;

@@ -533,6 +533,9 @@ impl DiskMetrics {
     }
 }
 
+#[doc(hidden)]
+pub use MetricLabels as Identity;
+
 #[cfg(test)]
 mod tests {
     use super::*;

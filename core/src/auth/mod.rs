@@ -233,5 +233,8 @@ impl User {
     }
 }
 
+#[doc(hidden)]
+pub use Principal as Asker;
+
 #[cfg(test)]
 mod tests;

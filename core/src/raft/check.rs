@@ -142,6 +142,9 @@ fn check_append(m: &Message) -> Result<(), MessageError> {
     Ok(())
 }
 
+#[doc(hidden)]
+pub use MessageError as Refused;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,11 +26,11 @@ use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message, MessageTyp
 use raft::{GetEntriesContext, ProgressState, RawNode, SnapshotStatus, StateRole, Storage};
 use slog::{Discard, Logger, o};
 
+pub use self::{RaftOutput as Outcome, check::MessageError, check::MessageError as Refused};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::sizes::Sizes;
 use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};
 use changes::Changes;
-pub use check::MessageError;
 use check::{Receiver, check, check_announcement};
 pub use convert::to_raft_entry;
 use convert::{committed_of, marker_of, mix, read_of, to_raft_hard, to_wal_entry, to_wal_hard};

@@ -218,3 +218,6 @@ impl Service<Uri> for Connector {
         })
     }
 }
+
+#[doc(hidden)]
+pub use CheckedStream as Greeted;

@@ -107,6 +107,9 @@ impl From<CallError> for crate::exit::Exit {
     }
 }
 
+#[doc(hidden)]
+pub use is_server_error as is_known;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -139,3 +139,6 @@ impl Client {
         self.range(pb::RangeRequest { key: key.to_vec().into(), ..pb::RangeRequest::default() }).await
     }
 }
+
+#[doc(hidden)]
+pub use QueueEntry as Place;

@@ -205,3 +205,6 @@ impl Watcher {
         })
     }
 }
+
+#[doc(hidden)]
+pub use WatchUpdate as Told;

@@ -224,6 +224,9 @@ impl AlignedBuffer {
     }
 }
 
+#[doc(hidden)]
+pub use FlushMethod as FlushWay;
+
 #[cfg(test)]
 mod tests {
     use super::*;

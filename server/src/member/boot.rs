@@ -28,6 +28,8 @@ use tracing::{info, warn};
 use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
 use crate::disk::read_ahead::ReadAhead;
 use crate::disk::{Disk, remedy_for_lost_data};
+#[doc(hidden)]
+pub use crate::host::Progress;
 use crate::journal::SIZE_FILE;
 use crate::member::run::Host;
 use crate::peers::join::{self, FirstStart, Joined};

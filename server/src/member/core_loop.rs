@@ -17,7 +17,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
 use crate::disk::log_writer::LogWork;
-use crate::event::{DiskFailure, Event};
+use crate::event::DiskFailure;
+#[doc(hidden)]
+pub use crate::event::Event;
 use crate::host::Progress;
 use crate::journal::{JournalWriter, PendingRequest};
 use crate::logs::event_log;

@@ -8,7 +8,8 @@ use holdfast_net::core_handle::Origin;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::metrics::WatchMetrics;
+#[doc(hidden)]
+pub use crate::metrics::WatchMetrics;
 
 /// The queue of a stream.
 #[derive(Debug)]
