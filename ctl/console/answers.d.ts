@@ -12,20 +12,22 @@ interface Questions {
   history: [{ key: string; until: number }, KeyHistory];
   revisions: [{ prefix: string; from: string; to: string }, { from: number; to: number }];
   difference: [{ span: Span; wanted: number }, Difference];
-  leases: [{ offset: number }, { count: number; page_size: number; leases: Lease[]; locks: string[] }];
+  leases: [{ offset: number }, { count: number; page_size: number; leases: Lease[] } & LockSearch];
+  locks: [{ after: string }, LockSearch];
   lock: [{ name: string }, { count: number; queue: QueueEntry[]; times: number[] }];
-  expiries: [{}, { at: number; lease: string; keys: string }[]];
+  expiries: [{}, { count: number; gaps: string[]; expiries: { at: number; lease: string; keys: string }[] }];
   why_lease: [{ id: string }, Explanation];
   why_key: [{ key: string }, Explanation];
-  incidents: [{ since: string; before: number | null }, { leader: Explanation; count: number; entries: Entry[] }];
+  incidents: [{ since: string; before: number | null }, Timeline];
   users: [{}, Users];
   /** The roles that grant each right. */
   rights: [{ user: string; key: string }, { is_enabled: boolean; read: string[]; write: string[] }];
   lab: [{}, { members: LabMember[] }];
   fault: [{ words: string }, { done: string }];
-  put: [{ key: string; value: string; mod_revision: number }, { succeeded: boolean }];
-  delete: [{ key: string; mod_revision: number }, { succeeded: boolean }];
-  restore: [{ span: Span }, { restored: number; kept: Kept[]; next: string | null }];
+  put: [{ key: string; value: string; mod_revision: number; digest?: string }, { succeeded: boolean }];
+  delete: [{ key: string; mod_revision: number; digest?: string; with_lease: boolean }, { succeeded: boolean }];
+  restore_preview: [{ span: Span }, Preview];
+  restore: [{ span: Span; digests: string[]; with_leases: boolean; in_parts: boolean }, Restored];
 }
 
 type Settings = { may_write: boolean; is_lab: boolean; user: string | null };
@@ -63,6 +65,10 @@ type KeyValue = {
   mod_revision: number;
   version: number;
   lease: string | null;
+  /** The name of the lock or election in whose queue the key stands. */
+  lock: string | null;
+  /** A write passes this back, so that it cannot change a key of another cluster. */
+  digest: string;
   kubernetes: [string, string][] | null;
 };
 /** A deletion has no `excerpt`. */
@@ -73,13 +79,38 @@ type WatchUpdate = { revision: number; count: number; changes: Change[]; is_comp
 type KeyHistory = { changes: Change[]; times: number[]; compact_revision: number; has_more: boolean };
 type Span = { prefix: string; start: string; from: number; to: number };
 type Changed = { key: string; before: string | null; after: string | null };
-type Difference = { rows: Changed[]; created: number; changed: number; deleted: number; next: string | null };
+type Difference = {
+  rows: Changed[];
+  created: number;
+  changed: number;
+  deleted: number;
+  digest: string;
+  next: string | null;
+};
 type Kept = { key: string; why: string };
+type Writes = { deletes: number; changes: number; creates: number; bytes: number };
+/** The `kept` keys stay in any case, and the `leased` ones unless the user asks. The lists have only the first. */
+type Preview = {
+  plain: Writes;
+  with_leases: Writes;
+  bytes_max: number;
+  kept: Kept[];
+  kept_count: number;
+  leased: Kept[];
+  leased_count: number;
+  lock_count: number;
+  next: string | null;
+};
+/** Only a single transaction has a `revision`. */
+type Restored = { restored: number; kept: Kept[]; kept_count: number; revision: number | null; next: string | null };
 
 /** Without a `key_count`, the user may not see the keys. */
 type Lease = { id: string; ttl: number; granted_ttl: number; key_count: number | null; keys: string[] };
+/** `hidden_count`: the searched leases whose keys the user may not see. */
+type LockSearch = { locks: string[]; hidden_count: number; unsearched_count: number; last_searched: string | null };
 type QueueEntry = { lease: string; excerpt: string; revision: number };
 
+type Timeline = { leader: Explanation; count: number; gaps: string[]; entries: Entry[] };
 type Entry = { at: number; text: string; lease: string | null };
 type Explanation = {
   at: number | null;

@@ -6,6 +6,7 @@
 
 mod cluster;
 mod edits;
+mod failure;
 mod files;
 mod incidents;
 mod keys;
@@ -14,6 +15,7 @@ mod lab;
 mod leases;
 mod past;
 mod question;
+mod restore;
 mod server;
 mod text;
 mod users;
@@ -36,7 +38,7 @@ const REQUESTS_AT_ONCE: usize = 8;
 /// The members of a lab are on this machine, and its faults should show at once.
 const LAB_TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_millis(500), call: Duration::from_secs(2) };
 
-type Answer = Result<serde_json::Value, Exit>;
+type Answer = Result<serde_json::Value, failure::Failure>;
 
 /// A console for one cluster and one user.
 pub struct Console {

@@ -43,6 +43,12 @@ fn passes(file: &str, etcd: Option<&Path>) {
     assert!(status.is_some_and(|status| status.success()), "{etcd:?}: {status:?}\n{output}");
 }
 
+fn passes_with_etcd(file: &str, version: &'static str) {
+    if let Some(etcd) = or_skip(server_of(version)) {
+        passes(file, Some(etcd.path()));
+    }
+}
+
 #[test]
 fn values_are_formatted_without_loss() {
     passes("formats", None);
@@ -52,10 +58,20 @@ fn values_are_formatted_without_loss() {
 fn the_views_work_with_holdfast_and_each_release_of_etcd() {
     passes("views", None);
     for version in EARLIER_VERSIONS.into_iter().chain([VERSION]) {
-        if let Some(etcd) = or_skip(server_of(version)) {
-            passes("views", Some(etcd.path()));
-        }
+        passes_with_etcd("views", version);
     }
+}
+
+#[test]
+fn no_write_does_harm_unannounced() {
+    passes("writes", None);
+    passes_with_etcd("writes", VERSION);
+}
+
+#[test]
+fn each_list_is_complete_or_says_what_it_leaves_out() {
+    passes("lists", None);
+    passes_with_etcd("lists", VERSION);
 }
 
 #[test]

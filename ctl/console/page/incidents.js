@@ -17,23 +17,24 @@ export function IncidentsView({ place: { span = "Day", before } }) {
   const timeline = useAnswer("incidents", fields, { everyMs: 5000 });
   /** @type {(text: string, before?: number) => Children} */
   const move = (text, before) => button(text, () => go("incidents", { span, before }));
-  return loaded(timeline, ({ leader, count, entries }) => [
+  return loaded(timeline, ({ leader, count, gaps, entries }) => [
     card("Why did we lose the leader?", [leader.at && move("The time before", leader.at - 1), before && move("Latest")],
       explanation(leader)),
     card(before ? `Timeline until ${time(Number(before))}` : "Timeline",
       choice(Object.keys(SPANS), span, (span) => go("incidents", { span, before })),
+      gaps.length > 0 && note(gaps.join(" ")),
       events(entries.map(({ at, text, lease }) =>
         [at, [text, " ", lease && h("a", { href: address("leases", { lease }) }, "Why?")]])),
       count > entries.length && row(
         note(`These are the latest ${entries.length} of ${number(count)} entries.`),
-        move("Earlier", Math.min(entries[0].at - 1, entries[entries.length - 1].at)))),
+        move("Earlier", entries[entries.length - 1].at - 1))),
   ]);
 }
 
 /** @param {[number, Children][]} entries */
 function events(entries) {
   const rows = entries.map(([at, text]) => [h("time", null, time(at)), text]);
-  return table(["Time", "Entry"], rows, "Nothing has happened in this time.");
+  return table(["Time", "Entry"], rows, "The timelines have no entry in this time.");
 }
 
 /** @param {Explanation} answer */

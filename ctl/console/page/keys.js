@@ -5,7 +5,9 @@
 import { Failure, ask, useAction, useAnswer } from "./ask.js";
 import { decode, visible } from "./formats.js";
 import { explanation } from "./incidents.js";
-import { Dialog, address, button, card, facts, form, go, leaseLink, loaded, name, note, notice, row } from "./parts.js";
+import {
+  Dialog, address, button, card, facts, form, go, leaseLink, loaded, name, note, notice, row, warning,
+} from "./parts.js";
 import { Prefix } from "./prefix.js";
 import { Tree } from "./tree.js";
 import { Value } from "./value.js";
@@ -86,9 +88,13 @@ function Editor({ verb, path, found, end }) {
   // A text field would hide or change such bytes, for instance carriage returns.
   const isPossible = verb !== "Save" || (isText && visible(text) === text);
   const write = async () => {
-    const fields = { key, mod_revision: found?.mod_revision ?? 0 };
-    const { succeeded } = await (verb === "Delete" ? ask("delete", fields) : ask("put", { ...fields, value }));
-    const why = found ? "Another client has changed this key in the meantime." : "This key exists already.";
+    const fields = { key, mod_revision: found?.mod_revision ?? 0, digest: found?.digest };
+    const { succeeded } = await (verb === "Delete"
+      ? ask("delete", { ...fields, with_lease: Boolean(found?.lease) })
+      : ask("put", { ...fields, value }));
+    const why = found
+      ? "Another client has changed this key in the meantime, or the cluster is another one."
+      : "This key exists already.";
     if (!succeeded) throw new Failure({ error: `${why} Nothing was written.`, advice: "" });
     end(key);
   };
@@ -96,6 +102,7 @@ function Editor({ verb, path, found, end }) {
   const typed = (set) => (event) => set(event.currentTarget.value);
   const title = { Create: "New key", Save: ["Edit ", name(path)], Delete: ["Delete ", name(path), "?"] }[verb];
   return h(Dialog, { title, onClose: () => end() },
+    found?.lease && isPossible && warning(leaseWarning(found, verb === "Delete")),
     verb === "Create" && h("label", null, "Key", h("input", { value: key, spellcheck: false, onInput: typed(setKey) })),
     verb !== "Delete" && isPossible &&
       h("label", null, "Value", h("textarea", { value, rows: 14, spellcheck: false, onInput: typed(setValue) })),
@@ -106,4 +113,19 @@ function Editor({ verb, path, found, end }) {
     row(
       button("Cancel", () => end()),
       isPossible && button(verb, () => action.run(write), { class: "primary", "aria-disabled": action.isBusy })));
+}
+
+/**
+ * What a change means for the client that keeps the lease of a key alive.
+ * @param {KeyValue} found
+ * @param {boolean} isDeleted
+ */
+function leaseWarning({ lock }, isDeleted) {
+  if (lock === null) {
+    const change = isDeleted ? "If it is a lock, this frees it." : "It keeps the lease.";
+    return `This key has a live lease, whose client may rely on it and is not notified. ${change}`;
+  }
+  return ["A client holds the lock or election ", name(lock), " with this key, or waits for it. ", isDeleted
+    ? "It is not notified, so it can continue while another client gets the lock."
+    : "It keeps its place, but the observers of an election see the new value."];
 }

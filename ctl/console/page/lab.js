@@ -51,5 +51,7 @@ export function Lab({ cluster }) {
     notice(action.failure ?? lab.failure),
     h("div", { class: "events", role: "log" },
       events.map(([at, text]) => h("p", null, h("time", null, time(at)), text))),
-    note("After a fault, ask the cluster ", h("a", { href: "#incidents" }, "why it has lost its leader"), "."));
+    note("The buttons can take away the majority, but they delete no data. ",
+      events.length === EVENTS_MAX && `The list has only the latest ${EVENTS_MAX} events. `,
+      "After a fault, ask the cluster ", h("a", { href: "#incidents" }, "why it has lost its leader"), "."));
 }

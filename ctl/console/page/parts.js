@@ -48,6 +48,9 @@ export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, 
 /** @type {(...text: Children[]) => Children} */
 export const note = (...text) => h("p", { class: "note" }, ...text);
 
+/** @type {(...text: Children[]) => Children} */
+export const warning = (...text) => h("p", { class: "notice warn" }, ...text);
+
 /** @type {(...children: Children[]) => Children} */
 export const row = (...children) => h("div", { class: "row" }, ...children);
 

@@ -42,11 +42,14 @@ export function Plots({ everyMs }) {
     return members;
   }, "counters", { everyMs, isCheap: true });
   return h("div", { class: "columns" }, RATIOS.map((ratio) => {
-    const isMissing = answer.length > 0 && answer.every((member) => member[ratio.of] === null);
-    return card(ratio.title, note(ratio.unit), isMissing
+    const missing = answer.filter((member) => member[ratio.of] === null).map((member) => member.name);
+    return card(ratio.title, note(ratio.unit), missing.length > 0 && missing.length === answer.length
       ? note("No member reports this at /metrics of its client port.",
         ratio.of === "request_seconds" && " Before 3.7, etcd needs --metrics=extensive for it.")
-      : h(Plot, { ratio, names: answer.map((member) => member.name) }));
+      : [
+        h(Plot, { ratio, names: answer.map((member) => member.name) }),
+        missing.length > 0 && note(`There are no figures from ${missing.join(", ")}.`),
+      ]);
   }));
 }
 

@@ -2,9 +2,10 @@
 
 /** @import { ViewProps } from "./parts.js" */
 
-import { ask, useAction, useAnswer, useLoad } from "./ask.js";
-import { counted, number, time } from "./formats.js";
-import { Dialog, badge, button, card, form, go, keyLink, loaded, name, note, notice, row, table } from "./parts.js";
+import { ask, useAnswer, useLoad } from "./ask.js";
+import { number, time } from "./formats.js";
+import { Dialog, badge, button, card, form, go, keyLink, loaded, name, note, row, table } from "./parts.js";
+import { Restore } from "./restore.js";
 import { Value } from "./value.js";
 
 const { h } = preact;
@@ -13,7 +14,7 @@ const { useState } = preactHooks;
 /** Further differences are only counted. */
 const ROWS_MAX = 100;
 
-/** @typedef {Difference & {span: Span}} Comparison */
+/** @typedef {Omit<Difference, "digest"> & {span: Span, digests: string[]}} Comparison */
 
 /** @param {ViewProps} props */
 export function TimeView({ place, settings, cluster }) {
@@ -86,10 +87,11 @@ function Differences({ mayWrite, ...moments }) {
   const comparison = useLoad(async (signal, /** @type {(part: Comparison) => void} */ showPart) => {
     const span = { prefix: moments.prefix, start: "", ...(await ask("revisions", moments, signal)) };
     /** @type {Comparison} */
-    const all = { span, rows: [], created: 0, changed: 0, deleted: 0, next: "" };
+    const all = { span, digests: [], rows: [], created: 0, changed: 0, deleted: 0, next: "" };
     while (all.next !== null) {
       const wanted = ROWS_MAX - all.rows.length;
       const page = await ask("difference", { span: { ...span, start: all.next }, wanted }, signal);
+      all.digests.push(page.digest);
       all.rows.push(...page.rows);
       all.created += page.created;
       all.changed += page.changed;
@@ -100,7 +102,7 @@ function Differences({ mayWrite, ...moments }) {
     return all;
   }, moments);
   return loaded(comparison, (all) => {
-    const { span, rows, created, changed, deleted, next } = all;
+    const { span, digests, rows, created, changed, deleted, next } = all;
     const count = created + changed + deleted;
     const counts = [
       badge(`${number(created)} created`, "good"),
@@ -110,7 +112,9 @@ function Differences({ mayWrite, ...moments }) {
     return card(`From revision ${span.from} to ${span.to}`, counts,
       next !== null && note("Comparing, now at ", name(next)),
       next === null && count > 0 && span.from < span.to &&
-        (mayWrite ? h(Restore, all) : note("A console that is started with --write can undo these changes.")),
+        (mayWrite
+          ? h(Restore, { span, digests })
+          : note("A console that is started with --write can undo these changes.")),
       table(["Key", "Before", "After", "Details"], rows.map(({ key, before, after }) => [
         keyLink(key),
         side("del", before, after),
@@ -133,45 +137,4 @@ function side(mark, own, other) {
   const end = words.findLastIndex((word, index) => word !== others.at(index - words.length)) + 1;
   if (start < 0 || end <= start) return name(own);
   return h("bdi", { dir: "ltr" }, words.slice(0, start), h(mark, null, words.slice(start, end)), words.slice(end));
-}
-
-/** @param {Comparison} props */
-function Restore({ span, created, changed, deleted }) {
-  const [isAsking, setAsking] = useState(false);
-  const [done, setDone] = useState(/** @type {{restored: number, keptCount: number, kept: Kept[]} | null} */ (null));
-  const { run, isBusy, failure } = useAction();
-  const onClose = () => setAsking(false);
-  const restore = async () => {
-    const sum = { restored: 0, keptCount: 0, kept: /** @type {Kept[]} */ ([]) };
-    setDone(sum);
-    for (let /** @type {string | null} */ start = ""; start !== null; ) {
-      /** @type {Questions["restore"][1]} */
-      const page = await ask("restore", { span: { ...span, start } });
-      sum.restored += page.restored;
-      sum.keptCount += page.kept.length;
-      sum.kept = [...sum.kept, ...page.kept].slice(0, ROWS_MAX);
-      setDone({ ...sum });
-      start = page.next;
-    }
-  };
-  if (failure) {
-    return notice(failure, `Some keys may be restored. To go on, compare the revisions ${span.from} and ${span.to}.`);
-  }
-  if (done) {
-    const counts = `${counted(done.restored, "key")} restored, ${number(done.keptCount)} left unchanged.`;
-    return [
-      h("p", { class: "notice good", role: "status" }, isBusy ? `Keep this page open: ${counts}` : `Done: ${counts}`),
-      table(["Left unchanged", "Reason"], done.kept.map(({ key, why }) => [keyLink(key), why])),
-    ];
-  }
-  const title = ["Restore ", span.prefix ? name(span.prefix) : "all keys", ` to revision ${span.from}?`];
-  return [
-    row(button(`Restore revision ${span.from}…`, () => setAsking(true), { class: "primary" })),
-    isAsking && h(Dialog, { title, onClose },
-      h("p", null, `This deletes ${counted(created, "key")}, changes ${number(changed)} back, `,
-        `and creates ${number(deleted)} again.`),
-      note(`A key that has changed since revision ${span.to} stays as it is, and so does one whose lease has ended. `,
-        "The keys are written one by one, so other clients can see some of them before the rest."),
-      row(button("Cancel", onClose), button("Restore", () => run(restore), { class: "primary" }))),
-  ];
 }

@@ -47,6 +47,13 @@ test("a lost member is shown until it returns", async () => {
   const member = page.getByRole("group", { name: "n2" });
   await press("Kill", member);
   await page.getByRole("row", { name: /n2.*no reply/ }).waitFor();
+  await see("There are no figures from n2.");
+  for (const [view, title] of [["leases", "Expired in the last hour"], ["incidents", "Timeline"]]) {
+    await go(view);
+    const card = page.locator("section", { has: page.getByRole("heading", { name: title, exact: true }) });
+    await card.getByText("n2 does not respond").waitFor();
+  }
+  await go("cluster");
   await press("Restart", member);
   await see("Healthy");
   await go("incidents");
@@ -64,5 +71,7 @@ test("without a quorum, keys are still shown, with a warning", async () => {
 });
 
 test("the console passes only faults to the lab", async () => {
-  assert.match((await ask(lab.url, { fault: { words: "load empty" } })).failure.error, /not a fault/);
+  for (const words of ["load empty", "reset", "end", "compact", "revoke lease 1", "expire lease 1", "advance 1h"]) {
+    assert.match((await ask(lab.url, { fault: { words } })).failure.error, /not a fault/);
+  }
 });

@@ -64,6 +64,9 @@ async function freePort() {
 
 export const base64 = (bytes) => Buffer.from(bytes).toString("base64");
 
+export const numbered = (count, make) =>
+  Array.from({ length: count }, (_, index) => make(String(index).padStart(4, "0")));
+
 /** A client of a cluster that does not pass through the console. */
 function client(endpoint) {
   const flags = [`--endpoints=${endpoint}`, "--command-timeout=60s", "--dial-timeout=60s"];
@@ -102,14 +105,15 @@ export async function startServer() {
   const [endpoint, peer] = ports.map((port) => `http://127.0.0.1:${port}`);
   const server = {
     ...client(endpoint),
-    start() {
+    start(...flags) {
       server.child = start(TEST_ETCD ?? HOLDFAST, [
         "--name=m1", `--data-dir=${scratch}/m1`, `--initial-cluster=m1=${peer}`, "--bcrypt-cost=4",
         `--listen-client-urls=${endpoint}`, `--advertise-client-urls=${endpoint}`,
-        `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`, "--metrics=extensive",
+        `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`, "--metrics=extensive", ...flags,
       ]);
       server.ctl("get started");
     },
+    wipe: () => rmSync(`${scratch}/m1`, { recursive: true }),
     async kill() {
       server.child.kill("SIGKILL");
       await once(server.child, "exit");

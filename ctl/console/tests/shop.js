@@ -1,9 +1,10 @@
 // The data of an invented shop, and a tour of all views of a lab that holds it.
 
-/** A field of a protobuf message, of less than 128 bytes. */
+/** A field of a protobuf message, of less than 16 KiB. */
 function field(number, ...parts) {
   const bytes = Buffer.concat(parts.map((part) => Buffer.from(part)));
-  return Buffer.from([(number << 3) | 2, bytes.length, ...bytes]);
+  const length = bytes.length < 128 ? [bytes.length] : [128 + (bytes.length % 128), Math.floor(bytes.length / 128)];
+  return Buffer.from([(number << 3) | 2, ...length, ...bytes]);
 }
 
 /** A pod as Kubernetes stores it. */
@@ -15,6 +16,12 @@ export const POD = Buffer.concat([
     field(3, "shop"),
     field(11, field(1, "app"), field(2, "web")),
     field(13, field(1, "StatefulSet"), field(3, "web")))),
+]);
+
+export const podWithLabels = (names) => Buffer.concat([
+  Buffer.from("k8s\0"),
+  field(1, field(1, "v1"), field(2, "Pod")),
+  field(2, field(1, ...names.map((name) => field(11, field(1, name))))),
 ]);
 
 /** Returns the views, each with a text that appears when it has loaded. */

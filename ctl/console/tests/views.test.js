@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { get } from "node:http";
 import { after, afterEach, test } from "node:test";
-import { ask, base64, isEtcd, openTab, startServer, stopAll } from "./rig.js";
+import { ask, base64, isEtcd, numbered, openTab, startServer, stopAll } from "./rig.js";
 import { POD } from "./shop.js";
 
 const server = await startServer();
@@ -13,7 +13,6 @@ const { url } = await server.console("--write");
 const { page, go, see, press, button, fill, texts, problems } = await openTab(url);
 const dialog = page.getByRole("dialog");
 const valueOf = (key) => ctl(`get --print-value-only ${key}`);
-const numbered = (count, make) => Array.from({ length: count }, (_, index) => make(String(index).padStart(4, "0")));
 afterEach(() => assert.deepEqual(problems.splice(0), []));
 after(stopAll);
 
@@ -185,11 +184,12 @@ test("a restore undoes what its preview shows, and loses no later change", async
   await putAll([["past/added", "new"], ["past/busy", "new"], ["past/z", "new"]]);
   await go("time", { prefix: "past/", from });
   await press(`Restore revision ${from}…`);
-  await see("This deletes 1 key, changes 2 back, and creates 121 again.");
-  await putAll([["past/busy", "later"], ["past/later", "later"], ["past/m1000", "later"]]);
+  await see("This deletes 1 key, changes 2 back, and creates 120 again.");
+  const last = await putAll([["past/busy", "later"], ["past/later", "later"], ["past/m1000", "later"]]);
   await press("Restore");
   await see("Done: 121 keys restored, 3 left unchanged.");
-  await see("Its lease has ended");
+  await see(`Revision ${last} has the state before`);
+  await see("Its earlier lease has ended");
   const lines = ctl(`diff ${from} 0 past/ --prefix`).split("\n");
   assert.deepEqual(lines.filter((line) => !line.endsWith('"old" -> "old"')), [
     '~ "past/busy" "old" -> "later"', '+ "past/later" "later"', '- "past/lock" "old"',

@@ -74,7 +74,7 @@ async fn diff(parsed: &ParsedArgs) -> CommandResult {
 
 /// The keys at the start of a range that differ between two revisions.
 pub(crate) struct Page {
-    header: Option<pb::ResponseHeader>,
+    pub header: Option<pb::ResponseHeader>,
     /// With their `mod_revision` at both revisions, which is 0 where the key does not exist.
     pub keys: BTreeMap<Bytes, [i64; 2]>,
     /// Where the rest of the range starts, if there is a rest.

@@ -131,5 +131,8 @@ pub async fn usage(console: &Console, prefix: &[u8]) -> Answer {
     let top =
         top::measure(&console.client, &overview, prefix.to_vec(), console.timeouts.call, USAGE_ROWS).await?;
     let tables = top.tables().into_iter().map(|table| json!({ "header": table.header, "rows": table.rows }));
-    Ok(json!({ "tables": Value::from_iter(tables), "notes": top.notes() }))
+    let limit =
+        format!("The tables name only the largest prefixes and clients, at most {USAGE_ROWS} of each.");
+    let notes = [vec![limit], top.notes()].concat();
+    Ok(json!({ "tables": Value::from_iter(tables), "notes": notes }))
 }

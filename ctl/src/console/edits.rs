@@ -1,100 +1,109 @@
-//! All writes of the console. Each succeeds only if its key is still as the user has seen it.
+//! The writes of the console. Each succeeds only if its key is still as the user has seen it.
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _};
-use holdfast_core::status::Status as Refusal;
 use holdfast_net::proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
+use serde::Deserialize;
 use serde_json::json;
 
-use super::past::Span;
-use super::text::escaped;
-use super::{Answer, Console, REQUESTS_AT_ONCE};
-use crate::client::CallError;
+use super::failure::Failure;
+use super::text::Name;
+use super::{Answer, Console, keys};
 use crate::client::queue::op;
-use crate::command::diff;
-use crate::exit::Exit;
 
 /// A console that may write.
 pub struct Editor<'a>(&'a Console);
 
-impl Editor<'_> {
-    pub fn new(console: &Console) -> Result<Editor<'_>, Exit> {
+/// A new value for a key or, with the revision 0, a new key.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Put {
+    key: Name,
+    value: String,
+    mod_revision: i64,
+    /// The `keys::digest` of what the user has seen.
+    digest: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Delete {
+    key: Name,
+    mod_revision: i64,
+    digest: Option<String>,
+    /// The user knows that the key has a lease.
+    #[serde(default)]
+    with_lease: bool,
+}
+
+impl<'a> Editor<'a> {
+    pub fn new(console: &'a Console) -> Result<Editor<'a>, Failure> {
         if !console.may_write {
-            return Err(Exit::error("this console only reads; start it with --write"));
+            return Err(Failure::new("this console only reads; start it with --write"));
         }
         Ok(Editor(console))
     }
 
-    /// Changes a key and keeps its lease. With the revision 0, creates it.
-    pub async fn put(&self, key: &[u8], value: String, mod_revision: i64) -> Answer {
+    pub fn console(&self) -> &'a Console {
+        self.0
+    }
+
+    /// Changes a key and keeps its lease, or creates it.
+    pub async fn put(&self, Put { key, value, mod_revision, digest }: Put) -> Answer {
+        if self.lease_if_unchanged(&key, mod_revision, digest).await?.is_none() {
+            return Ok(json!({ "succeeded": false }));
+        }
         let put =
             pb::PutRequest { value: value.into(), ignore_lease: mod_revision != 0, ..Default::default() };
-        Ok(json!({ "succeeded": self.swap(key, mod_revision, Some(put)).await? }))
+        self.send(swap(&key, mod_revision, Some(put))).await
     }
 
-    pub async fn delete(&self, key: &[u8], mod_revision: i64) -> Answer {
-        Ok(json!({ "succeeded": self.swap(key, mod_revision, None).await? }))
-    }
-
-    /// Undoes the changes in the first page of a span. Each key has a transaction of its own, so that neither the size
-    /// of the prefix nor one busy key prevents the others.
-    pub async fn restore(&self, span: &Span) -> Answer {
-        if !span.is_fixed() {
-            return Err(Exit::error("a restore needs the two revisions of its preview"));
+    pub async fn delete(&self, Delete { key, mod_revision, digest, with_lease }: Delete) -> Answer {
+        match self.lease_if_unchanged(&key, mod_revision, digest).await? {
+            None => Ok(json!({ "succeeded": false })),
+            Some(lease) if lease != 0 && !with_lease => Err(Failure::new(
+                "This key has a live lease, and may be a lock that a client holds. Nothing was deleted.",
+            )),
+            Some(_) => self.send(swap(&key, mod_revision, None)).await,
         }
-        let page = span.first_page(self.0).await?;
-        let swaps = stream::iter(&page.keys)
-            .map(async |(key, [_, seen])| (key, self.restore_key(key, span.from, *seen).await));
-        let mut swaps = swaps.buffered(REQUESTS_AT_ONCE);
-        let mut kept = Vec::new();
-        while let Some((key, swapped)) = swaps.next().await {
-            let why = match swapped {
-                Ok(true) => continue,
-                Ok(false) => "It has changed in the meantime.",
-                // Without its lease, a lock or a registration would stay for ever.
-                Err(error) if error.is(Refusal::LeaseNotFound) => "Its lease has ended.",
-                Err(error) => return Err(error.into()),
-            };
-            kept.push(json!({ "key": escaped(key), "why": why }));
-        }
-        Ok(
-            json!({ "restored": page.keys.len() - kept.len(), "kept": kept, "next": page.next.as_deref().map(escaped) }),
-        )
     }
 
-    async fn restore_key(&self, key: &Bytes, revision: i64, mod_revision: i64) -> Result<bool, CallError> {
-        let then = diff::at(&self.0.client(), key, revision).await?;
-        let put = then.map(|kv| pb::PutRequest {
-            value: kv.value.to_vec().into(),
-            lease: kv.lease.0,
-            ..Default::default()
-        });
-        self.swap(key, mod_revision, put).await
-    }
-
-    /// Writes or, without `put`, deletes a key. Returns false if it has another `mod_revision`.
-    async fn swap(
+    /// The lease of a key, or 0. `None`: it is not the key that the user has seen. The revision alone does not prove
+    /// that, because another cluster, or one that was restored, may have taken the place of the first.
+    async fn lease_if_unchanged(
         &self,
         key: &[u8],
         mod_revision: i64,
-        put: Option<pb::PutRequest>,
-    ) -> Result<bool, CallError> {
-        let key = Bytes::copy_from_slice(key);
-        let is_unchanged = pb::Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(mod_revision)),
-            ..Default::default()
-        };
-        let write = match put {
-            Some(put) => Op::RequestPut(pb::PutRequest { key, ..put }),
-            None => Op::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }),
-        };
-        let request =
-            pb::TxnRequest { compare: vec![is_unchanged], success: vec![op(write)], failure: Vec::new() };
-        Ok(self.0.client().txn(request).await?.succeeded)
+        digest: Option<String>,
+    ) -> Result<Option<i64>, Failure> {
+        if mod_revision == 0 {
+            return Ok(Some(0));
+        }
+        let response = self.0.client().get(key).await?;
+        let is_seen = digest.is_none_or(|seen| seen == keys::digest(&response));
+        Ok(response.kvs.first().filter(|kv| is_seen && kv.mod_revision == mod_revision).map(|kv| kv.lease.0))
     }
+
+    async fn send(&self, request: pb::TxnRequest) -> Answer {
+        let response = self.0.client().txn(request).await.map_err(Failure::of_write)?;
+        Ok(json!({ "succeeded": response.succeeded }))
+    }
+}
+
+/// A transaction that writes or, without `put`, deletes a key, unless it has another `mod_revision`.
+pub fn swap(key: &[u8], mod_revision: i64, put: Option<pb::PutRequest>) -> pb::TxnRequest {
+    let key = Bytes::copy_from_slice(key);
+    let is_unchanged = pb::Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(mod_revision)),
+        ..Default::default()
+    };
+    let write = match put {
+        Some(put) => Op::RequestPut(pb::PutRequest { key, ..put }),
+        None => Op::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }),
+    };
+    pb::TxnRequest { compare: vec![is_unchanged], success: vec![op(write)], failure: Vec::new() }
 }

@@ -21,6 +21,7 @@ const FILES: &[(&str, &str)] = files![
     "parts.js",
     "plots.js",
     "prefix.js",
+    "restore.js",
     "time.js",
     "tree.js",
     "users.js",

@@ -12,8 +12,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::text::{Name, escaped, excerpt};
-use super::{Answer, Console, kubernetes};
+use super::text::{Name, digest_of, escaped, excerpt};
+use super::{Answer, Console, kubernetes, leases};
 use crate::client::keys::{prefix_end, successor};
 use crate::client::watch::Watcher;
 use crate::exit::Exit;
@@ -80,10 +80,18 @@ pub async fn key(console: &Console, key: &[u8], revision: i64) -> Answer {
             "mod_revision": kv.mod_revision,
             "version": kv.version,
             "lease": lease(kv),
+            "lock": leases::lock_name(&kv.key, kv.lease.0).map(escaped),
+            "digest": digest(&response),
             "kubernetes": kubernetes::describe(&kv.value),
         })
     });
     Ok(json!({ "found": found }))
+}
+
+/// Identifies the cluster and the key of a response.
+pub fn digest(response: &pb::RangeResponse) -> String {
+    let found = response.kvs.first().map(|kv| (kv.create_revision, kv.lease.0, &kv.value[..]));
+    digest_of((response.header.map(|header| header.cluster_id), found))
 }
 
 fn lease(kv: &KeyValue) -> Option<String> {
@@ -121,7 +129,7 @@ pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item =
         let next = watcher.next().await?;
         let answer = match next.error() {
             Some(_) if next.compact_revision > 0 => Ok(update(next.compact_revision, &[], true)),
-            Some(error) => Err(Exit::error(error)),
+            Some(error) => Err(Exit::error(error).into()),
             None => {
                 Ok(update(next.events.last().map_or(0, |event| event.kv.mod_revision), &next.events, false))
             }

@@ -94,6 +94,10 @@ pub fn describe(value: &[u8]) -> Option<Vec<(&'static str, String)>> {
     rows.extend(metadata.finalizers.into_iter().map(|finalizer| ("Finalizer", finalizer)));
     rows.extend(metadata.labels.iter().map(|(name, text)| ("Label", format!("{name}={text}"))));
     rows.extend(metadata.annotations.iter().map(|(name, text)| ("Annotation", format!("{name}={text}"))));
-    let rows = rows.into_iter().filter(|(_, text)| !text.is_empty()).take(ROWS_MAX);
-    Some(rows.map(|(title, text)| (title, excerpt(text.as_bytes(), b""))).collect())
+    rows.retain(|(_, text)| !text.is_empty());
+    if rows.len() > ROWS_MAX {
+        let omitted_count = rows.split_off(ROWS_MAX).len();
+        rows.push(("Not listed", format!("{omitted_count} more")));
+    }
+    Some(rows.into_iter().map(|(title, text)| (title, excerpt(text.as_bytes(), b""))).collect())
 }

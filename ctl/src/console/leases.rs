@@ -13,33 +13,34 @@ use super::text::{escaped, excerpt};
 use super::{Answer, Console, REQUESTS_AT_ONCE, past};
 use crate::client::CallError;
 use crate::client::queue::entry_key;
+use crate::command::why::lease_id;
 
 /// Number of leases on a page.
 const PAGE_LEASES: usize = 25;
+/// Number of leases whose keys one question searches for locks. Each takes a request.
+const SEARCHED_LEASES_MAX: usize = 1000;
 /// Number of keys that are named for a lease.
 const KEYS_MAX: usize = 5;
 /// Number of clients that are named for a lock.
 const QUEUE_MAX: i64 = 10;
 
-/// A page of the leases in the order of their ids, and the names of their locks.
+/// The name of the lock or election in whose queue a key with this lease stands.
+pub fn lock_name(key: &[u8], lease: i64) -> Option<&[u8]> {
+    key.strip_suffix(&entry_key(b"/", lease)[..]).filter(|_| lease != 0)
+}
+
+/// A page of the leases in the order of their ids, and the first part of the search for locks.
 pub async fn page(console: &Console, offset: usize) -> Answer {
-    let mut all = console.client().lease_leases(pb::LeaseLeasesRequest {}).await?.leases;
-    all.sort_by_key(|lease| lease.id);
-    let requests =
-        stream::iter(all.iter().skip(offset).take(PAGE_LEASES)).map(|lease| read(console, lease.id));
+    let ids = ids(console).await?;
+    let requests = stream::iter(ids.iter().skip(offset).take(PAGE_LEASES)).map(|id| read(console, *id));
     let mut responses = requests.buffered(REQUESTS_AT_ONCE);
     let mut leases = Vec::new();
-    let mut locks = BTreeSet::new();
     while let Some((mut lease, has_keys)) = responses.try_next().await? {
         // It has ended since it was listed.
         if lease.granted_ttl == 0 {
             continue;
         }
         lease.keys.sort();
-        let suffix = entry_key(b"/", lease.id);
-        locks.extend(
-            lease.keys.iter().filter_map(|key| key.strip_suffix(&suffix[..])).take(KEYS_MAX).map(escaped),
-        );
         leases.push(json!({
             "id": words::lease(lease.id),
             "ttl": lease.ttl,
@@ -48,7 +49,43 @@ pub async fn page(console: &Console, offset: usize) -> Answer {
             "keys": Value::from_iter(lease.keys.iter().take(KEYS_MAX).map(|key| escaped(key))),
         }));
     }
-    Ok(json!({ "count": all.len(), "page_size": PAGE_LEASES, "leases": leases, "locks": locks }))
+    let mut answer = search(console, &ids).await?;
+    answer["count"] = ids.len().into();
+    answer["page_size"] = PAGE_LEASES.into();
+    answer["leases"] = leases.into();
+    Ok(answer)
+}
+
+/// Continues the search for locks after a lease.
+pub async fn locks(console: &Console, after: &str) -> Answer {
+    let after = lease_id(after)?;
+    let ids = ids(console).await?;
+    search(console, &ids[ids.partition_point(|id| *id <= after)..]).await
+}
+
+async fn ids(console: &Console) -> Result<Vec<i64>, CallError> {
+    let leases = console.client().lease_leases(pb::LeaseLeasesRequest {}).await?.leases;
+    let mut ids: Vec<i64> = leases.iter().map(|lease| lease.id).collect();
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+/// The names of the locks of the first leases, and what remains to be searched.
+async fn search(console: &Console, ids: &[i64]) -> Answer {
+    let (searched, rest) = ids.split_at(ids.len().min(SEARCHED_LEASES_MAX));
+    let mut responses = stream::iter(searched).map(|id| read(console, *id)).buffered(REQUESTS_AT_ONCE);
+    let mut locks = BTreeSet::new();
+    let mut hidden_count = 0;
+    while let Some((lease, has_keys)) = responses.try_next().await? {
+        locks.extend(lease.keys.iter().filter_map(|key| lock_name(key, lease.id)).map(escaped));
+        hidden_count += usize::from(!has_keys);
+    }
+    Ok(json!({
+        "locks": locks,
+        "hidden_count": hidden_count,
+        "unsearched_count": rest.len(),
+        "last_searched": searched.last().copied().map(words::lease),
+    }))
 }
 
 /// A lease, and whether the user may see its keys.

@@ -6,8 +6,10 @@ use holdfast_net::proto::holdfast::v1::TimelineRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::text::{Name, escaped, excerpt};
+use super::failure::Failure;
+use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys};
+use crate::client::CallError;
 use crate::command::{diff, history, journal};
 use crate::exit::Exit;
 
@@ -24,14 +26,27 @@ pub struct Span {
 }
 
 impl Span {
-    pub fn is_fixed(&self) -> bool {
-        self.from > 0 && self.to > 0
+    /// Errors: the span does not lead from one revision to a later one, so it cannot be undone.
+    pub fn check_fixed(&self) -> Result<(), Failure> {
+        if 0 < self.from && self.from < self.to {
+            return Ok(());
+        }
+        Err(Failure::new("a restore needs the two revisions of its comparison, the earlier one first"))
     }
 
-    pub async fn first_page(&self, console: &Console) -> Result<diff::Page, Exit> {
-        let range = console.prefix_request(&self.prefix, &self.start);
-        Ok(diff::compare_page(&console.client(), &range, [self.from, self.to]).await?)
+    pub fn advance(&mut self, start: &[u8]) {
+        self.start = Name(start.to_vec());
     }
+
+    pub async fn first_page(&self, console: &Console) -> Result<diff::Page, CallError> {
+        let range = console.prefix_request(&self.prefix, &self.start);
+        diff::compare_page(&console.client(), &range, [self.from, self.to]).await
+    }
+}
+
+/// Identifies the cluster and the changes of a page. Revisions do not, because another cluster has the same numbers.
+pub fn digest(page: &diff::Page) -> String {
+    digest_of((page.header.map(|header| header.cluster_id), &page.keys, &page.next))
 }
 
 /// The latest changes of a key up to a revision or, with 0, until now. The newest comes first.
@@ -92,6 +107,7 @@ pub async fn difference(console: &Console, span: &Span, wanted: usize) -> Answer
         "created": created,
         "deleted": deleted,
         "changed": page.keys.len() - created - deleted,
+        "digest": digest(&page),
         "next": page.next.as_deref().map(escaped),
     }))
 }

@@ -1,15 +1,14 @@
-//! What the page can ask, and how failures are explained to its user.
+//! What the page can ask.
 
-use holdfast_core::status::Status as Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::edits::{Delete, Editor, Put};
 use super::past::Span;
+use super::restore::{Restore, plan};
 use super::text::Name;
-use super::{Answer, Console, cluster, edits, incidents, keys, lab, leases, past, users};
-use crate::client::{CallError, LoginMethod};
-use crate::exit::Exit;
-use crate::survey::NO_TIMELINE;
+use super::{Answer, Console, cluster, incidents, keys, lab, leases, past, users};
+use crate::client::LoginMethod;
 
 /// In JSON, the name is the only field of an object: `{"key": {"key": "a", "revision": 0}}`.
 #[derive(Debug, Deserialize)]
@@ -25,6 +24,7 @@ pub enum Question {
     Revisions { prefix: Name, from: String, to: String },
     Difference { span: Span, wanted: usize },
     Leases { offset: usize },
+    Locks { after: String },
     Lock { name: Name },
     Expiries {},
     WhyLease { id: String },
@@ -34,14 +34,15 @@ pub enum Question {
     Rights { user: Name, key: Name },
     Lab {},
     Fault { words: String },
-    Put { key: Name, value: String, mod_revision: i64 },
-    Delete { key: Name, mod_revision: i64 },
-    Restore { span: Span },
+    Put(Put),
+    Delete(Delete),
+    RestorePreview { span: Span },
+    Restore(Restore),
 }
 
 impl Question {
     pub async fn answer(self, console: &Console) -> Answer {
-        let editor = || edits::Editor::new(console);
+        let editor = || Editor::new(console);
         match self {
             Question::Settings {} => Ok(settings(console)),
             Question::Cluster {} => cluster::state(console).await,
@@ -53,6 +54,7 @@ impl Question {
             Question::Revisions { prefix, from, to } => past::revisions(console, &prefix, &from, &to).await,
             Question::Difference { span, wanted } => past::difference(console, &span, wanted).await,
             Question::Leases { offset } => leases::page(console, offset).await,
+            Question::Locks { after } => leases::locks(console, &after).await,
             Question::Lock { name } => leases::lock(console, &name).await,
             Question::Expiries {} => incidents::expiries(console).await,
             Question::WhyLease { id } => incidents::why_lease(console, &id).await,
@@ -62,9 +64,10 @@ impl Question {
             Question::Rights { user, key } => users::rights(console, &user, &key).await,
             Question::Lab {} => lab::state(console).await,
             Question::Fault { words } => lab::inject(console, words).await,
-            Question::Put { key, value, mod_revision } => editor()?.put(&key, value, mod_revision).await,
-            Question::Delete { key, mod_revision } => editor()?.delete(&key, mod_revision).await,
-            Question::Restore { span } => editor()?.restore(&span).await,
+            Question::Put(put) => editor()?.put(put).await,
+            Question::Delete(delete) => editor()?.delete(delete).await,
+            Question::RestorePreview { span } => plan::preview(console, &span).await,
+            Question::Restore(restore) => restore.run(&editor()?).await,
         }
     }
 }
@@ -75,29 +78,4 @@ fn settings(console: &Console) -> Value {
         _ => None,
     };
     json!({ "may_write": console.may_write, "is_lab": console.lab.is_some(), "user": user })
-}
-
-/// An error in the words of the command line, with advice. `is_limit`: nothing is broken; the cluster cannot know this.
-pub fn failure(exit: Exit) -> Value {
-    let error = exit.text.unwrap_or_default();
-    let is = |refusal: Refusal| error.contains(refusal.text());
-    let is_limit = error.starts_with(NO_TIMELINE);
-    let advice = match () {
-        () if is_limit => "Only Holdfast keeps a timeline of elections, faults and expired leases.",
-        () if is(Refusal::PermissionDenied) => "The user of this console lacks the right to do this.",
-        () if is(Refusal::UserEmpty) => "The cluster requires a user. Start the console with --user.",
-        () if is(Refusal::InvalidAuthToken) => {
-            "The token is not valid any more. With --user, the console renews its token by itself."
-        }
-        () if is(Refusal::Compacted) => {
-            "The cluster has discarded this part of its history. Choose a later moment."
-        }
-        () if is(Refusal::FutureRev) => "The cluster has not reached this revision yet.",
-        () if error == CallError::TimedOut.to_string() => {
-            "The cluster has not responded within --command-timeout."
-        }
-        () if error.contains("connection error") => "The cluster cannot be reached.",
-        () => "",
-    };
-    json!({ "failure": { "error": error, "advice": advice, "is_limit": is_limit } })
 }

@@ -22,7 +22,8 @@ use subtle::ConstantTimeEq as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
 
-use super::question::{Question, failure};
+use super::failure::Failure;
+use super::question::Question;
 use super::{Console, files, keys};
 use crate::exit::Exit;
 
@@ -116,19 +117,19 @@ impl Server {
                 None => refusal(StatusCode::NOT_FOUND, "The console has no such page.\n"),
             }),
         };
-        answered.unwrap_or_else(|exit| whole(JSON, format!("{}\n", failure(exit))))
+        answered.unwrap_or_else(|failure| whole(JSON, format!("{}\n", failure.json())))
     }
 
-    async fn ask(&self, request: Request<Incoming>) -> Result<Response, Exit> {
+    async fn ask(&self, request: Request<Incoming>) -> Result<Response, Failure> {
         let question: Question = read(request).await?;
         Ok(whole(JSON, question.answer(&self.console).await?.to_string()))
     }
 
     /// Responds with a line of JSON for each update.
-    async fn watch(&self, request: Request<Incoming>) -> Result<Response, Exit> {
+    async fn watch(&self, request: Request<Incoming>) -> Result<Response, Failure> {
         let updates = keys::watch(&self.console, read(request).await?).await?;
-        let lines =
-            updates.map(|update| Ok(Frame::data(format!("{}\n", update.unwrap_or_else(failure)).into())));
+        let lines = updates
+            .map(|update| Ok(Frame::data(format!("{}\n", update.unwrap_or_else(Failure::json)).into())));
         Ok(response(JSON, Either::Right(StreamBody::new(lines.boxed_local()))))
     }
 }

@@ -1,5 +1,6 @@
 //! Keys and values as text that shows each of their bytes.
 
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::ops::Deref;
 
 use holdfast_net::go::quote::unquote_prefix;
@@ -15,7 +16,7 @@ const CONTEXT_BYTES: usize = 40;
 /// The bytes of a key or a name, which the page sends in the form of `escaped`.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Name(Vec<u8>);
+pub struct Name(pub Vec<u8>);
 
 impl TryFrom<String> for Name {
     type Error = &'static str;
@@ -39,6 +40,13 @@ impl Deref for Name {
 /// Escapes backslashes, invisible characters and invalid UTF-8 as Go does. Different bytes have different texts.
 pub fn escaped(bytes: &[u8]) -> String {
     plain(bytes).replace("\\\"", "\"")
+}
+
+/// A short text by which this process recognizes what it has shown.
+pub fn digest_of(shown: impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    shown.hash(&mut hasher);
+    format!("{:x}", hasher.finish())
 }
 
 /// The part of a value around its first difference from `other`.
