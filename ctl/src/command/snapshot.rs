@@ -7,8 +7,10 @@ mod backup_metrics;
 mod download;
 mod newest;
 mod partial_file;
+mod retention;
 mod schedule;
 mod scheduled_backups;
+mod succession;
 
 use std::io::{IsTerminal as _, stdout};
 use std::path::{Path, PathBuf};
@@ -75,11 +77,13 @@ Name exactly one endpoint. The filename - means standard output. The download ha
 --command-timeout is set.
 
 With --newest, name several endpoints. They need no leader, so this saves what is left of a failed cluster.
+It does not replace a file that has a later revision.
 
 With --every, <filename> is an existing directory. Until it is interrupted, the command saves a snapshot
 there at each interval, from the first of the --endpoints that responds and has a quorum. The file gets
 the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to disk and verified.
-A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.",
+A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.
+--keep does not remove the last backup before the cluster was lost, emptied or restored.",
     )
     .example(EXAMPLES)
     .flags(&[EVERY.spec, KEEP.spec, METRICS_ADDRESS.spec, METRICS_FILE.spec, NEWEST.spec]);
@@ -97,7 +101,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
         return ScheduledBackups::new(parsed, config, &path)?.run_until_signal().await;
     }
     if parsed.get(NEWEST) {
-        config.endpoints = vec![newest::find(&config, parsed.get(globals::COMMAND_TIMEOUT)).await?];
+        config.endpoints = vec![newest::find(&config, parsed.get(globals::COMMAND_TIMEOUT), &path).await?];
     }
     if config.endpoints.len() != 1 {
         let all = config.endpoints.join(" ");

@@ -1,4 +1,4 @@
-//! The directory of scheduled backups: their names, and which of them are removed.
+//! The directory of scheduled backups, and their names.
 
 use std::fmt;
 use std::fs::{self, File, TryLockError};
@@ -40,18 +40,6 @@ impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "snapshot-{}-{}.db", self.time.format(TIME_FORMAT), self.revision)
     }
-}
-
-/// The backups that must be removed so that `keep` remain (0: all), one of which is `saved`, the newest.
-///
-/// Backups of a later time than `saved` were made while the clock was wrong. They are removed first, since they would
-/// otherwise never become the oldest.
-fn outdated(mut backups: Vec<BackupName>, saved: BackupName, keep: usize) -> Vec<BackupName> {
-    let Some(others) = keep.checked_sub(1) else { return Vec::new() };
-    backups.retain(|name| *name != saved);
-    backups.sort_by_key(|name| (name.time <= saved.time, *name));
-    backups.truncate(backups.len().saturating_sub(others));
-    backups
 }
 
 /// A directory that no other process uses for scheduled backups.
@@ -103,12 +91,6 @@ impl BackupDirectory {
         }
         Ok(backups)
     }
-
-    /// Removes old backups after `saved`, so that `keep` remain (0: all).
-    pub fn remove_outdated(&self, saved: BackupName, keep: usize) -> io::Result<()> {
-        let mut outdated = outdated(self.backups()?, saved, keep).into_iter();
-        outdated.try_for_each(|name| fs::remove_file(self.path_of(name)))
-    }
 }
 
 #[cfg(test)]
@@ -140,34 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_backups_are_removed_but_never_the_new_one() {
-        let all = || vec![backup(12, 40), backup(10, 20), backup(9, 30), backup(11, 30)];
-        for (keep, removed) in [
-            (0, vec![]),
-            (4, vec![]),
-            (2, vec![backup(9, 30), backup(10, 20)]),
-            (1, vec![backup(9, 30), backup(10, 20), backup(11, 30)]),
-        ] {
-            assert_eq!(outdated(all(), backup(12, 40), keep), removed, "{keep}");
-        }
-        // The clock was set back from 12 to 10 o'clock. Backups of later hours go first.
-        let saved = backup(10, 50);
-        assert_eq!(outdated([all(), vec![saved]].concat(), saved, 3), [backup(11, 30), backup(12, 40)]);
-    }
-
-    #[test]
-    fn other_files_stay() {
+    fn other_files_are_no_backups() {
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let directory = BackupDirectory::open(scratch.path()).expect("it is there");
-        for hour in 9..12 {
-            fs::write(directory.path_of(backup(hour, 1)), "").expect("scratch is writable");
-        }
-        let notes = scratch.path().join("notes.db");
-        fs::write(&notes, "").expect("scratch is writable");
+        fs::write(directory.path_of(backup(11, 1)), "").expect("scratch is writable");
+        fs::write(scratch.path().join("notes.db"), "").expect("scratch is writable");
         fs::create_dir(directory.path_of(backup(8, 1))).expect("scratch is writable");
-        directory.remove_outdated(backup(11, 1), 1).expect("removed");
         assert_eq!(directory.backups().expect("readable"), [backup(11, 1)]);
-        assert!(notes.exists() && directory.path_of(backup(8, 1)).exists());
     }
 
     #[test]

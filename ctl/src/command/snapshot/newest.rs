@@ -1,21 +1,26 @@
 //! Finds the member with the newest data.
 
+use std::fs::File;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_net::backup::Snapshot;
 
 use crate::client::{Client, Config};
-use crate::exit::Exit;
+use crate::exit::{CommandResult, Exit};
 use crate::output::print_error_line;
 use crate::probe::{Probe, probe};
 
-/// Prints what each endpoint has, and returns the best one. Errors: none responds, or they are of different clusters.
-pub async fn find(config: &Config, within: Duration) -> Result<String, Exit> {
+/// Prints what each endpoint has, and returns the best one. `path`: the file that its snapshot will replace.
+///
+/// Errors: none responds, they are of different clusters, or the file has newer data.
+pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<String, Exit> {
     let client = Client::new(config.clone()).await?;
     let probes =
         join_all(config.endpoints.iter().map(|endpoint| probe(&client, endpoint.clone(), within))).await;
     let mut cluster_id = None;
-    let mut newest = None;
+    let mut found = Vec::new();
     for Probe { endpoint, status, .. } in probes {
         match status.map(|status| (status.raft_applied_index, status.header.unwrap_or_default())) {
             Err(why) => {
@@ -31,9 +36,50 @@ pub async fn find(config: &Config, within: Duration) -> Result<String, Exit> {
                     "{endpoint} has applied entry {index}, at revision {}",
                     header.revision
                 ));
-                newest = newest.max(Some((index, endpoint)));
+                found.push((index, header.revision, endpoint));
             }
         }
     }
-    newest.map(|(_, endpoint)| endpoint).ok_or_else(|| Exit::error("no endpoint responds"))
+    let (revision, endpoint) = choose(&found)?;
+    check_not_newer(path, revision)?;
+    Ok(endpoint.to_owned())
+}
+
+/// `found`: the applied index, the revision and the endpoint of each response. Returns the last two of the best one.
+fn choose(found: &[(u64, i64, String)]) -> Result<(i64, &str), Exit> {
+    let (_, revision, endpoint) = found.iter().max().ok_or_else(|| Exit::error("no endpoint responds"))?;
+    // A cluster that has started empty at the same addresses has the id of the old one.
+    match found.iter().find(|(_, other, _)| other > revision) {
+        Some((_, _, other)) => Err(Exit::error(format!(
+            "{endpoint} has applied more entries than {other}, but has an earlier revision, so they may have different \
+             histories; save each into a file of its own"
+        ))),
+        None => Ok((*revision, endpoint)),
+    }
+}
+
+/// The member from which an earlier call has saved may have failed since.
+fn check_not_newer(path: &Path, revision: i64) -> CommandResult {
+    let file = Some(path).filter(|path| path.is_file()).and_then(|path| File::open(path).ok());
+    match file.and_then(|file| Snapshot::read(&file).ok().map(|snapshot| snapshot.backup().revision)) {
+        Some(saved) if saved > revision => Err(Exit::error(format!(
+            "{} has revision {saved}, which is later than that of the endpoints; choose another name",
+            path.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn longer_log_with_an_earlier_revision_is_not_chosen() {
+        let found = |index, revision| [(9, 5, "a".to_owned()), (index, revision, "b".to_owned())];
+        assert_eq!(choose(&found(8, 4)).ok(), Some((5, "a")));
+        assert_eq!(choose(&found(10, 5)).ok(), Some((5, "b")));
+        let refused = choose(&found(20, 1)).expect_err("b has lost writes").text.expect("a text");
+        assert!(refused.starts_with("b has applied more entries than a"), "{refused}");
+    }
 }

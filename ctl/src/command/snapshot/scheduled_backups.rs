@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
@@ -19,7 +20,7 @@ use super::download::Download;
 use super::partial_file::PartialFile;
 use super::schedule::Schedule;
 use super::{EVERY, KEEP, METRICS_ADDRESS, METRICS_FILE};
-use super::{interrupted, not_written};
+use super::{interrupted, not_written, retention};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::client::{CallError, Config};
@@ -37,7 +38,9 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 pub struct ScheduledBackups<'a> {
     parsed: &'a ParsedArgs,
     config: Config,
-    directory: BackupDirectory,
+    directory: Arc<BackupDirectory>,
+    /// The latest backup.
+    last: Option<BackupName>,
     /// 0: all.
     keep: usize,
     schedule: Schedule,
@@ -59,7 +62,8 @@ impl<'a> ScheduledBackups<'a> {
         let backups = ScheduledBackups {
             parsed,
             config,
-            directory,
+            directory: Arc::new(directory),
+            last,
             keep: usize::try_from(parsed.get(KEEP)).unwrap_or(usize::MAX),
             schedule: Schedule::new(interval, last.map(|name| name.time)),
             metrics,
@@ -93,9 +97,8 @@ impl<'a> ScheduledBackups<'a> {
                     // Backups continue if standard output is closed.
                     print_line(&format!("Snapshot saved at {}", self.directory.path_of(*name).display()))
                         .ok();
-                    if let Err(error) = self.directory.remove_outdated(*name, self.keep) {
-                        log::warn("cannot remove old backups", &[("error", &error_text(&error))]);
-                    }
+                    self.warn_of_lost_writes(*name);
+                    self.remove_outdated(*name).await;
                 }
                 Err(exit) => {
                     self.schedule.on_failure();
@@ -108,6 +111,26 @@ impl<'a> ScheduledBackups<'a> {
             if let Err(Exit { text: Some(error), .. }) = self.update_metrics(saved.ok()) {
                 log::warn("cannot write metrics", &[("error", &error)]);
             }
+        }
+    }
+
+    fn warn_of_lost_writes(&mut self, saved: BackupName) {
+        if let Some(last) = self.last.replace(saved).filter(|last| last.revision > saved.revision) {
+            let path = self.directory.path_of(last).display().to_string();
+            log::warn(
+                "the revision has fallen, so the cluster was lost or restored",
+                &[("last-backup-before", &path)],
+            );
+        }
+    }
+
+    /// Whole backups are read for this, so the metrics are served by another thread meanwhile.
+    async fn remove_outdated(&self, saved: BackupName) {
+        let directory = Arc::clone(&self.directory);
+        let keep = self.keep;
+        let removed = spawn_blocking(move || retention::remove_outdated(&directory, saved, keep)).await;
+        if let Err(error) = removed.unwrap_or_else(|error| Err(error.into())) {
+            log::warn("cannot remove old backups", &[("error", &error_text(&error))]);
         }
     }
 
