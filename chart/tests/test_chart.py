@@ -1,5 +1,6 @@
 """The life of a release."""
 
+import json
 import os
 import signal
 import subprocess
@@ -97,13 +98,19 @@ def test_lost_majority_waits_for_a_restore(release):
     release.delete(0)
     release.until(lambda: "waits to join" in release[0].log.read_text())
 
-    for number in range(3):
-        release.lose_volume(number)
-    release.apply(f"restore={max(backups.glob('*.db')).name}")
-    assert release["restore"].process.wait() == 0
-    release.apply()
-    release.settle(3)
-    assert release[2].ctl("get colour --print-value-only") == "blue"
+    # The same backup is restored twice, and the second cluster continues after the revisions of the first.
+    backup, revision, ids = max(backups.glob("*.db")).name, 2, set()
+    for _ in range(2):
+        for number in range(3):
+            release.lose_volume(number)
+        release.apply(f"restore={backup}")
+        assert release["restore"].process.wait() == 0
+        release.apply()
+        restored = release.settle(3)
+        assert release[2].ctl("get colour --print-value-only") == "blue"
+        written = json.loads(release[2].ctl("put colour red -w json"))["header"]["revision"]
+        assert written > revision and not restored & ids
+        revision, ids = written, restored
 
 
 def template(value):

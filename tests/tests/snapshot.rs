@@ -2,6 +2,7 @@
 
 mod bbolt;
 mod damage;
+mod last_copy;
 mod other_files;
 mod random_member;
 mod rescue;

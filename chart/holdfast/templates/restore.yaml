@@ -40,8 +40,10 @@ spec:
             - --initial-advertise-peer-urls={{ $url }}
             - --initial-cluster={{ $name }}-0={{ $url }}
             - --initial-cluster-token={{ .Values.restore }}
-            - --bump-revision=1000000000
+            - --bump-revision=1000000
             - --mark-compacted
+            # An earlier restore of this backup may have served clients.
+            - --unique
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/etcd }

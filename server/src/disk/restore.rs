@@ -104,13 +104,19 @@ impl RestoreOptions {
 
     /// Writes the directory, and removes it again after a failure.
     async fn create(&self, state: State, identity: Identity) -> Result<(), Failure> {
-        let existed = self.data_dir.exists();
+        // A member or a second restore may have begun to use the directory while the snapshot was read.
+        self.check_target()?;
+        let created =
+            if self.data_dir.exists() { self.data_dir.join("member") } else { self.data_dir.clone() };
+        let created_log = self.wal_dir.as_ref().filter(|wal_dir| !wal_dir.exists());
         let result = self.write(&state, identity).await;
-        if result.is_err() {
+        let is_foreign =
+            matches!(result, Err(Failure::NotEmpty(_) | Failure::Directory(Refusal::Locked { .. })));
+        if result.is_err() && !is_foreign {
             // The user needs to see the original error, so errors of the clean-up are ignored.
-            let created = if existed { self.data_dir.join("member") } else { self.data_dir.clone() };
-            fs::remove_dir_all(created).ok();
-            self.wal_dir.iter().for_each(|wal_dir| fs::remove_dir_all(wal_dir).unwrap_or_default());
+            for path in created_log.into_iter().chain([&created]) {
+                fs::remove_dir_all(path).ok();
+            }
         }
         result
     }
@@ -145,6 +151,9 @@ impl RestoreOptions {
     /// Writes the checkpoint before the log, so that a directory with a log is complete.
     async fn write(&self, state: &State, identity: Identity) -> Result<(), Failure> {
         let directory = DataDir::open(&self.data_dir, self.wal_dir.as_deref())?;
+        if directory.newest_segment.is_some() {
+            return Err(Failure::NotEmpty(self.data_dir.clone()));
+        }
         let failed = |error| Failure::Write { path: directory.member.clone(), error };
         let flush_method = FlushMethod::probe(&directory.wal).map_err(failed)?;
         let mut disk = RealDisk::new(&directory.member, flush_method);
@@ -193,5 +202,36 @@ fn is_empty_or_missing(path: &Path) -> bool {
     match fs::read_dir(path) {
         Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn restore_neither_changes_nor_removes_what_another_process_has_created() {
+        let scratch = tempfile::tempdir().expect("a scratch directory");
+        let members = vec![("m".to_owned(), vec!["http://m:2380".to_owned()])];
+        let options = RestoreOptions {
+            snapshot: PathBuf::new(),
+            data_dir: scratch.path().join("data"),
+            wal_dir: Some(scratch.path().join("log")),
+            bootstrap: Bootstrap { token: String::new(), members, name: "m".to_owned() },
+            skip_hash_check: false,
+            bump_revision: 0,
+        };
+        let identity = options.check_target().expect("the directory does not exist");
+        let state = || {
+            let backup = Backup { revision: 1, compact_revision: -1, ..Backup::default() };
+            Restore::begin(backup, options.bootstrap.members()).expect("it is valid").finish()
+        };
+        options.create(state(), identity).await.expect("the first restore succeeds");
+        let second = options.create(state(), identity).await;
+        assert!(matches!(second, Err(Failure::NotEmpty(_))), "{second:?}");
+        let other = RestoreOptions { data_dir: scratch.path().join("other"), ..options.clone() };
+        other.create(state(), identity).await.expect_err("the log belongs to the first directory");
+        let directory = DataDir::inspect(&options.data_dir, None).expect("it is intact");
+        assert!(directory.newest_segment.is_some());
     }
 }

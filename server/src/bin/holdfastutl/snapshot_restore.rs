@@ -2,6 +2,7 @@
 //!
 //! Source: etcd 3.7.4 etcdutl/etcdutl/snapshot_command.go (snapshotRestoreCommandFunc).
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::members::Bootstrap;
@@ -9,6 +10,7 @@ use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
+use holdfast_net::backup::Snapshot;
 use holdfast_server::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
 use holdfast_server::disk::restore::RestoreOptions;
 use serde_json::{Value, json};
@@ -28,6 +30,10 @@ const INITIAL_MEMORY_MAP_SIZE: Flag<u64> = Flag::uint("initial-memory-map-size",
 const MARK_COMPACTED: Flag<bool> =
     Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)");
 const NAME: Flag<String> = Flag::text("name", "default", "name of this member");
+const UNIQUE: Flag<bool> = Flag::bool(
+    "unique",
+    "take the revision and the ids from the clock, so that no earlier restore has used them",
+);
 const WAL_DIR: Flag<String> =
     Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)");
 
@@ -43,7 +49,11 @@ The argument may also be the data directory of a stopped member, which is only r
 
 A restore creates a new cluster. Restore the same snapshot once for each member, with the same
 --initial-cluster and --initial-cluster-token. If clients keep revisions, as watchers and Kubernetes
-controllers do, set --bump-revision and --mark-compacted so that the revision does not go back.",
+controllers do, set --bump-revision and --mark-compacted so that the revision does not go back.
+
+If one snapshot is restored twice, both clusters use the same revisions. --unique prevents that: it raises
+the revision to at least the microseconds since 1970, and adds them to the token. It needs --bump-revision,
+and a cluster of one member, which the others join later.",
 )
 .flags(&[
     BUMP_REVISION.spec,
@@ -56,6 +66,7 @@ controllers do, set --bump-revision and --mark-compacted so that the revision do
     NAME.spec,
     rescue::SKIP_HASH_CHECK.spec,
     rescue::SOURCE_WAL_DIR.spec,
+    UNIQUE.spec,
     WAL_DIR.spec,
 ]);
 
@@ -69,7 +80,7 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         return Err(Exit::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let config = server_config(parsed)?;
-    let options = RestoreOptions {
+    let mut options = RestoreOptions {
         snapshot: PathBuf::from(path),
         data_dir: config.storage.data_dir.clone(),
         wal_dir: wal_dir(parsed)?,
@@ -77,10 +88,20 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         skip_hash_check: parsed.get(rescue::SKIP_HASH_CHECK),
         bump_revision,
     };
+    if parsed.get(UNIQUE) && (bump_revision == 0 || options.bootstrap.members.len() > 1) {
+        // Each member would get another revision.
+        return Err(Exit::arguments(
+            "--unique needs --bump-revision, and an --initial-cluster with one member",
+        ));
+    }
     let paths_json = paths(&options);
     log("restoring snapshot", &paths_json);
     options.check_target().map_err(Exit::error)?;
-    let restored = match rescue::snapshot_of(&options.snapshot, parsed)? {
+    let rescued = rescue::snapshot_of(&options.snapshot, parsed)?;
+    if parsed.get(UNIQUE) {
+        make_unique(&mut options, rescued.as_deref());
+    }
+    let restored = match rescued {
         Some(snapshot) => options.restore_from(&snapshot).await,
         None => {
             snapshot_file::check(&options.snapshot)?;
@@ -99,6 +120,21 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
     }
     log("restored snapshot", &paths_json);
     Ok(())
+}
+
+/// No cluster creates a million revisions in each second, so none that was restored earlier has overtaken the clock.
+fn make_unique(options: &mut RestoreOptions, rescued: Option<&[u8]>) {
+    let revision = match rescued {
+        Some(bytes) => Snapshot::read(bytes).ok().map(|snapshot| snapshot.backup().revision),
+        None => File::open(&options.snapshot)
+            .ok()
+            .and_then(|file| Some(Snapshot::read(&file).ok()?.backup().revision)),
+    };
+    let now_us = chrono::Utc::now().timestamp_micros();
+    // If the snapshot cannot be read, the restore reports why.
+    let bump = u64::try_from(now_us - revision.unwrap_or(0)).unwrap_or(0);
+    options.bump_revision = options.bump_revision.max(bump);
+    options.bootstrap.token += &format!("-{now_us}");
 }
 
 /// Parses the flags of the new cluster like those of a server.
