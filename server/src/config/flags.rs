@@ -343,7 +343,8 @@ pub const FLAGS: &[Flag] = flags! {
              they match it. etcd does not have this flag."
         "recording-dir" Text, "", Supported;
             "Directory in which to record the member's data and all its inputs, including passwords, so that \
-             holdfast-sim can repeat the run exactly. The last three runs are kept. etcd does not have this flag."
+             holdfast-sim can repeat the run exactly. The last three runs are kept, and two that began a restart \
+             loop. etcd does not have this flag."
         "recording-bytes" UnsignedBytes, "1073741824", Supported;
             "Size at which the recording of a run ends, in bytes or with a unit. etcd does not have this flag."
     }

@@ -172,6 +172,7 @@ impl<C: MemberClock> CoreLoop<C> {
             self.wait().await;
             if self.collect()? {
                 let size = PastSize { epoch: self.node.epoch(), bytes: self.node.gauges().bytes };
+                self.node.on_shutdown();
                 self.parts.journal.end(size).await;
                 return Ok(());
             }

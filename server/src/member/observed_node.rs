@@ -64,6 +64,11 @@ impl ObservedNode {
         }
     }
 
+    /// Records that the run ends without a failure.
+    pub fn on_shutdown(&self) {
+        self.recording.iter().for_each(RecordingWriter::on_shutdown);
+    }
+
     /// The further outputs of the last turn.
     pub fn outputs(&self) -> &[FurtherOutput] {
         &self.outputs

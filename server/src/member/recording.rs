@@ -1,9 +1,10 @@
 //! Writes the exact recording of a run to a file (`--recording-dir`), on a thread of its own.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+mod files;
+
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
@@ -13,13 +14,9 @@ use holdfast_core::{Effect, FurtherInput, Input};
 use holdfast_incident::recording::{Opening, Recorder};
 use tracing::{info, warn};
 
+use self::files::RecordingFiles;
 use crate::config::RecordingSettings;
 use crate::disk::Disk;
-
-const EXTENSION: &str = "recording";
-
-/// Recordings of a member that are kept, including that of the current run.
-const FILES_MAX: usize = 3;
 
 /// The size in which files are copied, and from which a frame is written without waiting for the next tick.
 const FRAME_BYTES: usize = 256 << 10;
@@ -40,6 +37,7 @@ pub struct RecordingError {
 /// The recording of a running member. Its last frames are written when this is dropped, also by a panic.
 pub struct RecordingWriter {
     recorder: Recorder,
+    files: RecordingFiles,
     /// `None`: the recording has ended.
     frames: Option<SyncSender<Bytes>>,
     /// Is disconnected when the thread has written everything.
@@ -57,7 +55,8 @@ impl RecordingWriter {
         disk: &impl Disk,
     ) -> Result<RecordingWriter, RecordingError> {
         let start = || {
-            let (mut file, path) = create_file(&settings.directory, opening)?;
+            let files = RecordingFiles::new(&settings.directory, &opening.config.name);
+            let (mut file, path) = files.create()?;
             let recorder = copy_data(&mut file, opening, disk, settings.bytes_max)?;
             warn!(path = %path.display(), "all inputs of this member are recorded, with their keys, values and passwords");
             let (frames, queue) = sync_channel(QUEUE_MAX);
@@ -68,7 +67,7 @@ impl RecordingWriter {
                 }
                 drop(is_writing);
             })?;
-            Ok(RecordingWriter { recorder, frames: Some(frames), written, ends_frame: true })
+            Ok(RecordingWriter { recorder, files, frames: Some(frames), written, ends_frame: true })
         };
         start().map_err(|error| RecordingError { directory: settings.directory.clone(), error })
     }
@@ -87,6 +86,11 @@ impl RecordingWriter {
         if std::mem::take(&mut self.ends_frame) || self.recorder.pending_bytes() >= FRAME_BYTES {
             self.send();
         }
+    }
+
+    /// Records that the run ends without a failure.
+    pub fn on_shutdown(&self) {
+        self.files.on_shutdown();
     }
 
     fn send(&mut self) {
@@ -110,24 +114,6 @@ impl Drop for RecordingWriter {
         self.frames = None;
         self.written.recv_timeout(END_TIMEOUT).ok();
     }
-}
-
-/// Creates `MEMBER-NUMBER.recording`, with the rights of a data directory, and removes the member's oldest recordings.
-fn create_file(directory: &Path, opening: &Opening) -> io::Result<(File, PathBuf)> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let prefix = format!("{}-", opening.config.name.replace(|c| !is_plain(c), "_"));
-    let path_of = |number: u64| directory.join(format!("{prefix}{number}.{EXTENSION}"));
-    let number_of =
-        |name: &str| name.strip_prefix(&prefix)?.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse().ok();
-    let names = fs::read_dir(directory)?.flatten().map(|file| file.file_name());
-    let mut numbers: Vec<u64> = names.filter_map(|name| number_of(name.to_str()?)).collect();
-    numbers.sort_unstable();
-    for old in &numbers[..numbers.len().saturating_sub(FILES_MAX - 1)] {
-        fs::remove_file(path_of(*old))?;
-    }
-    let path = path_of(numbers.last().map_or(1, |last| last.saturating_add(1)));
-    Ok((OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?, path))
 }
 
 fn copy_data(file: &mut File, opening: &Opening, disk: &impl Disk, bytes_max: u64) -> io::Result<Recorder> {

@@ -95,3 +95,24 @@ fn replay_answers_reads_at_any_turn_and_ends_where_the_file_does() {
     let (code, text) = simulate(&["recording", "/dev/zero"]);
     assert!(code == Some(2) && text.contains("it is not a recording"), "{text}");
 }
+
+#[test]
+fn restart_loop_keeps_the_recording_of_the_first_failure() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let directory = path_in(scratch.path(), "recordings");
+    let mut server = Server::start(Program::holdfast(), scratch.path(), &["--recording-dir", &directory]);
+    for run in 1..9 {
+        if run < 3 {
+            server.terminate();
+        } else {
+            server.kill();
+        }
+        server.spawn();
+        server.wait_ready();
+    }
+    let exists = |run: &u32| {
+        std::fs::exists(format!("{directory}/{}-{run}.recording", server.name())).is_ok_and(|it| it)
+    };
+    let kept: Vec<u32> = (2..10).filter(exists).collect();
+    assert_eq!(kept, [3, 7, 8, 9]);
+}
