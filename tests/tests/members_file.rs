@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::STEADY;
-use holdfast_tests::process::{Program, Server};
+use holdfast_tests::cluster::{STEADY, status};
+use holdfast_tests::process::{Program, Server, built, run_ctl};
 use holdfast_tests::wait::{until, until_logged};
 
 fn three_hosts(scratch: &tempfile::TempDir) -> [Server; 3] {
@@ -72,4 +72,27 @@ async fn member_with_an_old_copy_of_its_data_is_replaced() {
     host.spawn();
     until_it_votes_and_has_the_colour(host).await;
     assert!(host.directory().join("removed/member").exists());
+}
+
+#[tokio::test]
+async fn initial_member_that_may_have_lost_its_disk_returns_under_a_new_id() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut hosts = three_hosts(&scratch);
+    // Without its file, c responds but does not start. To the others, it looks like a member that has voted, and has
+    // lost its disk before it published its name.
+    let flag = |name: &str| format!("--members-file={}", scratch.path().join(name).display());
+    hosts[2].set_flags(&[&flag("missing")]);
+    hosts.iter_mut().for_each(Server::spawn);
+    hosts[..2].iter_mut().for_each(Server::wait_ready);
+    Client::new(&hosts[0].endpoint()).put("colour", "blue").await.expect("there is a leader");
+    let (_, initial) = run_ctl(&built("holdfastctl"), &hosts[0], &["member", "list"]);
+    assert!(initial.contains("unstarted"), "{initial}");
+
+    hosts[2].kill();
+    hosts[2].set_flags(&[STEADY, &[&flag("members")]].concat());
+    hosts[2].spawn();
+    until_it_votes_and_has_the_colour(&hosts[2]).await;
+    let id =
+        status(&hosts[2].endpoint()).await.expect("it serves").header.expect("it has a header").member_id;
+    assert!(!initial.contains(&format!("{id:x}")), "{id:x} in {initial}");
 }

@@ -8,6 +8,7 @@
 
 mod owner;
 mod refusal;
+mod removed;
 mod shared_files;
 mod survey;
 #[cfg(test)]
@@ -83,20 +84,10 @@ impl DataDir {
         Ok(DataDir { member, wal, newest_segment, dir, member_lock, log_lock, is_prepared: false })
     }
 
-    /// Moves the data to `DIR/removed/member`, where it replaces that of an earlier call. The directory is then empty.
+    /// Moves the data to `DIR/removed`, which keeps two such copies. The directory is then empty.
     pub fn set_aside(&mut self) -> Result<(), Refusal> {
         let aside = self.dir.join(REMOVED);
-        let target = aside.join(MEMBER);
-        if target.exists() {
-            fs::remove_dir_all(&target).map_err(Refusal::io("remove", &target))?;
-        }
-        create_private(&aside)?;
-        fs::rename(&self.member, &target).map_err(Refusal::io("rename", &self.member))?;
-        for directory in [&aside, &self.dir] {
-            File::open(directory)
-                .and_then(|file| file.sync_all())
-                .map_err(Refusal::io("flush", directory))?;
-        }
+        removed::add(&aside, &self.member)?;
         warn!(path = %aside.display(), "this member was removed; its data is set aside, and can be deleted");
         *self = DataDir::inspect(&self.dir, None)?;
         Ok(())

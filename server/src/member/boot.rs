@@ -192,7 +192,15 @@ pub async fn open<D: Disk, C>(
         Stored::Nothing(recovered) => *recovered,
     };
     let first = match &config.cluster.members_file {
-        Some(file) => members_file::wait_for_admission(file, &config.cluster, &host.peer_listener).await,
+        Some(file) => {
+            members_file::wait_for_admission(
+                file,
+                &config.cluster,
+                &host.peer_listener,
+                recovered.found.is_some(),
+            )
+            .await
+        }
         None => first_start(config, transport).await?,
     };
     match &recovered.found {

@@ -1,7 +1,7 @@
 //! `--members-file`: the cluster makes its members match a list of hosts, which an orchestrator keeps up to date.
 //!
 //! A host without data says so on its peer port, and waits. The leader asks all hosts once a second, and makes at most one
-//! change. Neither remembers anything between two rounds, so each may crash at any point. `rules` has the decisions.
+//! change. Neither stores anything between two rounds, so each may crash at any point. `rules` has the decisions.
 
 mod list;
 mod rules;
@@ -39,35 +39,99 @@ enum Obstacle {
     List(#[from] ListError),
     #[error(transparent)]
     Wait(#[from] Wait),
+    #[error("the file has just changed, and may be incomplete")]
+    NewFile,
     #[error("cannot list the members: {0}")]
     NoMembers(Status),
     #[error("cannot {0}: {1}")]
     Refused(Change, Status),
 }
 
-/// Waits until this host, which has no data, may start as a member.
-pub async fn wait_for_admission(file: &Path, settings: &ClusterSettings, port: &PeerListener) -> FirstStart {
-    let round = async || -> Result<FirstStart, Obstacle> {
-        let seen = ask_all(read(file, settings)?, &settings.name, &port.transport).await;
-        Ok(rules::first_start(&settings.name, &settings.initial_cluster_token, &seen)?)
+/// The hosts that the file had in the previous round.
+#[derive(Default)]
+struct LastHosts(Vec<Host>);
+
+impl LastHosts {
+    /// Errors: the hosts have changed. A file that is written in place lacks some for a moment, which must neither
+    /// remove their members nor create a cluster without them.
+    fn update(&mut self, hosts: &[Host]) -> Result<(), Obstacle> {
+        if std::mem::replace(&mut self.0, hosts.to_vec()) == hosts { Ok(()) } else { Err(Obstacle::NewFile) }
+    }
+}
+
+/// A host without data that waits to become a member.
+struct Applicant<'a> {
+    file: &'a Path,
+    settings: &'a ClusterSettings,
+    transport: &'a PeerTransport,
+    last_hosts: LastHosts,
+    /// Whether it is certain that this host has not lost the data of a voter.
+    is_unused: bool,
+    /// Whether this host asks the leader to remove its member.
+    wants_removal: bool,
+    logged: Option<String>,
+}
+
+/// Waits until this host, which has no data, may start as a member. `has_empty_log`: it was admitted before, and has
+/// stopped before it stored an entry or a vote.
+pub async fn wait_for_admission(
+    file: &Path,
+    settings: &ClusterSettings,
+    port: &PeerListener,
+    has_empty_log: bool,
+) -> FirstStart {
+    let mut applicant = Applicant {
+        file,
+        settings,
+        transport: &port.transport,
+        last_hosts: LastHosts::default(),
+        is_unused: has_empty_log,
+        wants_removal: false,
+        logged: None,
     };
-    let rounds = async {
-        let mut logged = None;
+    loop {
+        let host = if applicant.wants_removal { WaitingHost::outdated } else { WaitingHost::empty };
+        tokio::select! {
+            biased;
+            admitted = applicant.wait() => if let Some(first_start) = admitted { return first_start },
+            never = port.serve_waiting_host(host(&settings.name)) => match never {},
+        }
+    }
+}
+
+impl Applicant<'_> {
+    /// `None`: `wants_removal` has changed, and with it the response to other hosts.
+    async fn wait(&mut self) -> Option<FirstStart> {
         loop {
-            let reason = match round().await {
-                Ok(first_start) => return first_start,
-                Err(obstacle) => obstacle.to_string(),
+            let obstacle = match self.round().await {
+                Ok(first_start) => return Some(first_start),
+                Err(obstacle) => obstacle,
             };
-            if logged.replace(reason.clone()).as_ref() != Some(&reason) {
+            let reason = obstacle.to_string();
+            if self.logged.replace(reason.clone()).as_ref() != Some(&reason) {
                 info!(reason, "this host has no data, and waits to join the cluster");
+            }
+            let wants_removal = matches!(obstacle, Obstacle::Wait(Wait::Replacement));
+            if std::mem::replace(&mut self.wants_removal, wants_removal) != wants_removal {
+                return None;
             }
             sleep(PAUSE).await;
         }
-    };
-    tokio::select! {
-        biased;
-        first_start = rounds => first_start,
-        never = port.serve_waiting_host(WaitingHost::empty(&settings.name)) => match never {},
+    }
+
+    async fn round(&mut self) -> Result<FirstStart, Obstacle> {
+        let name = &self.settings.name;
+        let hosts = read(self.file, self.settings)?;
+        let is_steady = self.last_hosts.update(&hosts);
+        let seen = ask_all(hosts, name, self.transport).await;
+        self.is_unused |= rules::is_before_founding(&seen);
+        let first_start = rules::first_start(name, &self.settings.initial_cluster_token, &seen)?;
+        if rules::lists(&seen).next().is_none() {
+            is_steady?;
+        } else if !self.is_unused {
+            rules::check_unused_voter(name, first_start.identity.member_id, &seen)?;
+        }
+        Ok(first_start)
     }
 }
 
@@ -96,9 +160,10 @@ impl Reconciler {
     /// Changes the membership whenever this member leads.
     pub async fn run(&self) {
         let mut logged = None;
+        let mut last_hosts = LastHosts::default();
         while !self.core_handle.is_closing() {
             if self.metrics.raft.is_leader.get() == 1 {
-                let reason = self.round().await.err().map(|obstacle| obstacle.to_string());
+                let reason = self.round(&mut last_hosts).await.err().map(|obstacle| obstacle.to_string());
                 if reason.is_some() && reason != logged {
                     warn!(reason, "the members do not match --members-file yet");
                 }
@@ -127,8 +192,9 @@ impl Reconciler {
         }
     }
 
-    async fn round(&self) -> Result<(), Obstacle> {
+    async fn round(&self, last_hosts: &mut LastHosts) -> Result<(), Obstacle> {
         let hosts = read(&self.file, &self.settings)?;
+        let is_steady = last_hosts.update(&hosts);
         // The list must be older than the responses. Otherwise a host that has just started would seem to have lost its data.
         let listed = self.core_handle.call_as_root(Request::MemberList { linearizable: true }).await;
         let Response::MemberList { members, .. } = listed.map_err(Obstacle::NoMembers)? else {
@@ -142,6 +208,9 @@ impl Reconciler {
         let Some(change) = rules::next_change(own.member_id, &members, &listed, &unlisted)? else {
             return Ok(());
         };
+        if matches!(change, Change::RemoveUnlisted(_)) {
+            is_steady?;
+        }
         match self.core_handle.call_as_root(change.request(own.wall.unix_s())).await {
             Ok(_) => info!(%change, "changed the members to match --members-file"),
             Err(status) => return Err(Obstacle::Refused(change, status)),

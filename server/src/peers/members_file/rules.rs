@@ -31,6 +31,10 @@ pub enum Wait {
     Founder(String),
     #[error("the leader has not added this host yet; that needs a majority of the members")]
     Leader,
+    #[error(
+        "this host may have voted before it lost its data, so the leader has to remove it and add it again"
+    )]
+    Replacement,
     #[error("{0} is not in the file, and will be removed when it has stopped")]
     Running(String),
     #[error("{0} is no member, but has data; if that belongs to another cluster, delete it")]
@@ -73,6 +77,38 @@ pub fn first_start(name: &str, token: &str, seen: &[Seen]) -> Result<FirstStart,
     let hosts = list.members.iter().map(|other| if other == member { own.clone() } else { Host::of(other) });
     let initial = Some(new_cluster(name, token, hosts)).filter(|initial| initial.identity == identity);
     Ok(initial.unwrap_or_else(|| FirstStart::joining(identity, list.members.clone())))
+}
+
+/// Checks whether the empty host `name`, which `first_start` has admitted, may use the id of a voter that has not
+/// published its name. It may have had that id before, and has then forgotten its vote and the entries that it has
+/// acknowledged.
+pub fn check_unused_voter(name: &str, own: MemberId, seen: &[Seen]) -> Result<(), Wait> {
+    let members = || lists(seen).flat_map(|list| &list.members);
+    let is_voter =
+        |list: &&MemberList| list.members.iter().any(|member| member.id == own && !member.is_learner);
+    // No member serves clients before it has published its name.
+    let Some(list) = lists(seen).find(is_voter).filter(|_| members().any(Member::is_started)) else {
+        return Ok(());
+    };
+    let voters = || list.members.iter().filter(|member| !member.is_learner);
+    let voter_at = |seen: &Seen| voters().find(|voter| seen.host.runs(voter));
+    let has_data = |seen: &&Seen| matches!(seen.presence, Presence::Member(_));
+    let running = seen.iter().filter(has_data).filter_map(voter_at).count();
+    let missing = (voters().count() / 2 + 1).saturating_sub(running);
+    if missing == 0 {
+        return Err(Wait::Replacement);
+    }
+    // No member can be replaced without a majority. If only as many hosts start as that needs, no leader is elected
+    // without the votes of all hosts that have data.
+    let is_unused = |voter: &Member| !lists(seen).any(|list| has_started(list, voter.id));
+    let candidates = seen.iter().filter(|seen| !has_data(seen) && voter_at(seen).is_some_and(is_unused));
+    if candidates.take(missing).any(|seen| seen.host.name == name) { Ok(()) } else { Err(Wait::Leader) }
+}
+
+/// Whether another host has yet to create the cluster, so that this one cannot have run in it.
+pub fn is_before_founding(seen: &[Seen]) -> bool {
+    let has_no_data = |seen: &Seen| matches!(seen.presence, Presence::Empty | Presence::Silent(_));
+    matches!(seen[0].presence, Presence::Empty) && seen.iter().all(has_no_data)
 }
 
 fn new_cluster(name: &str, token: &str, hosts: impl Iterator<Item = Host>) -> FirstStart {

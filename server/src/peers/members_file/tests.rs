@@ -5,7 +5,7 @@ use holdfast_core::request::Member;
 use holdfast_net::peer::{MemberList, Presence};
 
 use super::list::{Host, read};
-use super::rules::{Seen, Wait, first_start, next_change};
+use super::rules::{Seen, Wait, check_unused_voter, first_start, is_before_founding, next_change};
 use crate::config::{ReadContext, StartAction, parse};
 
 fn host(number: u64) -> Host {
@@ -68,6 +68,40 @@ fn empty_host_starts_only_if_no_data_can_be_lost() {
 }
 
 #[test]
+fn host_that_may_have_voted_keeps_its_id_only_if_no_majority_can_replace_it() {
+    for (number, hosts, expected) in [
+        (2, "VVv VVv silent", Err(Wait::Replacement)),
+        (0, "silent vVv vvv", Err(Wait::Replacement)),
+        (3, "VVVvv VVVvv VVVvv silent outdated", Err(Wait::Replacement)),
+        // No client has been served yet, or the host is a learner.
+        (2, "vvv vvv silent", Ok(())),
+        (2, "VVl VVl silent", Ok(())),
+        // Two empty hosts could elect one of them.
+        (1, "Vvv silent empty", Ok(())),
+        (2, "Vvv empty silent", Err(Wait::Leader)),
+        (2, "VVv empty silent", Ok(())),
+    ] {
+        assert_eq!(
+            check_unused_voter(&host(number).name, MemberId(number + 1), &seen(hosts)),
+            expected,
+            "{hosts}"
+        );
+    }
+}
+
+#[test]
+fn only_an_empty_founder_shows_that_there_is_no_cluster_yet() {
+    for (hosts, expected) in [
+        ("empty silent silent", true),
+        ("silent silent empty", false),
+        ("empty silent vvv", false),
+        ("empty silent outdated", false),
+    ] {
+        assert_eq!(is_before_founding(&seen(hosts)), expected, "{hosts}");
+    }
+}
+
+#[test]
 fn initial_member_writes_the_first_entries_also_if_its_file_has_grown() {
     let founder = first_start("m0", "token", &seen("silent empty empty")).expect("all hosts are empty");
     let Start::New(bootstrap) = founder.start else { panic!("m0 creates the cluster") };
@@ -91,6 +125,7 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
         ("VVl", "silent V V", 3, "nothing"),
         ("VVV", "silent V empty", 3, "remove m2, which has lost its data"),
         ("VVl", "silent V outdated", 3, "remove m2, which has lost its data"),
+        ("VVv", "silent V outdated", 3, "remove m2, which has lost its data"),
         ("VV", "silent V outdated", 3, "nothing"),
         ("VV", "silent V empty", 3, "add m2 as a learner"),
         ("V-L", "silent empty V", 3, "promote m2"),

@@ -45,6 +45,8 @@ pub struct Orchestrator {
 
 #[derive(Clone, Copy)]
 enum Loss {
+    /// An empty host that has missed the creation of the cluster is replaced, as if it had lost its volume.
+    LateHost,
     Volume(usize),
     LastHosts,
 }
@@ -58,7 +60,8 @@ impl Orchestrator {
         }
         let files = tempfile::tempdir().expect("a scratch directory");
         let size = *rng.pick(&[HOSTS_MIN, HOSTS]);
-        let orchestrator = Orchestrator { rng, files, size, loss: None, wiped: BTreeSet::new() };
+        let orchestrator =
+            Orchestrator { rng, files, size, loss: Some(Loss::LateHost), wiped: BTreeSet::new() };
         (0..HOSTS).for_each(|host| orchestrator.update_file(host));
         Some(orchestrator)
     }
@@ -98,7 +101,7 @@ impl Orchestrator {
             let host = match self.loss {
                 None => self.rng.below(self.size as u64) as usize,
                 Some(Loss::Volume(host)) => host,
-                Some(Loss::LastHosts) => return None,
+                Some(Loss::LateHost | Loss::LastHosts) => return None,
             };
             self.loss = Some(Loss::Volume(host));
             self.wiped.insert(host);
