@@ -2,6 +2,7 @@
 
 mod error;
 mod from_etcd;
+mod majority;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -136,6 +137,8 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     drop(start_limit);
     supervisor::notify_ready();
     let watchdog = tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone()));
+    let majority =
+        tokio::spawn(majority::report(member.core_handle.clone(), member.metrics.peers.active.clone()));
     let ending = tokio::select! {
         biased;
         ending = signals.next() => ending,
@@ -144,6 +147,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     // A second signal ends the process without waiting for clients.
     signals.exit_immediately(true);
     watchdog.abort();
+    majority.abort();
     supervisor::notify_stopping();
     info!(name = config.cluster.name, "closing etcd server");
     hand_over(&member, config.raft.election_timeout).await;

@@ -36,6 +36,7 @@ mod members_file;
 mod metrics;
 mod operations;
 mod overview;
+mod packages;
 mod pages;
 mod patroni;
 mod ports;

@@ -51,8 +51,13 @@ if [ "$1" = 0 ]; then
         [ ! -L /usr/bin/$name ] || update-alternatives --remove $name /usr/bin/holdfast${name#etcd} > /dev/null 2>&1 || :
     done
 elif [ -d /run/systemd/system ]; then
-    # A member may wait for the others, which must not block the upgrade.
-    systemctl try-restart --no-block holdfast.service || :
+    if systemctl --quiet is-active holdfast.service &&
+        systemctl show --property StatusText holdfast.service | grep -q 'majority needs'; then
+        echo "holdfast: not restarted, because another member is down: when it is back, run 'systemctl restart holdfast'" >&2
+    else
+        # A member may wait for the others, which must not block the upgrade.
+        systemctl try-restart --no-block holdfast.service || :
+    fi
 fi
 
 %files

@@ -3,6 +3,7 @@
 mod notify;
 
 pub use notify::{extend_start, feed_watchdog, notify_ready, notify_stopping, warn_of_passed_sockets};
+pub(crate) use notify::{has_service_manager, notify_needed};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

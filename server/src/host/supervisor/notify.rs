@@ -28,9 +28,23 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// A start may take this long without progress after its time limit has passed.
 const EXTENSION_US: u32 = 60_000_000;
 
+const SERVING: &str = "serving clients";
+
+/// The scripts in ci/packages look for these words.
+const NEEDED: &str = "serving clients; the majority needs this member, because another one is down";
+
+pub(crate) fn has_service_manager() -> bool {
+    std::env::var_os(SOCKET).is_some_and(|name| !name.is_empty())
+}
+
+/// Reports whether the cluster would lose its majority if this member stopped.
+pub(crate) fn notify_needed(is_needed: bool) -> io::Result<()> {
+    notify(&[NotifyState::Status(if is_needed { NEEDED } else { SERVING })]).map(drop)
+}
+
 /// Reports that clients are served. Does nothing if no service manager waits for messages.
 pub fn notify_ready() {
-    match notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]) {
+    match notify(&[NotifyState::Ready, NotifyState::Status(SERVING)]) {
         Ok(true) => info!("successfully notified init daemon"),
         Ok(false) => {}
         Err(error) => warn!(%error, "failed to notify systemd for readiness"),
