@@ -2,6 +2,8 @@
 #   docker compose up --detach
 #   docker compose exec m1 etcdctl put greeting hello
 # Programs on this machine reach the first one at 127.0.0.1:2379.
+# After a change, `docker compose up` restarts all members at once. Name one at a time, while the others are healthy.
+# `docker compose down --volumes` deletes the data.
 
 name: holdfast
 

@@ -1,6 +1,6 @@
 # /etc/kubernetes/manifests/etcd.yaml of a control plane node, with the flags that kubeadm writes there.
-# Put the node's name in the place of `node1`, and its address in the place of 10.0.0.1. The directory on the node must
-# not hold etcd's data: docs/kubernetes.md says how the data moves.
+# Keep the names, addresses and --initial-cluster of your own file. --from-etcd converts the data of etcd, and
+# docs/migration.md says how a cluster moves, one node at a time.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -23,8 +23,9 @@ spec:
         - --advertise-client-urls=https://10.0.0.1:2379
         - --cert-file=/etc/kubernetes/pki/etcd/server.crt
         - --client-cert-auth=true
-        - --data-dir=/var/lib/holdfast
+        - --data-dir=/var/lib/etcd
         - --feature-gates=InitialCorruptCheck=true
+        - --from-etcd
         - --initial-advertise-peer-urls=https://10.0.0.1:2380
         - --initial-cluster=node1=https://10.0.0.1:2380
         - --key-file=/etc/kubernetes/pki/etcd/server.key
@@ -63,10 +64,10 @@ spec:
         timeoutSeconds: 15
         failureThreshold: 3
       volumeMounts:
-        - { name: etcd-data, mountPath: /var/lib/holdfast }
+        - { name: etcd-data, mountPath: /var/lib/etcd }
         - { name: etcd-certs, mountPath: /etc/kubernetes/pki/etcd }
   volumes:
     - name: etcd-data
-      hostPath: { path: /var/lib/holdfast, type: DirectoryOrCreate }
+      hostPath: { path: /var/lib/etcd, type: DirectoryOrCreate }
     - name: etcd-certs
       hostPath: { path: /etc/kubernetes/pki/etcd, type: DirectoryOrCreate }
