@@ -39,7 +39,7 @@ enum Obstacle {
     List(#[from] ListError),
     #[error(transparent)]
     Wait(#[from] Wait),
-    #[error("the file has just changed, and may be incomplete")]
+    #[error("the file is read once more, in case it was incomplete")]
     NewFile,
     #[error("cannot list the members: {0}")]
     NoMembers(Status),
@@ -47,7 +47,7 @@ enum Obstacle {
     Refused(Change, Status),
 }
 
-/// The hosts that the file had in the previous round.
+/// The hosts that the file had when it was last checked.
 #[derive(Default)]
 struct LastHosts(Vec<Host>);
 
@@ -122,12 +122,12 @@ impl Applicant<'_> {
     async fn round(&mut self) -> Result<FirstStart, Obstacle> {
         let name = &self.settings.name;
         let hosts = read(self.file, self.settings)?;
-        let is_steady = self.last_hosts.update(&hosts);
-        let seen = ask_all(hosts, name, self.transport).await;
+        let seen = ask_all(hosts.clone(), name, self.transport).await;
         self.is_unused |= rules::is_before_founding(&seen);
         let first_start = rules::first_start(name, &self.settings.initial_cluster_token, &seen)?;
         if rules::lists(&seen).next().is_none() {
-            is_steady?;
+            // The second round also gives each host the time to see that there is no cluster yet.
+            self.last_hosts.update(&hosts)?;
         } else if !self.is_unused {
             rules::check_unused_voter(name, first_start.identity.member_id, &seen)?;
         }
