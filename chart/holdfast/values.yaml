@@ -9,9 +9,6 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# true: an upgrade restarts no member, and you delete one pod at a time. This can repair a member that is down.
-manualRestart: false
-
 # The volume of each member. Kubernetes refuses later changes. An empty class is the default one.
 storage: { size: 10Gi, class: "" }
 

@@ -14,6 +14,7 @@ import (
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 )
@@ -102,8 +103,7 @@ func TestUpgradeThatWouldStopTheMajorityIsRefused(t *testing.T) {
 	}{
 		{"rrr", []string{"image.tag=next", deployed}},
 		{"r-r", []string{"image.tag=next", restart, "backup.keep=5", deployed, "members=5", deployed}},
-		{"drr", []string{"image.tag=next", restart, "image.tag=next,manualRestart=true", deployed, "manualRestart=false", restart}},
-		{"rrr", []string{"manualRestart=true", deployed, "manualRestart=false", deployed}},
+		{"drr", []string{"image.tag=next", restart, "OnDelete", "", "image.tag=next", deployed}},
 		// An upgrade can repair the pod at which an earlier one has stopped, and a cluster that is down.
 		{"ood", []string{"image.tag=next", deployed}},
 		{"ddd", []string{"image.tag=next", deployed}},
@@ -124,6 +124,11 @@ func TestUpgradeThatWouldStopTheMajorityIsRefused(t *testing.T) {
 			}
 		}
 		for step := range slices.Chunk(each.steps, 2) {
+			if step[0] == "OnDelete" {
+				patch := `{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}`
+				check(t, api.Patch(ctx, &members, client.RawPatch(types.StrategicMergePatchType, []byte(patch))))
+				continue
+			}
 			helm(fmt.Sprintf("upgrade %s $CHART --reuse-values --set %s", release, step[0]), step[1])
 		}
 	}

@@ -1,6 +1,6 @@
 {{/*
 Refuses an upgrade that would stop a pod which the majority needs. Kubernetes applies no disruption budget to upgrades.
-Arguments: the root, and the checksum of all that restarts the pods.
+Arguments: the root, and the checksum of the members' pod template.
 */}}
 {{- define "holdfast.checkMajority" }}
 {{- $root := first . }}
@@ -32,7 +32,7 @@ Arguments: the root, and the checksum of all that restarts the pods.
     {{- $downAmongWanted = or $downAmongWanted (lt $number $wanted) }}
   {{- end }}
 {{- end }}
-{{- $rolls := and (not $root.Values.manualRestart) (or $restarts $updating) }}
+{{- $rolls := and (ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete") (or $restarts $updating) }}
 {{- if and $exists (lt $wanted $size) }}
   {{- /* The last pods stop at once, and all others are needed until their members are removed. */}}
   {{- if $downAmongWanted }}
@@ -43,7 +43,7 @@ Arguments: the root, and the checksum of all that restarts the pods.
 {{- else if and $rolls $restarts $ready }}
   {{- /* Kubernetes restarts the last pod first, and waits only for the pods that it has passed. */}}
   {{- if le (sub $size (add1 $downBelowReady)) (div $size 2) }}
-    {{- fail (printf "a restart would stop the majority, because these pods are not ready: %s; repair them first, or set manualRestart=true" (join ", " $down)) }}
+    {{- fail (printf "a restart would stop the majority, because these pods are not ready: %s; repair them first (see docs/kubernetes.md)" (join ", " $down)) }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -5,7 +5,7 @@
 {{- end }}
 {{- end }}
 {{- $member := include "holdfast.member" . }}
-{{- $checksum := list (fromYaml $member) (empty .Values.manualRestart) | toJson | sha256sum }}
+{{- $checksum := fromYaml $member | toJson | sha256sum }}
 {{- include "holdfast.checkMajority" (list . $checksum) }}
 {{- include "holdfast.checkRestored" . }}
 # Running members read this list, so a change of their number restarts none of them.
@@ -42,9 +42,6 @@ spec:
   # No member becomes ready without the others.
   podManagementPolicy: Parallel
   minReadySeconds: 5
-  {{- if .Values.manualRestart }}
-  updateStrategy: { type: OnDelete, rollingUpdate: null }
-  {{- end }}
   selector: { matchLabels: { {{ include "holdfast.memberLabels" . }} } }
   volumeClaimTemplates:
     - metadata: { name: data }
