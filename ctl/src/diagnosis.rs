@@ -109,7 +109,11 @@ fn cause(states: &[(String, State)]) -> Option<String> {
     });
     let each = each.collect::<Vec<String>>().join(", ");
     if is_without_leader {
-        Some(format!("the cluster has no leader ({each})"))
+        // If few members answer, the others may be a majority with a leader.
+        let answering = states.iter().filter(|(_, state)| *state == State::NoLeader).count();
+        let are_few = states.len() == 1 || 2 * answering < states.len();
+        let doubt = if are_few { ", or what answers is cut off from it" } else { "" };
+        Some(format!("the cluster has no leader ({each}){doubt}"))
     } else {
         Some(each).filter(|each| !each.is_empty())
     }
@@ -212,6 +216,10 @@ mod tests {
         let silent = |why: &str| State::Silent(why.to_owned());
         let no_leader = describe(&[("a:1", State::NoLeader), ("b:1", silent("gone"))]);
         assert_eq!(no_leader.as_deref(), Some("the cluster has no leader (a:1 answers, b:1 does not)"));
+        let alone = describe(&[("a:1", State::NoLeader)]);
+        assert!(
+            alone.is_some_and(|text| text.ends_with("(a:1 answers), or what answers is cut off from it"))
+        );
         let cut_off = describe(&[("a:1", State::NoLeader), ("b:1", State::HasLeader)]);
         assert_eq!(cut_off.as_deref(), Some("a:1 has lost its leader"));
         let gone = describe(&[("a:1", silent("gone")), ("b:1", silent("slow"))]);

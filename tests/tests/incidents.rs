@@ -2,6 +2,7 @@
 
 mod faults;
 mod recordings;
+mod recurring;
 mod split_brain;
 
 use std::path::Path;

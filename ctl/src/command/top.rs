@@ -76,7 +76,7 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let printer = parsed.printer()?;
     let timeouts = Timeouts::of(parsed);
     let client = Client::new(config).await?;
-    let overview = Observer::new(client.clone(), timeouts).observe().await?;
+    let overview = Observer::new(client.clone(), timeouts).locate().await?;
     let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
     printer.print(&measure(&client, &overview, prefix, timeouts.call, count_max).await?)
 }

@@ -3,6 +3,7 @@
 use super::screen::{Columns, list_item, plain};
 use super::{Lines, Printable, Style, Unsupported};
 use crate::command::cluster::etcd_move::EtcdMove;
+use crate::command::cluster::findings::Examination;
 use crate::command::cluster::overview::{MemberView, Overview};
 use crate::command::cluster::problem::{Problem, quota_percent};
 use crate::command::journal::time_text;
@@ -95,6 +96,27 @@ fn problem_json(problem: &Problem) -> Object {
 
 impl Printable for Overview {
     fn simple(&self, out: &mut Lines) {
+        self.screen(&[], out);
+    }
+
+    fn json(&self, _style: Style) -> Result<String, Unsupported> {
+        Ok(self.object().to_string())
+    }
+}
+
+impl Printable for Examination {
+    fn simple(&self, out: &mut Lines) {
+        self.overview.screen(&self.unchecked, out);
+    }
+
+    fn json(&self, _style: Style) -> Result<String, Unsupported> {
+        let unchecked = list(self.unchecked.iter().map(|text| string(text)));
+        Ok(self.overview.object().raw("unchecked", unchecked).to_string())
+    }
+}
+
+impl Overview {
+    fn screen(&self, unchecked: &[String], out: &mut Lines) {
         out.line(self.heading());
         out.line("");
         let rows = self.members.iter().map(|view| self.row(view)).collect();
@@ -107,15 +129,20 @@ impl Printable for Overview {
             lines.for_each(|line| out.raw(list_item(&line)));
             out.line("");
         }
-        if self.problems.is_empty() {
-            out.line("Nothing needs attention.");
-            return;
-        }
-        out.line("Needs attention:");
+        out.line(match (self.problems.is_empty(), unchecked.is_empty()) {
+            (true, true) => "Nothing needs attention.",
+            (true, false) => "No problem was found, but not everything could be checked:",
+            (false, _) => "Needs attention:",
+        });
         self.problems.iter().for_each(|problem| out.raw(list_item(&problem.text)));
+        if !self.problems.is_empty() && !unchecked.is_empty() {
+            out.line("");
+            out.line("Not checked:");
+        }
+        unchecked.iter().for_each(|text| out.raw(list_item(text)));
     }
 
-    fn json(&self, _style: Style) -> Result<String, Unsupported> {
+    fn object(&self) -> Object {
         let object = Object::new()
             .raw("time", string(&time_text(self.at_unix_ms)))
             .raw("cluster_id", string(&format!("{:x}", self.cluster_id)))
@@ -123,11 +150,11 @@ impl Printable for Overview {
             .raw("revision", self.revision)
             .raw("members", list(self.members.iter().map(|view| self.member_json(view))))
             .raw("problems", list(self.problems.iter().map(problem_json)));
-        let Some(etcd_move) = EtcdMove::of(self) else { return Ok(object.to_string()) };
+        let Some(etcd_move) = EtcdMove::of(self) else { return object };
         let from_etcd = Object::new()
             .raw("programs", list(etcd_move.programs().iter().map(|line| string(line))))
             .raw("tolerated_failures", etcd_move.tolerated_failures().0)
             .raw("next_step", string(&etcd_move.next_step()));
-        Ok(object.raw("from_etcd", from_etcd).to_string())
+        object.raw("from_etcd", from_etcd)
     }
 }

@@ -84,17 +84,22 @@ impl EtcdMove<'_> {
             self.holdfast.iter().find(|(_, equality)| *equality == wanted).map(|(view, _)| self.name(view))
         };
         if let Some(name) = with(Equality::Different) {
-            return format!("Do not continue. Save a backup of {name} and of an etcd, and remove {name}.");
+            return format!(
+                "Do not continue. Save a backup of {name} and of an etcd. When all other members run, remove {name}."
+            );
         }
-        let is_urgent =
-            |kind| ["no_leader", "no_reply", "unstarted", "alarm", "error", "lag"].contains(&kind);
+        let is_urgent = |kind| !["quota", "certificate", "clocks"].contains(&kind);
         if self.overview.problems.iter().any(|problem| is_urgent(problem.kind)) {
             return "Repair what needs attention before you stop another member.".to_owned();
         }
         if let Some(name) = with(Equality::Unknown) {
             return format!("Wait until {name} has compared its data.");
         }
-        let swap = |view| format!("stop {}, and start holdfast --from-etcd with its flags", self.name(view));
+        let swap = |view: &MemberView| {
+            let is_needed = self.tolerated_failures().1 == 0 && !view.member.is_learner;
+            let pause = if is_needed { " (writes fail until it runs again)" } else { "" };
+            format!("stop {}, and start holdfast --from-etcd with its flags{pause}", self.name(view))
+        };
         let (_, holdfast, _) = self.voters();
         match self
             .etcd

@@ -170,8 +170,9 @@ fn silence(member: &pb::Member, members: &[pb::Member], probes: &[Probe]) -> Str
     reasons.collect::<Vec<_>>().join("; ")
 }
 
-/// Reads an alarm in a status response, in protobuf's text format: `memberID:1 alarm:NOSPACE`.
+/// Reads an alarm in a status response, in protobuf's text format: `memberID:1 alarm:NOSPACE`. The format
+/// omits the id 0, which stands for the whole cluster.
 fn alarm(error: &str) -> Option<(u64, String)> {
     let field = |name: &str| error.split_whitespace().find_map(|part| part.strip_prefix(name));
-    Some((field("memberID:")?.parse().ok()?, field("alarm:")?.to_owned()))
+    Some((field("memberID:").map_or(Ok(0), str::parse).ok()?, field("alarm:")?.to_owned()))
 }

@@ -65,13 +65,23 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
     let running = voters().filter(|view| view.report.is_ok()).count();
     let majority = count / 2 + 1;
     let advice = if running < majority {
-        format!("{running} of {count} voting members respond, and {majority} must. Start the others.")
+        format!(
+            "{running} of {count} voting members respond, and {majority} must. Start the others, with their data \
+             directories."
+        )
     } else {
-        "Enough members respond, so an election is in progress, or they cannot connect to each other: their logs \
-         name the URLs that fail."
+        "Enough members respond, so an election is in progress, or the connections between them fail or are too slow: \
+         their logs name the URLs that fail."
             .to_owned()
     };
-    let text = format!("The cluster has no leader and accepts no writes. {advice}");
+    let state = match count - running >= majority {
+        true => {
+            "No member that responds knows a leader. The cluster accepts no writes, unless the others still run and \
+                 only cannot be reached."
+        }
+        false => "The cluster has no leader and accepts no writes.",
+    };
+    let text = format!("{state} {advice}");
     Some(Problem { kind: "no_leader", member_id: 0, text })
 }
 
@@ -97,21 +107,27 @@ fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
              compact old revisions (etcd then needs `defrag` too), or raise --quota-backend-bytes. Then run \
              `alarm disarm`."
         }
+        "CORRUPT" if member_id == 0 => {
+            "the data of its members differs, no majority agrees, and it accepts no writes. Save a backup of each \
+             member, and compare them. Restore the right one into new directories."
+        }
         "CORRUPT" => {
-            "its data differs from that of the others, and the cluster accepts no writes. Replace the member, then \
-             run `alarm disarm`."
+            "its data differs from that of the others, and the cluster accepts no writes. Save a backup of it and of \
+             another member, and compare them. If the others are right and a majority runs without it, replace the \
+             member, keep its data directory, and run `alarm disarm`."
         }
         _ => "see `alarm list`.",
     };
-    let text =
-        format!("{} has raised the alarm {}: {remedy}", overview.name_of(member_id), plain(alarm.as_bytes()));
+    let name = if member_id == 0 { "The cluster".to_owned() } else { overview.name_of(member_id) };
+    let text = format!("{name} has raised the alarm {}: {remedy}", plain(alarm.as_bytes()));
     Problem { kind: "alarm", member_id, text }
 }
 
 fn cut_off(overview: &Overview, report: &Report) -> Option<String> {
     let is_cut_off = overview.leader != 0 && report.status.leader == 0;
     is_cut_off.then(|| {
-        "knows no leader, while others do. Connections between it and the others fail: its log names the URLs."
+        "knows no leader, while others do. It has just started, or the connections between it and the others fail or \
+         are too slow: its log names the URLs that fail."
             .to_owned()
     })
 }

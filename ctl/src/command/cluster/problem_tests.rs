@@ -153,6 +153,18 @@ fn a_lost_majority_differs_from_a_member_that_is_cut_off() {
 }
 
 #[test]
+fn alarm_of_the_whole_cluster_blames_no_member() {
+    for error in ["alarm:CORRUPT ", "memberID:0 alarm:CORRUPT"] {
+        let status = pb::StatusResponse { errors: vec![error.to_owned()], ..status(1) };
+        let text = &look(vec![member(1, "m1")], &[probe(1, Ok(status))]).problems[0].text;
+        assert!(
+            text.starts_with("The cluster has raised the alarm CORRUPT") && !text.contains("eplace"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn an_advertised_url_may_lead_to_another_member() {
     let mut second = member(2, "m2");
     second.client_ur_ls = vec![url(1)];

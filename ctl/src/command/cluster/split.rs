@@ -1,183 +1,236 @@
-//! Finds endpoints that do not agree on their cluster, so that clients of different ones see different data.
+//! Sorts endpoints into the clusters that they belong to.
+//!
+//! Equal ids prove nothing: a forced start keeps them, and so do a restore and a new start with the same flags. Nothing
+//! that an endpoint reports shows which cluster has the right data, so no message here chooses one.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
 use holdfast_net::proto::etcdserverpb as pb;
-use tokio::time::timeout;
 
 use super::overview::Overview;
 use super::problem::Problem;
-use crate::client::Client;
+use super::witness::{Witness, is_same_address};
 use crate::output::screen::plain;
-use crate::probe::Probe;
 
-/// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.
-const HASHED_BYTES_MAX: i64 = 100 << 20;
-
-/// What an endpoint says besides its status.
-#[derive(Clone, Debug, Default)]
-pub struct Opinion {
-    pub members: Option<BTreeSet<u64>>,
-    /// At a revision that all endpoints of the cluster have.
-    pub hash: Option<pb::HashKvResponse>,
+/// Endpoints that share one log, as far as that can be seen.
+pub struct Side {
+    /// Never empty. The first has the newest list of members.
+    pub witnesses: Vec<Witness>,
 }
 
-fn header(probe: &Probe) -> Option<pb::ResponseHeader> {
-    probe.status.as_ref().ok()?.header
-}
-
-/// Asks each endpoint of a cluster for its member list and, with `compares_data`, for the hash of its data.
-pub async fn ask(
-    client: &Client,
-    cluster_id: u64,
-    probes: &[Probe],
-    within: Duration,
-    compares_data: bool,
-) -> Vec<Opinion> {
-    let is_own = |probe: &&Probe| header(probe).is_some_and(|header| header.cluster_id == cluster_id);
-    let statuses = || probes.iter().filter(is_own).filter_map(|probe| probe.status.as_ref().ok());
-    let members: BTreeSet<u64> =
-        probes.iter().filter(is_own).filter_map(header).map(|it| it.member_id).collect();
-    let is_small = statuses().all(|status| status.db_size_in_use <= HASHED_BYTES_MAX);
-    let revision = probes.iter().filter(is_own).filter_map(header).map(|header| header.revision).min();
-    let revision =
-        revision.filter(|revision| compares_data && is_small && members.len() > 1 && *revision > 0);
-    let opinion = async |probe: &Probe| {
-        let channel = client.channel_to(&probe.endpoint).await.ok()?;
-        let request = pb::MemberListRequest { linearizable: false };
-        let list: pb::MemberListResponse =
-            client.unary_on(channel.clone(), "/etcdserverpb.Cluster/MemberList", &request).await.ok()?;
-        let members = Some(list.members.iter().map(|member| member.id).collect());
-        let Some(revision) = revision else { return Some(Opinion { members, hash: None }) };
-        let hash = client
-            .unary_on(channel, "/etcdserverpb.Maintenance/HashKV", &pb::HashKvRequest { revision })
-            .await
-            .ok();
-        Some(Opinion { members, hash })
-    };
-    let each = probes.iter().map(async |probe| {
-        if is_own(&probe) {
-            timeout(within, opinion(probe)).await.ok().flatten().unwrap_or_default()
-        } else {
-            Opinion::default()
+/// Groups the endpoints. The side to show comes first, whatever their order was. `shown_before`: the id of a cluster.
+pub fn sides(mut witnesses: Vec<Witness>, shown_before: Option<u64>) -> Vec<Side> {
+    witnesses.sort_by_key(|it| {
+        let index = if it.confirmed().is_some() { u64::MAX } else { it.status.raft_index };
+        let knowledge = (it.members.is_some(), index);
+        (Reverse(knowledge), it.probe.endpoint.clone())
+    });
+    let mut sides: Vec<Side> = Vec::new();
+    for witness in witnesses {
+        let fit = |side: &&mut Side| {
+            (side.first().members == witness.members, side.first().status.leader == witness.status.leader)
+        };
+        match sides.iter_mut().filter(|side| side.accepts(&witness)).max_by_key(fit) {
+            Some(side) => side.witnesses.push(witness),
+            None => sides.push(Side { witnesses: vec![witness] }),
         }
+    }
+    sides.sort_by_key(|side| {
+        let first = side.first();
+        // An advertised URL, such as localhost, may lead to another cluster from here.
+        let is_given = side.witnesses.iter().any(|it| it.is_given);
+        let is_meant = (first.members.is_some(), Some(first.header.cluster_id) == shown_before, is_given);
+        Reverse((
+            is_meant,
+            first.confirmed().is_some(),
+            side.members().len(),
+            side.ids().len(),
+            side.revision(),
+        ))
     });
-    join_all(each).await
+    sides
 }
 
-/// `opinions`: one for each of `probes`.
-pub fn problems(overview: &Overview, probes: &[Probe], opinions: &[Opinion]) -> Vec<Problem> {
-    let responding = probes.iter().zip(opinions).filter_map(|(probe, opinion)| {
-        Some(Endpoint { probe, status: probe.status.as_ref().ok()?, header: header(probe)?, opinion })
-    });
-    let (own, foreign): (Vec<Endpoint<'_>>, Vec<Endpoint<'_>>) =
-        responding.partition(|it| it.header.cluster_id == overview.cluster_id);
-    let is_listed =
-        |it: &Endpoint<'_>| overview.members.iter().any(|view| view.member.id == it.header.member_id);
-    let (mut members, former): (Vec<Endpoint<'_>>, Vec<Endpoint<'_>>) = own.into_iter().partition(is_listed);
-    let mut all: Vec<Problem> = other_clusters(overview, &members, &foreign).into_iter().collect();
-    all.extend(former.iter().map(former_member));
-    // A member may respond at several endpoints.
-    members.sort_by_key(|it| it.header.member_id);
-    members.dedup_by_key(|it| it.header.member_id);
-    all.extend(several_leaders(overview, &members));
-    all.extend(members.iter().filter_map(|member| other_list(overview, member)));
-    all.extend(other_data(overview, &members));
+impl Side {
+    pub fn first(&self) -> &Witness {
+        &self.witnesses[0]
+    }
+
+    pub fn members(&self) -> &[pb::Member] {
+        self.first().members.as_deref().unwrap_or_default()
+    }
+
+    /// The ids of the members that respond.
+    fn ids(&self) -> BTreeSet<u64> {
+        self.witnesses.iter().map(Witness::id).collect()
+    }
+
+    fn revision(&self) -> i64 {
+        self.witnesses.iter().map(Witness::revision).max().unwrap_or(0)
+    }
+
+    fn accepts(&self, witness: &Witness) -> bool {
+        let first = self.first();
+        let has_other_log = |other: &Witness| is_beyond(witness, other) || is_beyond(other, witness);
+        if first.header.cluster_id != witness.header.cluster_id || self.witnesses.iter().any(has_other_log) {
+            return false;
+        }
+        if first.members == witness.members {
+            return true;
+        }
+        if witness.confirmed().is_some() && witness.members.is_some() {
+            return false;
+        }
+        // The list of a member that reaches no majority may be old. But one process does not have two lists.
+        let is_twin = |other: &Witness| other.id() == witness.id() && other.members.is_some();
+        first.lists(witness.id()) && !(witness.members.is_some() && self.witnesses.iter().any(is_twin))
+    }
+
+    /// Whether these are members that `cluster` has removed, and that have nothing which it lacks. A forced start also
+    /// removes members, but it keeps only one of them.
+    fn was_removed_by(&self, cluster: &Side) -> bool {
+        let current = cluster.first();
+        let is_former = |it: &Witness| {
+            let kept = cluster.members().iter().filter(|member| it.members.is_none() || it.lists(member.id));
+            it.header.cluster_id == current.header.cluster_id
+                && it.confirmed().is_none()
+                && !current.lists(it.id())
+                && !is_beyond(it, current)
+                && it.revision() <= cluster.revision()
+                && kept.count() > 1
+        };
+        current.confirmed().is_some() && self.witnesses.iter().all(is_former)
+    }
+
+    /// The endpoints, each address once, with what an operator needs to recognize the cluster.
+    fn describe(&self) -> String {
+        let mut endpoints: Vec<&Witness> = self.witnesses.iter().collect();
+        endpoints.sort_by_key(|it| (!it.is_given, &it.probe.endpoint));
+        let mut distinct: Vec<String> = Vec::new();
+        for Witness { probe, .. } in endpoints {
+            if !distinct.iter().any(|other| is_same_address(other, &probe.endpoint)) {
+                distinct.push(probe.endpoint.clone());
+            }
+        }
+        let first = self.first();
+        let size = match self.members().len() {
+            0 => "unknown members".to_owned(),
+            1 => "1 member".to_owned(),
+            count => format!("{count} members"),
+        };
+        let majority = if first.confirmed().is_some() { "" } else { ", no majority was reached" };
+        format!(
+            "{} (cluster {:x}, {size}, revision {}{majority})",
+            plain(distinct.join(", ").as_bytes()),
+            first.header.cluster_id,
+            self.revision()
+        )
+    }
+}
+
+/// Whether `one` had a state that `other` lacks after a later linearizable read. That is impossible with a shared log.
+fn is_beyond(one: &Witness, other: &Witness) -> bool {
+    let Some(later) = other.confirmed_status() else { return false };
+    let earlier = &one.status;
+    let knows_other_leader = earlier.leader != 0
+        && later.leader != 0
+        && (earlier.raft_term > later.raft_term
+            || earlier.raft_term == later.raft_term && earlier.leader != later.leader);
+    knows_other_leader || earlier.raft_applied_index > later.raft_index
+}
+
+/// What the endpoints disagree on. `overview` shows the side `shown`.
+pub fn problems(overview: &Overview, shown: &Side, others: &[Side]) -> Vec<Problem> {
+    let (former, foreign): (Vec<&Side>, Vec<&Side>) =
+        others.iter().partition(|side| side.was_removed_by(shown));
+    let mut all: Vec<Problem> = other_clusters(shown, &foreign).into_iter().collect();
+    all.extend(former.into_iter().flat_map(|side| one_for_each_member(side).map(former_member)));
+    all.extend(no_members(shown));
+    all.extend(several_leaders(overview, shown));
+    all.extend(one_for_each_member(shown).filter_map(|witness| other_list(overview, witness)));
     all
 }
 
-/// An endpoint that has responded.
-struct Endpoint<'a> {
-    probe: &'a Probe,
-    status: &'a pb::StatusResponse,
-    header: pb::ResponseHeader,
-    opinion: &'a Opinion,
+fn one_for_each_member(side: &Side) -> impl Iterator<Item = &Witness> {
+    let mut seen = BTreeSet::new();
+    side.witnesses.iter().filter(move |it| seen.insert(it.id()))
 }
 
-fn other_clusters(overview: &Overview, own: &[Endpoint<'_>], foreign: &[Endpoint<'_>]) -> Option<Problem> {
+fn other_clusters(shown: &Side, foreign: &[&Side]) -> Option<Problem> {
     foreign.first()?;
-    let mut clusters: BTreeMap<u64, String> = BTreeMap::new();
-    for Endpoint { probe, header, .. } in own.iter().chain(foreign) {
-        clusters.entry(header.cluster_id).or_insert_with(|| plain(probe.endpoint.as_bytes()));
-    }
-    let each: Vec<String> = clusters.iter().map(|(id, endpoint)| format!("{id:x} at {endpoint}")).collect();
+    let each: Vec<String> = foreign.iter().map(|side| side.describe()).collect();
+    let ids: BTreeSet<u64> =
+        foreign.iter().chain([&shown]).map(|side| side.first().header.cluster_id).collect();
+    let cause = match ids.len() <= foreign.len() {
+        true => {
+            " Clusters have one ID if one of them was started with --force-new-cluster, from a backup or with empty \
+             directories."
+        }
+        false => "",
+    };
     let text = format!(
-        "Split brain: the endpoints belong to {} clusters ({}), and only {:x} is shown here. Clients of different ones \
-         see different data. Keep the cluster with the right data; empty the data directories of the other members, and \
-         add each with `member add`.",
-        each.len(),
-        each.join(", "),
-        overview.cluster_id
+        "Split brain: the endpoints belong to {} clusters, whose clients see different data. Shown here: {}. Not \
+         shown: {}.{cause} It is unknown which has the right data. If they should be one cluster, save a backup of \
+         each with `snapshot save`, compare them, and give clients the endpoints of only one. Keep all data directories.",
+        foreign.len() + 1,
+        shown.describe(),
+        each.join("; ")
     );
     Some(Problem { kind: "split_brain", member_id: 0, text })
 }
 
-fn former_member(endpoint: &Endpoint<'_>) -> Problem {
-    let member_id = endpoint.header.member_id;
+fn former_member(witness: &Witness) -> Problem {
+    let member_id = witness.id();
     let text = format!(
-        "{member_id:x} at {} is not a member any more, but still serves clients, with old or other data. Stop it, and \
-         remove it from the endpoints of clients.",
-        plain(endpoint.probe.endpoint.as_bytes())
+        "{member_id:x} at {} is not a member any more, but still serves clients, with old or other data. Stop it, keep \
+         its data directory, and take it out of the endpoints of clients.",
+        plain(witness.probe.endpoint.as_bytes())
     );
     Problem { kind: "former_member", member_id, text }
 }
 
-fn names<'a>(overview: &Overview, members: impl Iterator<Item = &'a Endpoint<'a>>) -> Vec<String> {
-    let mut names: Vec<String> = members.map(|it| overview.name_of(it.header.member_id)).collect();
-    names.sort();
-    names
-}
-
-fn several_leaders(overview: &Overview, members: &[Endpoint<'_>]) -> Option<Problem> {
-    let leaders = names(overview, members.iter().filter(|it| it.status.leader == it.header.member_id));
-    (leaders.len() > 1).then(|| Problem {
-        kind: "split_brain",
+fn no_members(shown: &Side) -> Option<Problem> {
+    shown.members().is_empty().then(|| Problem {
+        kind: "unanswered",
         member_id: 0,
-        text: format!(
-            "Split brain: {} each consider themselves the leader. After a partition, that ends within two election \
-             timeouts. If it lasts, one was started with --force-new-cluster or from a backup, and must be replaced.",
-            leaders.join(" and ")
-        ),
+        text: "No member was checked, because the endpoints do not list them. A gRPC proxy lists only proxies, so name \
+               the endpoint of a member."
+            .to_owned(),
     })
 }
 
-fn other_list(overview: &Overview, member: &Endpoint<'_>) -> Option<Problem> {
-    let own: BTreeSet<u64> = overview.members.iter().map(|view| view.member.id).collect();
-    let other = member.opinion.members.as_ref().filter(|other| **other != own)?;
-    // One that follows the same leader only has not applied a change yet.
-    if member.status.leader == overview.leader && overview.leader != 0 {
+fn several_leaders(overview: &Overview, shown: &Side) -> Option<Problem> {
+    let leaders = one_for_each_member(shown).filter(|it| it.status.leader == it.id());
+    let mut leaders: Vec<&Witness> = leaders.collect();
+    // If all of them have reached a majority since, the leadership has moved between their responses.
+    if leaders.len() < 2 || leaders.iter().all(|it| it.confirmed().is_some()) {
         return None;
     }
-    let member_id = member.header.member_id;
-    let other: Vec<String> = other.iter().map(|id| overview.name_of(*id)).collect();
+    leaders.sort_by_key(|it| overview.name_of(it.id()));
+    let names: Vec<String> = leaders.iter().map(|it| overview.name_of(it.id())).collect();
     let text = format!(
-        "{} has another member list than the one shown here: {}. It has missed a change while it was cut off, or was \
-         started with --force-new-cluster.",
-        overview.name_of(member_id),
-        other.join(", ")
-    );
-    Some(Problem { kind: "split_brain", member_id, text })
-}
-
-fn other_data(overview: &Overview, members: &[Endpoint<'_>]) -> Option<Problem> {
-    // Hashes are equal only between the same programs, and after the same compaction.
-    let hash = |it: &Endpoint<'_>| {
-        it.opinion
-            .hash
-            .map(|hash| ((it.probe.is_holdfast, it.status.version.clone(), hash.compact_revision), hash.hash))
-    };
-    let hashes: BTreeSet<_> = members.iter().filter_map(hash).collect();
-    let (kind, _) =
-        hashes.iter().find(|(kind, one)| hashes.iter().any(|(its, other)| its == kind && other != one))?;
-    let groups = hashes.iter().filter(|(its, _)| its == kind).map(|group| {
-        names(overview, members.iter().filter(|it| hash(it).as_ref() == Some(group))).join(", ")
-    });
-    let text = format!(
-        "The members have different data at the same revision. These agree with each other: {}. Replace those of the \
-         minority.",
-        groups.collect::<Vec<_>>().join("; ")
+        "Split brain: {} each consider themselves the leader. After a partition, that ends within two election \
+         timeouts.",
+        names.join(" and ")
     );
     Some(Problem { kind: "split_brain", member_id: 0, text })
+}
+
+fn other_list(overview: &Overview, witness: &Witness) -> Option<Problem> {
+    let shown: BTreeSet<u64> = overview.members.iter().map(|view| view.member.id).collect();
+    let own: BTreeSet<u64> = witness.members.as_ref()?.iter().map(|member| member.id).collect();
+    // One that follows the same leader only has not applied a change yet.
+    if own == shown || witness.status.leader == overview.leader && overview.leader != 0 {
+        return None;
+    }
+    let member_id = witness.id();
+    let own: Vec<String> = own.iter().map(|id| overview.name_of(*id)).collect();
+    let text = format!(
+        "{} has another member list than the one shown here: {}. It has missed a change while it was cut off, or one \
+         of the lists comes from a start with --force-new-cluster.",
+        overview.name_of(member_id),
+        own.join(", ")
+    );
+    Some(Problem { kind: "split_brain", member_id, text })
 }

@@ -1,0 +1,139 @@
+//! The results of checks: what is wrong, and what could not be checked.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_core::status::Status as Refusal;
+use holdfast_incident::words;
+use holdfast_net::proto::etcdserverpb as pb;
+
+use super::overview::Overview;
+use super::problem::Problem;
+use super::split::Side;
+use super::witness::{READ_FAST, Witness, is_same_address};
+use crate::client::CallError;
+use crate::output::screen::plain;
+use crate::probe::Probe;
+
+/// The limit for a linearizable read if the heartbeat interval is unknown. etcd counts a longer one as slow.
+/// Source: etcd 3.7.4 server/etcdserver/read/read.go (readIndexRetryTime).
+const READ_MAX: Duration = Duration::from_millis(500);
+/// The read of a follower takes two round trips, and each should be shorter than a heartbeat interval.
+const READ_HEARTBEATS_MAX: u32 = 3;
+
+/// A cluster with its problems, and the limits of what is known about it.
+pub struct Examination {
+    pub overview: Overview,
+    pub unchecked: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// They include the requests that a member should have answered.
+    pub problems: Vec<Problem>,
+    /// Sentences about checks that this user, this server or this amount of data does not allow.
+    pub unchecked: Vec<String>,
+}
+
+impl Findings {
+    pub fn append(&mut self, mut other: Findings) {
+        self.problems.append(&mut other.problems);
+        self.unchecked.append(&mut other.unchecked);
+    }
+
+    /// Adds that a member has not returned `what`, unless that is known of it already.
+    pub fn unanswered(&mut self, overview: &Overview, member_id: u64, what: &str, why: &str) {
+        if self.problems.iter().all(|it| (it.kind, it.member_id) != ("unanswered", member_id)) {
+            let name = overview.name_of(member_id);
+            let text = format!("{name} returns its status, but not {what}: {}.", words::printable(why));
+            self.problems.push(Problem { kind: "unanswered", member_id, text });
+        }
+    }
+}
+
+/// Whether the request needs the role root, which the user lacks.
+pub fn is_denied(error: &CallError) -> bool {
+    error.is(Refusal::PermissionDenied)
+}
+
+/// The endpoints that the user has given and that do not respond, unless a member is reported for them.
+pub fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String]) -> Vec<Problem> {
+    let lost = overview.members.iter().filter(|view| view.report.is_err());
+    let reported: Vec<&String> = lost.flat_map(|view| &view.member.client_ur_ls).collect();
+    let is_new = |probe: &&Probe| {
+        given.contains(&probe.endpoint) && !reported.iter().any(|url| is_same_address(url, &probe.endpoint))
+    };
+    let problem = |probe: &Probe| {
+        let text = format!(
+            "The endpoint {} does not respond: {}. It is unknown what its clients see.",
+            plain(probe.endpoint.as_bytes()),
+            words::printable(probe.status.as_ref().err()?)
+        );
+        Some(Problem { kind: "no_reply", member_id: 0, text })
+    };
+    silent.iter().filter(is_new).filter_map(problem).collect()
+}
+
+/// The voters whose linearizable reads fail or are slow. `heartbeat`: the longest interval of any member, if it is
+/// known.
+pub fn reads(overview: &Overview, shown: &Side, heartbeat: Option<Duration>) -> Findings {
+    let mut findings = Findings::default();
+    let mut fastest: BTreeMap<u64, Duration> = BTreeMap::new();
+    for witness in shown.witnesses.iter().filter(|it| !it.status.is_learner) {
+        let id = witness.id();
+        let is_explained = |problem: &Problem| {
+            ["no_leader", "error"].contains(&problem.kind) && [0, id].contains(&problem.member_id)
+        };
+        match &witness.read {
+            Some(Ok(read)) => {
+                let took = fastest.entry(id).or_insert(read.took);
+                *took = read.took.min(*took);
+            }
+            _ if overview.problems.iter().any(is_explained) => {}
+            Some(Err(why)) => {
+                let why = format!("{why}. It reaches no majority in time, or is far behind");
+                findings.unanswered(overview, id, "a linearizable read", &why);
+            }
+            None => findings.problems.push(twin(overview, witness)),
+        }
+    }
+    let limit = heartbeat.map_or(READ_MAX, |it| it.saturating_mul(READ_HEARTBEATS_MAX).max(READ_FAST));
+    for (member_id, took) in fastest.into_iter().filter(|(_, took)| *took > limit) {
+        let text = format!(
+            "{} needs {} for a linearizable read. The network between the members is slow, in one direction or in \
+             both, or a member is overloaded.",
+            overview.name_of(member_id),
+            words::duration(i64::try_from(took.as_millis()).unwrap_or(i64::MAX))
+        );
+        findings.problems.push(Problem { kind: "slow", member_id, text });
+    }
+    findings
+}
+
+fn twin(overview: &Overview, witness: &Witness) -> Problem {
+    let text = format!(
+        "{} knows no leader at {}, but knows one at another endpoint. An election has just ended, or one of the two is \
+         a copy of the member.",
+        overview.name_of(witness.id()),
+        plain(witness.probe.endpoint.as_bytes())
+    );
+    Problem { kind: "no_leader", member_id: witness.id(), text }
+}
+
+/// The state of the side `shown`. A member whose address leads to one of the `others` counts as not responding.
+pub fn overview(at_unix_ms: i64, shown: &Side, others: &[Side], silent: &[Probe]) -> Overview {
+    let elsewhere = others.iter().flat_map(|side| &side.witnesses).map(|it| Probe {
+        status: Err("the server there belongs to another cluster".to_owned()),
+        ..it.probe.clone()
+    });
+    let own = shown.witnesses.iter().map(|it| match it.confirmed_status() {
+        Some(status) if status.header.is_some_and(|header| header.member_id == it.id()) => {
+            Probe { status: Ok(status.clone()), ..it.probe.clone() }
+        }
+        _ => it.probe.clone(),
+    });
+    let probes: Vec<Probe> = own.chain(elsewhere).chain(silent.iter().cloned()).collect();
+    let list =
+        pb::MemberListResponse { header: Some(shown.first().header), members: shown.members().to_vec() };
+    Overview::new(at_unix_ms, &list, &probes)
+}

@@ -1,0 +1,199 @@
+//! Compares the data of the voters by their hashes. Learners refuse the request, and a member that follows etcd
+//! compares its data by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use holdfast_core::status::Status as Refusal;
+use holdfast_net::equality::Equality;
+use holdfast_net::proto::etcdserverpb as pb;
+
+use super::findings::{Findings, is_denied};
+use super::overview::Overview;
+use super::problem::Problem;
+use super::split::Side;
+use super::witness::{Witness, is_same_address};
+use crate::client::CallError;
+use crate::output::screen::plain;
+
+/// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.
+pub const BYTES_MAX: i64 = 100 << 20;
+/// The limit where the check is repeated often: in the console, and during a move. etcd applies no writes while it
+/// hashes.
+pub const OFTEN_BYTES_MAX: i64 = 16 << 20;
+
+const ROUNDS_MAX: usize = 4;
+
+/// What hashes must have in common to be comparable: the program, its release, the revision, and the compaction.
+type Basis = (bool, String, i64, i64);
+
+/// The members by the basis and the value of their hashes.
+type Hashes = BTreeMap<Basis, BTreeMap<u32, BTreeSet<String>>>;
+
+/// One request to each endpoint.
+pub struct Round<'a> {
+    /// 0: the current one.
+    pub revision: i64,
+    pub responses: Vec<(&'a Witness, Result<pb::HashKvResponse, CallError>)>,
+}
+
+/// Compares the data, unless it is larger than `bytes_max`.
+pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findings {
+    let mut findings = Findings::default();
+    let witnesses = compared(shown);
+    let is_moving = shown.witnesses.iter().any(|it| it.probe.equality.is_some());
+    let bytes_max = if is_moving { bytes_max.min(OFTEN_BYTES_MAX) } else { bytes_max };
+    if shown.witnesses.iter().any(|it| it.probe.equality == Some(Equality::Unknown)) {
+        findings.unchecked.push("A member has not compared its data with that of etcd yet.".to_owned());
+    }
+    if witnesses.len() < 2 {
+        return findings;
+    }
+    if witnesses.iter().any(|it| it.status.db_size_in_use > bytes_max) {
+        if witnesses.iter().any(|it| it.id() != witnesses[0].id()) {
+            findings.unchecked.push(format!(
+                "The data of the members was not compared, because it is larger than {} MiB. `endpoint hashkv \
+                 --cluster` does that.",
+                bytes_max >> 20
+            ));
+        }
+        return findings;
+    }
+    let revision = witnesses.iter().map(|it| it.revision()).min().unwrap_or(0);
+    let first = request(&witnesses, revision).await;
+    let again = async |at_current: bool| {
+        let revision = catch_up(&witnesses).await;
+        request(&witnesses, if at_current { 0 } else { revision }).await
+    };
+    findings.append(conclude(overview, first, again).await);
+    findings
+}
+
+/// The endpoints whose members have applied all that was committed. The others are reported for that.
+fn compared(shown: &Side) -> Vec<&Witness> {
+    let mut all: Vec<&Witness> = Vec::new();
+    for witness in shown.witnesses.iter().filter(|it| it.confirmed().is_some() && it.probe.equality.is_none())
+    {
+        // A proxy hides the program, so its hash would not be comparable.
+        let is_direct = |other: &Witness| other.id() == witness.id() && other.probe.is_holdfast;
+        let is_proxy = !witness.probe.is_holdfast && shown.witnesses.iter().any(is_direct);
+        if !is_proxy && !all.iter().any(|it| is_same_address(&it.probe.endpoint, &witness.probe.endpoint)) {
+            all.push(witness);
+        }
+    }
+    all
+}
+
+/// Waits until the members have applied all that is committed. Returns a revision that all of them have.
+async fn catch_up(witnesses: &[&Witness]) -> i64 {
+    let revision = async |witness: &&Witness| {
+        let (_, read) = witness.connection.as_ref()?.read().await.ok()?;
+        Some(read.status?.header?.revision)
+    };
+    let revisions = join_all(witnesses.iter().map(revision)).await;
+    witnesses.iter().zip(revisions).map(|(it, revision)| revision.unwrap_or(it.revision())).min().unwrap_or(0)
+}
+
+async fn request<'a>(witnesses: &[&'a Witness], revision: i64) -> Round<'a> {
+    let request = pb::HashKvRequest { revision };
+    let each = witnesses.iter().map(|it| it.call("/etcdserverpb.Maintenance/HashKV", &request));
+    Round { revision, responses: witnesses.iter().copied().zip(join_all(each).await).collect() }
+}
+
+/// Repeats the requests with `again` until their result is certain. Its argument selects the current revision.
+///
+/// A difference must appear twice, because a new state version changes the hash, and members apply it at different
+/// times.
+/// Hashes are not comparable while members apply a compaction. If that is at the current revision, only a request for
+/// the current one succeeds on all members.
+pub async fn conclude<'a>(
+    overview: &Overview,
+    mut round: Round<'a>,
+    mut again: impl AsyncFnMut(bool) -> Round<'a>,
+) -> Findings {
+    let mut findings = Findings::default();
+    let mut has_differed = false;
+    let mut rounds_left = ROUNDS_MAX;
+    let reason = loop {
+        rounds_left -= 1;
+        let errors =
+            || round.responses.iter().filter_map(|(it, response)| Some((it.id(), response.as_ref().err()?)));
+        if errors().any(|(_, error)| is_denied(error)) {
+            break "that needs the role root";
+        }
+        for (id, error) in errors().filter(|(_, error)| !error.is(Refusal::Compacted)) {
+            findings.unanswered(overview, id, "the hash of its data", &error.to_string());
+        }
+        let hashes = round.hashes(overview);
+        let difference = hashes.values().find(|groups| groups.len() > 1);
+        if let Some(groups) = difference.filter(|_| has_differed) {
+            findings.problems.push(other_data(groups.values()));
+            return findings;
+        }
+        has_differed |= difference.is_some();
+        let releases: BTreeSet<_> = hashes.keys().map(|(program, release, ..)| (program, release)).collect();
+        let is_comparable =
+            errors().all(|(_, it)| !it.is(Refusal::Compacted)) && releases.len() == hashes.len();
+        match (difference, is_comparable) {
+            (None, _) if !findings.problems.is_empty() => return findings,
+            (None, true) if releases.len() > 1 => break "they run different releases",
+            (None, true) => return findings,
+            _ if rounds_left == 0 => break "their revisions or compactions kept changing",
+            (Some(_), _) => round = again(round.revision == 0).await,
+            (None, false) => round = again(round.revision != 0).await,
+        }
+    };
+    // One member may respond at several addresses.
+    if overview.members.len() > 1 {
+        findings.unchecked.push(format!("The data of the members was not compared, because {reason}."));
+    }
+    findings
+}
+
+impl Round<'_> {
+    fn hashes(&self, overview: &Overview) -> Hashes {
+        let mut hashes = Hashes::new();
+        for (witness, response) in &self.responses {
+            let Ok(response) = response else { continue };
+            let header = response.header.unwrap_or(witness.header);
+            let revision = if self.revision == 0 { header.revision } else { self.revision };
+            let Witness { probe, status, .. } = witness;
+            let basis = (probe.is_holdfast, status.version.clone(), revision, response.compact_revision);
+            let name =
+                format!("{} at {}", overview.name_of(header.member_id), plain(probe.endpoint.as_bytes()));
+            hashes.entry(basis).or_default().entry(response.hash).or_default().insert(name);
+        }
+        hashes
+    }
+}
+
+/// The members that lack revisions which another one had before their linearizable reads. Hashes do not show that.
+pub fn missing_revisions(overview: &Overview, shown: &Side) -> Option<Problem> {
+    let newest = shown.witnesses.iter().max_by_key(|it| it.header.revision)?;
+    let is_short = |it: &&Witness| it.confirmed_status().is_some() && it.revision() < newest.header.revision;
+    let short = shown.witnesses.iter().find(is_short)?;
+    let text = format!(
+        "The members have different data: {} is at revision {}, and {} at {}, although it has applied the whole log. \
+         {REMEDY}",
+        overview.name_of(newest.id()),
+        newest.header.revision,
+        overview.name_of(short.id()),
+        short.revision()
+    );
+    Some(Problem { kind: "split_brain", member_id: 0, text })
+}
+
+/// The majority may be the members that were emptied.
+const REMEDY: &str = "It is unknown which are right, even if they are a majority. Save a backup of each, and compare \
+                      them. Replace a member only while a majority runs without it, and keep its data directory.";
+
+fn other_data<'a>(groups: impl Iterator<Item = &'a BTreeSet<String>>) -> Problem {
+    let mut groups: Vec<String> =
+        groups.map(|names| Vec::from_iter(names.iter().cloned()).join(", ")).collect();
+    groups.sort();
+    let text = format!(
+        "The members have different data at the same revision. These agree with each other: {}. {REMEDY}",
+        groups.join("; ")
+    );
+    Problem { kind: "split_brain", member_id: 0, text }
+}
