@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} does not respond.'
-          runbook: docs/clustering.md#replace-a-member
+          runbook: docs/troubleshooting.md#a-member-is-down
 
       # Half of the members are no majority.
       - alert: etcdInsufficientMembers

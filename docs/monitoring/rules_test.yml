@@ -89,11 +89,11 @@ tests:
           - exp_labels: { severity: warning, job: etcd, instance: 'b:2379' }
             exp_annotations:
               summary: 'Member b:2379 of etcd does not respond.'
-              runbook: docs/clustering.md#replace-a-member
+              runbook: docs/troubleshooting.md#a-member-is-down
           - exp_labels: { severity: warning, job: etcd, instance: 'c:2379' }
             exp_annotations:
               summary: 'Member c:2379 of etcd does not respond.'
-              runbook: docs/clustering.md#replace-a-member
+              runbook: docs/troubleshooting.md#a-member-is-down
       - alertname: etcdInsufficientMembers
         eval_time: 1m
         exp_alerts:

@@ -58,8 +58,9 @@ pub trait Disk: Clone + Send + 'static {
 /// What to do if the missing files of the data directory `dir` cannot be put back.
 pub(crate) fn remedy_for_lost_data(dir: &Path) -> String {
     format!(
-        "if the files are lost, replace this member with a new one whose data directory and --wal-dir are empty; a \
-         single member needs a backup, or `holdfastutl snapshot restore {} --skip-hash-check`, which saves what is left",
+        "if the files are lost, keep the rest; while a majority runs without this member, replace it with a new one in \
+         other directories; otherwise use a backup, or `holdfastutl snapshot restore {} --skip-hash-check`, which \
+         saves what is left",
         dir.display()
     )
 }

@@ -44,6 +44,7 @@ mod power_loss;
 mod proxies;
 mod quirks;
 mod recipes;
+mod remedies;
 mod restart;
 mod ring3;
 mod secrets;

@@ -56,8 +56,10 @@ async fn check_no_keys(client: &Client, prefix: &str, quote: &str) -> CommandRes
     if client.range(request).await?.kvs.is_empty() {
         return Ok(());
     }
-    let text =
-        format!("prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first");
+    let text = format!(
+        "prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first, but only if an \
+         earlier check has left them; otherwise choose another --prefix"
+    );
     Err(Exit::new(Code::InvalidInput, text))
 }
 

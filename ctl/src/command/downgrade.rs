@@ -27,7 +27,8 @@ static ENABLE: Spec =
     .long(
         "Starts a downgrade to a version, such as 3.6.
 
-The command lowers the cluster version. Afterwards, restart each member with the older release.",
+The command lowers the cluster version. Afterwards, restart each member with the older release, one
+at a time, and only while all others are healthy.",
     );
 static CANCEL: Spec = Spec::leaf("cancel", "Cancels the downgrade in progress", |parsed| {
     Box::pin(downgrade(parsed, DowngradeAction::Cancel, "cancel", String::new()))

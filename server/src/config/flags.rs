@@ -351,7 +351,8 @@ pub const FLAGS: &[Flag] = flags! {
     Unsafe: {
         "force-new-cluster" Bool, "false", Supported;
             "Remove all other members from the cluster at the start, and keep this member's data. Use it only if the \
-             quorum is lost for good."
+             quorum is lost for good, and for one start only. Copy the data directory first. No other member may run: \
+             those that reach this one stop, and the rest remain a second cluster."
         "unsafe-no-fsync" Bool, "false", Supported;
             "Never flush writes to the disk. A power loss or a crash of the operating system can then lose \
              acknowledged writes."

@@ -88,7 +88,7 @@ impl DataDir {
     pub fn set_aside(&mut self) -> Result<(), Refusal> {
         let aside = self.dir.join(REMOVED);
         removed::add(&aside, &self.member)?;
-        warn!(path = %aside.display(), "this member was removed; its data is set aside, and can be deleted");
+        warn!(path = %aside.display(), "this member was removed; its data is set aside; keep it until the cluster is checked");
         *self = DataDir::inspect(&self.dir, None)?;
         Ok(())
     }
@@ -142,7 +142,7 @@ impl DataDir {
     fn warn_of_strays(&self) {
         let snap = self.member.join(ETCD_SNAPSHOTS);
         if !is_empty(&snap) {
-            warn!(path = %snap.display(), "ignoring a database of etcd next to the data of this member; it can be removed");
+            warn!(path = %snap.display(), "ignoring a database of etcd next to the data of this member; its keys are not served");
         }
         let strays = self.strays();
         let count = strays.len();

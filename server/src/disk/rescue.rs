@@ -44,7 +44,10 @@ pub struct Rescued {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RescueError {
-    #[error("{} is in use by a running member; stop it, or use `etcdctl snapshot save`", .0.display())]
+    #[error(
+        "{} is in use by a running member; use `etcdctl snapshot save`, or stop it if a majority runs without it",
+        .0.display()
+    )]
     Locked(PathBuf),
     #[error("cannot read {}: {}", path.display(), error_text(error))]
     Read { path: PathBuf, error: io::Error },

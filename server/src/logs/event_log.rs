@@ -48,8 +48,8 @@ pub fn write(note: &Note, identity: &ServerInfo) {
         Note::Removed => {
             warn!(
                 "local-member-id" = format!("{id:x}"),
-                detail =
-                    "removed from the cluster; this member is about to stop, its data-dir must be removed",
+                detail = "removed from the cluster; this member is about to stop; keep a copy of its data until you \
+                     have checked that of the cluster",
                 "data-dir used by this member must be removed"
             );
         }
@@ -106,7 +106,9 @@ fn write_alarm(member: MemberId, alarm: Alarm, is_raised: bool) {
     }
     let remedy = match alarm {
         Alarm::NoSpace => "only reads and deletes are served: delete keys, compact, then disarm the alarm",
-        Alarm::Corrupt => "only reads are served: replace the member, then disarm the alarm",
+        Alarm::Corrupt => {
+            "only reads are served: save a backup of each member, then follow `holdfastctl cluster`"
+        }
         Alarm::None => "",
     };
     warn!("member-id" = member, alarm = name, remedy, "alarm raised");

@@ -70,7 +70,7 @@ impl StartError {
         let member = dir.join("member");
         let put_back = format!(
             "put back the files that this member has left in {} and {}; an earlier copy must replace both directories, \
-             because newer files stay if it is copied over them",
+             because newer files stay if it is copied over them, so move them away first and keep them",
             member.display(),
             log.display()
         );
@@ -94,6 +94,13 @@ impl StartError {
                     member.join(checkpoint::files::DIR).display()
                 )
             }
+            // The core's text advises to remove the whole directory, which may contain other data than the member's.
+            StartError::Boot(BootError::BootstrapChanged { member_id }) => format!(
+                "the data directory was created by member {member_id:x} of another initial cluster or token and \
+                 contains nothing yet: correct the flags, or move {} and the log in {} away",
+                member.display(),
+                log.display()
+            ),
             _ => self.to_string(),
         }
     }

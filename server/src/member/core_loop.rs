@@ -48,11 +48,19 @@ pub enum ExitReason {
     #[error(transparent)]
     Disk(#[from] DiskFailure),
     /// The node has stopped itself, for this reason.
-    #[error("{0}")]
+    #[error("{0}{caution}", caution = caution(.0))]
     Halted(String),
     /// The cluster has removed this member.
     #[error("{REMOVED}")]
     Removed,
+}
+
+/// What to consider before the remedy in the reason for a halt. The others may be the ones that have lost their data.
+fn caution(why: &str) -> &'static str {
+    match why.ends_with(holdfast_core::boundary::OUTDATED_DATA) {
+        true => ", but check the data of the cluster first, and keep this directory",
+        false => "",
+    }
 }
 
 /// Everything that the loop needs besides the node.

@@ -79,8 +79,8 @@ pub enum Refusal {
     )]
     Mismatch { members: String, why: String },
     #[error(
-        "member {0:x} has already been bootstrapped: its data directory was lost or replaced; \
-         remove the member and add it again under a new id"
+        "member {0:x} has already been bootstrapped: its data directory was lost or replaced; mount its disk, or \
+         correct --data-dir; if the data is gone, remove the member and add it again under a new id"
     )]
     AlreadyStarted(MemberId),
     #[error(

@@ -22,8 +22,8 @@ pub enum Refusal {
     #[error("{} is in use by another process (its lock is held)", dir.display())]
     Locked { dir: PathBuf },
     #[error(
-        "--wal-dir is {}, but the log of this member is in {}, and the two differ: move the files of the log first, or \
-         use the previous value of the flag", requested.display(), found.display()
+        "--wal-dir is {}, but the log of this member is in {}, and the two differ: use the previous value of the flag, \
+         or name a new directory with a copy of that log", requested.display(), found.display()
     )]
     OtherLog { requested: PathBuf, found: PathBuf },
     #[error(
@@ -34,8 +34,9 @@ pub enum Refusal {
     MissingLog { dir: PathBuf, log: PathBuf, proof: PathBuf },
     #[error(
         "the data directory of this member is missing: {log} has a log, but {dir} has no files of a member; mount its \
-         disk, or correct --data-dir; to start as a new member, empty {log} too; if the directory is lost, \
-         `mkdir -p {dir}/member/ckpt` lets the member start from the log alone, provided that the log is complete",
+         disk, or correct --data-dir; if the directory is lost, `mkdir -p {dir}/member/ckpt` lets the member start \
+         from the log alone, provided that the log is complete; to start as a new member, move the files in {log} away \
+         and keep them",
         dir = dir.display(), log = log.display()
     )]
     MissingData { dir: PathBuf, log: PathBuf },

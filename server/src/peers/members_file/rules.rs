@@ -37,7 +37,7 @@ pub enum Wait {
     Replacement,
     #[error("{0} is not in the file, and will be removed when it has stopped")]
     Running(String),
-    #[error("{0} is no member, but has data; if that belongs to another cluster, delete it")]
+    #[error("{0} is no member, but has data; if that belongs to another cluster, move it away and keep it")]
     Foreign(String),
     #[error("the cluster knows the leader by another URL than the file")]
     LeaderNotListed,
