@@ -38,6 +38,7 @@ type Cluster = {
   revision: number;
   members: Member[];
   problems: string[];
+  unchecked: string[];
   etcd_move: string[] | null;
 };
 type Member = { id: string; name: string; role: string; report: MemberReport | null };

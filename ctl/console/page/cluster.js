@@ -20,6 +20,7 @@ export function ClusterView({ cluster, settings }) {
     settings.is_lab && state && h("div", { class: "split" }, overview(state), h(Lab, { cluster: state })),
     loaded(cluster, (state) => [
       state.problems.map((text) => h("p", { class: "notice warn" }, sentence(text))),
+      state.unchecked.map((text) => h("p", { class: "notice" }, "Not checked: ", sentence(text))),
       state.etcd_move && card("Moving from etcd", null, state.etcd_move.map((text) => h("p", null, sentence(text)))),
       !settings.is_lab && h("div", { class: "split" }, overview(state), members(state)),
       h(Plots, { everyMs: settings.is_lab ? 1000 : 3000 }),

@@ -60,7 +60,7 @@ function health({ answer, failure }) {
   if (!answer) return null;
   if (answer.leader === null) return badge("No leader", "bad");
   if (answer.problems.length > 0) return badge(counted(answer.problems.length, "problem"), "warn");
-  return badge("Healthy", "good");
+  return badge(answer.unchecked.length > 0 ? "Healthy as far as checked" : "Healthy", "good");
 }
 
 function Page() {

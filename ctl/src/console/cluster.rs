@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::client::page::page;
 use crate::command::cluster::Observer;
 use crate::command::cluster::etcd_move::EtcdMove;
+use crate::command::cluster::findings::Examination;
 use crate::command::cluster::overview::{MemberView, Overview};
 use crate::command::top;
 use crate::exit::Exit;
@@ -26,7 +27,7 @@ const USAGE_ROWS: usize = 10;
 /// The latest check of the members.
 pub struct Members {
     observer: Observer,
-    latest: Option<(Instant, Result<Overview, Exit>)>,
+    latest: Option<(Instant, Result<Examination, Exit>)>,
 }
 
 impl Members {
@@ -36,19 +37,23 @@ impl Members {
 }
 
 async fn overview(console: &Console) -> Result<Overview, Exit> {
+    Ok(examination(console).await?.overview)
+}
+
+async fn examination(console: &Console) -> Result<Examination, Exit> {
     let shared = if console.lab.is_some() { SHARED_IN_LAB } else { SHARED };
     let mut members = console.members.lock().await;
-    if let Some((_, overview)) = members.latest.as_ref().filter(|(at, _)| at.elapsed() < shared) {
-        return overview.clone();
+    if let Some((_, found)) = members.latest.as_ref().filter(|(at, _)| at.elapsed() < shared) {
+        return found.clone();
     }
-    let overview = members.observer.observe().await;
-    console.is_leaderless.set(overview.as_ref().is_ok_and(|overview| overview.leader == 0));
-    members.latest = Some((Instant::now(), overview.clone()));
-    overview
+    let found = members.observer.examine().await;
+    console.is_leaderless.set(found.as_ref().is_ok_and(|found| found.overview.leader == 0));
+    members.latest = Some((Instant::now(), found.clone()));
+    found
 }
 
 pub async fn state(console: &Console) -> Answer {
-    let overview = overview(console).await?;
+    let Examination { overview, unchecked } = examination(console).await?;
     let etcd_move =
         EtcdMove::of(&overview).map(|it| [it.programs(), vec![it.tolerance(), it.next_step()]].concat());
     Ok(json!({
@@ -57,6 +62,7 @@ pub async fn state(console: &Console) -> Answer {
         "revision": overview.revision,
         "members": Value::from_iter(overview.members.iter().map(|view| member(&overview, view))),
         "problems": Value::from_iter(overview.problems.iter().map(|problem| problem.text.as_str())),
+        "unchecked": unchecked,
         "etcd_move": etcd_move,
     }))
 }

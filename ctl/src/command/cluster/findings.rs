@@ -22,6 +22,7 @@ const READ_MAX: Duration = Duration::from_millis(500);
 const READ_HEARTBEATS_MAX: u32 = 3;
 
 /// A cluster with its problems, and the limits of what is known about it.
+#[derive(Clone)]
 pub struct Examination {
     pub overview: Overview,
     pub unchecked: Vec<String>,
