@@ -27,6 +27,8 @@ const LOOKS_MAX: usize = 3;
 const HOPS_MAX: usize = 3;
 /// Hashes are too much work for each refresh, so their result is used for this long.
 const COMPARISON_VALID: Duration = Duration::from_secs(600);
+/// The pause after a request for a hash has failed. The member may be overloaded.
+const COMPARISON_RETRY: Duration = Duration::from_secs(15);
 
 /// Finds the members of a cluster and checks them.
 pub struct Observer {
@@ -44,7 +46,7 @@ pub struct Observer {
 
 /// The last comparison of the members' data.
 struct Comparison {
-    at: Instant,
+    valid_until: Instant,
     /// It does not hold for other members, nor after a member has stopped or begun to respond.
     members: BTreeSet<u64>,
     findings: Findings,
@@ -101,15 +103,14 @@ impl Observer {
 
     async fn compare(&mut self, overview: &Overview, shown: &Side) -> Findings {
         let members = shown.witnesses.iter().filter(|it| it.confirmed().is_some()).map(Witness::id).collect();
-        let is_valid = |last: &&Comparison| last.members == members && last.at.elapsed() < COMPARISON_VALID;
+        let is_valid = |last: &&Comparison| last.members == members && Instant::now() < last.valid_until;
         if let Some(last) = self.comparison.as_ref().filter(is_valid) {
             return last.findings.clone();
         }
         let findings = hashes::compare(overview, shown, self.hashed_bytes_max).await;
-        // A request that has failed proves nothing about the next minutes.
         let is_complete = findings.problems.iter().all(|problem| problem.kind != "unanswered");
-        self.comparison =
-            is_complete.then(|| Comparison { at: Instant::now(), members, findings: findings.clone() });
+        let valid_until = Instant::now() + if is_complete { COMPARISON_VALID } else { COMPARISON_RETRY };
+        self.comparison = Some(Comparison { valid_until, members, findings: findings.clone() });
         findings
     }
 

@@ -172,7 +172,8 @@ fn other_clusters(shown: &Side, foreign: &[&Side]) -> Option<Problem> {
     let text = format!(
         "Split brain: the endpoints belong to {} clusters, whose clients see different data. Shown here: {}. Not \
          shown: {}.{cause} It is unknown which has the right data. If they should be one cluster, save a backup of \
-         each with `snapshot save`, compare them, and give clients the endpoints of only one. Keep all data directories.",
+         each with `snapshot save`, compare them, and give clients the endpoints of only one. Keep all data \
+         directories.",
         foreign.len() + 1,
         shown.describe(),
         each.join("; ")

@@ -275,6 +275,7 @@ fn without_timelines_a_loop_is_proved_excluded_or_unknown() {
     ] {
         let (overview, ..) = look([1, 2, 3].map(|id| witness(&format!("h{id} {id} 123 1 {term} 20"))).into());
         let counters = |(id, uptime_s): (u64, i64)| {
+            let losses = if id == 3 { 0 } else { losses };
             let metrics = format!(
                 "process_start_time_seconds {:e}\n\
                  etcd_network_disconnected_peers_total{{Local=\"{id}\",Remote=\"3\"}} {losses}\n",
