@@ -11,6 +11,8 @@ mod delayed_end;
 #[cfg(not(madsim))]
 mod header_block;
 #[cfg(not(madsim))]
+mod http1;
+#[cfg(not(madsim))]
 mod http_router;
 #[cfg(not(madsim))]
 mod huffman;
@@ -18,6 +20,8 @@ mod huffman;
 mod large_response;
 #[cfg(not(madsim))]
 mod listener;
+#[cfg(not(madsim))]
+mod long_text;
 #[cfg(not(madsim))]
 mod peer;
 #[cfg(not(madsim))]
@@ -32,15 +36,22 @@ mod socket;
 #[cfg(not(madsim))]
 pub use connection_limit::ConnectionLimit;
 #[cfg(not(madsim))]
+#[doc(hidden)]
+pub use http_router::respond_plainly;
+#[cfg(not(madsim))]
 pub use http_router::{HttpRouter, PlainHttp, Response, is_grpc, whole_body};
 #[cfg(not(madsim))]
-pub(crate) use http_router::{clean_path, temporary_redirect};
+pub(crate) use http_router::{clean_path, redirect};
+#[cfg(not(madsim))]
+pub(crate) use http1::discard_body;
 #[cfg(not(madsim))]
 pub use hyper::body::Incoming;
 #[cfg(not(madsim))]
-pub(crate) use large_response::{respond_in_chunks, respond_with_stream};
+pub(crate) use large_response::{Previews, respond_in_chunks, respond_with_stream};
 #[cfg(not(madsim))]
 pub use listener::{Bound, Listener, keep_alive};
+#[cfg(not(madsim))]
+pub(crate) use long_text::{LongText, LongTexts, copy_text};
 #[cfg(not(madsim))]
 pub use peer::{PROTOCOL_HEADER, serve_peers, serve_waiting_host};
 #[cfg(not(madsim))]

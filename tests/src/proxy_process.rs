@@ -36,8 +36,19 @@ impl ProxyProcess {
         flags: &[&str],
         name_server: Option<&Path>,
     ) -> ProxyProcess {
+        ProxyProcess::start_program(&built("holdfast"), address, kind, flags, name_server)
+    }
+
+    /// Like `start_at`, for Holdfast's or etcd's program.
+    pub fn start_program(
+        program: &Path,
+        address: SocketAddr,
+        kind: &str,
+        flags: &[&str],
+        name_server: Option<&Path>,
+    ) -> ProxyProcess {
         let log = NamedTempFile::new().expect("scratch is writable");
-        let mut command = Command::new(built("holdfast"));
+        let mut command = Command::new(program);
         command.args([kind, "start", "--listen-addr", &address.to_string()]).args(flags);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(log.reopen().expect("the log file exists"));

@@ -13,6 +13,7 @@ mod data_dir;
 mod differential;
 mod differential_auth;
 mod differential_gateway;
+mod differential_http;
 mod differential_locks;
 mod differential_watch;
 mod discovery;

@@ -14,8 +14,8 @@ use tonic::{Code, Status};
 
 use super::json::Method;
 use super::metadata::metadata;
-use super::write::{JsonWriter, PART_BYTES};
-use crate::listen::whole_body;
+use super::write::{JsonWriter, PART_BYTES, json_bytes};
+use crate::listen::{LongText, LongTexts, Previews, whole_body};
 use crate::tls::Remote;
 
 /// Length of the header of a gRPC frame: a flag and the length of the message.
@@ -25,13 +25,16 @@ const FRAME_HEADER_BYTES: usize = 5;
 pub struct Caller {
     metadata: HeaderMap,
     remote: Option<Remote>,
+    /// Whether a long message is sent as one chunk or websocket frame, which begins with its length.
+    needs_lengths: bool,
 }
 
 impl Caller {
     /// Errors: a header that is no valid metadata.
     pub fn of<B>(request: &http::Request<B>) -> Result<Caller, Status> {
         let remote = request.extensions().get::<Remote>().copied();
-        Ok(Caller { metadata: metadata(request.headers())?, remote })
+        let needs_lengths = request.version() == http::Version::HTTP_11;
+        Ok(Caller { metadata: metadata(request.headers())?, remote, needs_lengths })
     }
 }
 
@@ -52,7 +55,7 @@ where
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
     let Ok(response) = services.call(request).await;
-    Replies::new(method.clone(), response)
+    Replies::new(method.clone(), response, caller.needs_lengths)
 }
 
 /// A message in JSON, or a part of a long one.
@@ -60,13 +63,24 @@ pub struct JsonPart {
     pub json: Vec<u8>,
     pub is_first: bool,
     pub is_last: bool,
+    /// In the first part of a long message, the length of all its parts, if the caller needs it.
+    pub message_bytes: Option<usize>,
+}
+
+/// A long message that is being converted.
+struct LongMessage {
+    writer: JsonWriter,
+    /// Whether a part of it has been returned.
+    has_begun: bool,
+    json_bytes: Option<usize>,
 }
 
 /// The response of a call: its messages, then its status.
 pub struct Replies {
     method: Method,
-    /// The long message that is being converted, and whether a part of it has been returned.
-    long: Option<(JsonWriter, bool)>,
+    long: Option<LongMessage>,
+    /// `None`: the caller does not need the lengths of long messages.
+    previews: Option<Previews>,
     body: Pin<Box<Body>>,
     bytes: BytesMut,
     /// The status, once it has been received.
@@ -74,19 +88,22 @@ pub struct Replies {
 }
 
 impl Replies {
-    fn new<B>(method: Method, response: http::Response<B>) -> Replies
+    fn new<B>(method: Method, mut response: http::Response<B>, needs_lengths: bool) -> Replies
     where
         B: HttpBody<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
     {
         // If there are no messages, the headers contain the status.
         let status = Status::from_header_map(response.headers());
+        let previews: Option<Previews> =
+            needs_lengths.then(|| response.extensions_mut().remove().unwrap_or_default());
+        previews.iter().for_each(Previews::subscribe);
         let body = Box::pin(Body::new(response.into_body()));
-        Replies { method, long: None, body, bytes: BytesMut::new(), status }
+        Replies { method, long: None, previews, body, bytes: BytesMut::new(), status }
     }
 
     /// Whether the last part was not the end of its message.
     pub fn is_inside_message(&self) -> bool {
-        matches!(self.long, Some((_, true)))
+        self.long.as_ref().is_some_and(|long| long.has_begun)
     }
 
     /// Returns the next part, or `None` after the last one of a successful call.
@@ -97,7 +114,7 @@ impl Replies {
             tokio::task::yield_now().await;
         }
         loop {
-            if let Some(part) = self.take_part()? {
+            if let Some(part) = self.take_part().await? {
                 return Ok(Some(part));
             }
             if let Some(status) = &self.status {
@@ -127,22 +144,41 @@ impl Replies {
     }
 
     /// Converts the next part of the bytes that have arrived, if they are enough.
-    fn take_part(&mut self) -> Result<Option<JsonPart>, Status> {
+    async fn take_part(&mut self) -> Result<Option<JsonPart>, Status> {
         if self.long.is_none() {
             let [_, a, b, c, d, ..] = *self.bytes else { return Ok(None) };
             let length = u32::from_be_bytes([a, b, c, d]) as usize;
             if length < PART_BYTES {
                 return self.take_short(length);
             }
-            self.bytes.advance(FRAME_HEADER_BYTES);
-            self.long = Some((JsonWriter::new(self.method.output.clone(), length), false));
+            self.long = self.begin_long(length).await?;
         }
-        let (writer, has_begun) = self.long.as_mut().expect("it was set above");
-        let Some(json) = writer.write(&mut self.bytes)? else { return Ok(None) };
-        let part =
-            JsonPart { json, is_first: !std::mem::replace(has_begun, true), is_last: writer.is_complete() };
+        let Some(long) = &mut self.long else { return Ok(None) };
+        let Some(json) = long.writer.write(&mut self.bytes)? else { return Ok(None) };
+        let part = JsonPart {
+            json,
+            is_first: !std::mem::replace(&mut long.has_begun, true),
+            is_last: long.writer.is_complete(),
+            message_bytes: long.json_bytes.take(),
+        };
         self.long.take_if(|_| part.is_last);
         Ok(Some(part))
+    }
+
+    /// Begins the message whose header has arrived. `None`: more bytes are needed to compute the length of its JSON.
+    async fn begin_long(&mut self, length: usize) -> Result<Option<LongMessage>, Status> {
+        let output = self.method.output.clone();
+        let preview = self.previews.as_ref().map(|previews| previews.take(length));
+        let json_bytes = match (preview, self.bytes[FRAME_HEADER_BYTES..].get(..length)) {
+            (None, _) => None,
+            (Some(Some(preview)), _) => Some(json_bytes(output.clone(), length, preview).await?),
+            (Some(None), Some(whole)) => {
+                Some(json_bytes(output.clone(), length, whole.chunks(PART_BYTES)).await?)
+            }
+            (Some(None), None) => return Ok(None),
+        };
+        self.bytes.advance(FRAME_HEADER_BYTES);
+        Ok(Some(LongMessage { writer: JsonWriter::new(output, length), has_begun: false, json_bytes }))
     }
 
     fn take_short(&mut self, length: usize) -> Result<Option<JsonPart>, Status> {
@@ -151,16 +187,20 @@ impl Replies {
         }
         self.bytes.advance(FRAME_HEADER_BYTES);
         let json = self.method.response_json(self.bytes.split_to(length).freeze())?;
-        Ok(Some(JsonPart { json, is_first: true, is_last: true }))
+        Ok(Some(JsonPart { json, is_first: true, is_last: true, message_bytes: None }))
     }
 
-    /// Returns a body with the only message of a call. Errors: the call has failed.
-    pub async fn into_body(mut self) -> Result<Body, Status> {
+    /// Returns a body with the only message of a call, which it announces to `texts` if it is long.
+    /// Errors: the call has failed.
+    pub async fn into_body(mut self, texts: &LongTexts) -> Result<Body, Status> {
         let first = self.next().await?.ok_or_else(|| Status::internal("the call ended without a reply"))?;
         if first.is_last {
             // The status follows the reply.
             self.next().await?;
             return Ok(whole_body(first.json.into()));
+        }
+        if let Some(bytes) = first.message_bytes {
+            texts.announce(LongText { bytes, end: "" });
         }
         let rest = stream::try_unfold(self, |mut replies| async move {
             Ok::<_, Status>(replies.next().await?.map(|part| (part, replies)))

@@ -15,6 +15,7 @@ mod path;
 mod read;
 mod routes;
 mod stream;
+mod trailers;
 mod websocket;
 mod write;
 
@@ -43,12 +44,12 @@ use access::host_header_error;
 pub use json::{Method, all_methods, first_value_bytes, methods};
 
 use crate::core_handle::CoreHandle;
-use crate::listen::{is_grpc, whole_body};
+use crate::listen::{LongTexts, discard_body, is_grpc, redirect, whole_body};
 use crate::service::OverTls;
 use crate::tls::Remote;
 use call::Caller;
 use json::error_json;
-use path::{Target, redirect, set_path};
+use path::{Target, set_path};
 
 /// How many times longer than its message a JSON text may be, because of base64 and escaped characters.
 const JSON_BYTES_PER_BYTE: usize = 8;
@@ -143,7 +144,12 @@ where
         if let Some(text) = path_error.or_else(|| host_header_error(&request)) {
             return bad_request(text).map(Either::Right);
         }
-        if let Err(refusal) = self.check_caller(&request, &target).await {
+        let checked = self.check_caller(&request, &target).await;
+        let is_call = matches!(&target, Target::Call(path) if METHODS.contains_key(&**path));
+        if checked.is_err() || !is_call || request.method() != Verb::POST {
+            discard_body(&mut request).await;
+        }
+        if let Err(refusal) = checked {
             return refusal.map(Either::Right);
         }
         let cors = self.settings.access.cors_headers(request.headers());
@@ -170,7 +176,9 @@ where
                 Target::Server | Target::Invalid => bad_request("").map(Either::Right),
             }
         };
-        response.headers_mut().extend(cors.into_iter().flatten());
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            response.headers_mut().extend(cors.into_iter().flatten());
+        }
         response
     }
 
@@ -208,9 +216,10 @@ where
         path: String,
         mut request: http::Request<Incoming>,
     ) -> http::Response<Body> {
-        let Some(response) = websocket::handshake_response(&request) else {
-            return plain_error(StatusCode::BAD_REQUEST, "Bad Request");
-        };
+        let response = websocket::handshake_response(&request);
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return response;
+        }
         tokio::spawn(async move {
             // The client may have disconnected before it received the response.
             let Ok(socket) = hyper::upgrade::on(&mut request).await else { return };
@@ -250,9 +259,16 @@ where
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
         let caller = Caller::of(&request)?;
+        let accepts_trailers = trailers::are_accepted(request.headers());
         let frame = self.read_request(method, request.into_body()).await?;
         let replies = call::call(self.services.clone(), method, caller, whole_body(frame)).await;
-        Ok(reply_response(StatusCode::OK, replies.into_body().await?))
+        let texts = LongTexts::default();
+        let mut response = match replies.into_body(&texts).await {
+            Ok(body) => reply_response(StatusCode::OK, body),
+            Err(status) => error_response(&status),
+        };
+        response.extensions_mut().insert(texts);
+        Ok(if accepts_trailers { trailers::with_trailers(response) } else { response })
     }
 
     async fn respond_with_stream(
@@ -268,11 +284,19 @@ where
             (whole_body(frame), stream::no_request_error())
         };
         let replies = call::call(self.services.clone(), method, caller, frames).await;
-        let mut lines = stream::Lines::new(replies, request_error);
+        let texts = LongTexts::default();
+        let mut lines = stream::Lines::new(replies, request_error, texts.clone());
         // The first reply or error determines the status code of the response.
         let (code, first) = lines.first().await;
-        let respond = if code == StatusCode::OK && first.is_some() { reply_response } else { json_response };
-        Ok(respond(code, lines.into_body(first)))
+        let is_empty = first.is_none();
+        let body = lines.into_body(first);
+        let mut response = match code {
+            _ if is_empty => http::Response::new(body),
+            StatusCode::OK => reply_response(code, body),
+            _ => json_response(code, body),
+        };
+        response.extensions_mut().insert(texts);
+        Ok(response)
     }
 
     fn bytes_max(&self) -> usize {

@@ -1,14 +1,12 @@
 //! Determines what the path of a request refers to, as Go's server and mux do.
 //!
-//! Source: Go 1.26 net/url (unescape) and net/http/server.go (ServeMux.findHandler, Redirect); etcd 3.7.4
+//! Source: Go 1.26 net/url (unescape) and net/http/server.go (ServeMux.findHandler); etcd 3.7.4
 //! server/embed/serve.go (accessController); grpc-gateway 2.29 runtime/mux.go (ServeHTTP).
 
-use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
+use http::Uri;
 use http::uri::PathAndQuery;
-use http::{Method, Uri};
 
-use crate::listen::{Response, clean_path, temporary_redirect, whole_body};
+use crate::listen::clean_path;
 
 /// The prefix of the gateway's routes, and the one that etcd 3.3 used.
 const PREFIX: &str = "/v3/";
@@ -81,21 +79,6 @@ pub fn set_path(uri: &mut Uri, path: &str) {
         parts.path_and_query = Some(path);
     }
     *uri = Uri::from_parts(parts).expect("a URI with another valid path is valid");
-}
-
-/// Redirects a client to another path. The response to a GET contains a link for human readers.
-pub fn redirect(request: &Method, path: &str, query: Option<&str>) -> Response {
-    let mut response = temporary_redirect(path, query);
-    let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
-    if let (&Method::GET, Some(location)) = (request, location) {
-        let location =
-            location.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&#34;");
-        let page = format!("<a href=\"{location}\">Temporary Redirect</a>.\n\n");
-        *response.body_mut() = whole_body(Bytes::from(page));
-        let html = HeaderValue::from_static("text/html; charset=utf-8");
-        response.headers_mut().insert(CONTENT_TYPE, html);
-    }
-    response
 }
 
 #[cfg(test)]

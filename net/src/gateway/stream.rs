@@ -15,9 +15,13 @@ use tonic::body::Body;
 use super::call::{JsonPart, Replies};
 use super::json::{Method, error_json, first_value_bytes};
 use super::{http_code, too_long};
+use crate::listen::{LongText, LongTexts};
 
 /// Limit of the requests that wait until the service reads them.
 const QUEUED_REQUESTS_MAX: usize = 16;
+
+/// What a line has before its message.
+const RESULT_START: &str = r#"{"result":"#;
 
 /// Receives the error if a request is invalid. The sender is dropped when all requests have been read. A `Fuse` may
 /// still be polled after that.
@@ -115,12 +119,14 @@ impl ValueScanner {
 pub struct Lines {
     replies: Replies,
     request_error: RequestError,
+    texts: LongTexts,
     has_ended: bool,
 }
 
 impl Lines {
-    pub fn new(replies: Replies, request_error: RequestError) -> Lines {
-        Lines { replies, request_error, has_ended: false }
+    /// Long lines are announced to `texts`.
+    pub fn new(replies: Replies, request_error: RequestError, texts: LongTexts) -> Lines {
+        Lines { replies, request_error, texts, has_ended: false }
     }
 
     /// Returns the first line or its first part, if there is any, and the status code of the HTTP response.
@@ -155,13 +161,16 @@ impl Lines {
             reply = self.replies.next() => reply,
         };
         self.has_ended = !matches!(reply, Ok(Some(_)));
+        if let Ok(Some(JsonPart { message_bytes: Some(bytes), .. })) = reply {
+            self.texts.announce(LongText { bytes: RESULT_START.len() + bytes + "}".len(), end: "\n" });
+        }
         reply.map(|part| part.map(|part| result_line(&part))).transpose()
     }
 }
 
 /// The line with a message, or a part of that line.
 fn result_line(part: &JsonPart) -> Bytes {
-    let start = if part.is_first { r#"{"result":"# } else { "" };
+    let start = if part.is_first { RESULT_START } else { "" };
     let end = if part.is_last { "}\n" } else { "" };
     [start.as_bytes(), &part.json, end.as_bytes()].concat().into()
 }

@@ -3,26 +3,36 @@
 //!
 //! Source: etcd 3.7.4 server/embed/serve.go (createMux), github.com/tmc/grpc-websocket-proxy (wsproxy).
 
+use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures_util::stream::{SplitSink, SplitStream, unfold};
-use futures_util::{SinkExt, StreamExt};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::unfold;
 use http::header::{
-    AUTHORIZATION, CONNECTION, COOKIE, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
+    AUTHORIZATION, CONNECTION, COOKIE, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT,
+    SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
+use http::{Method, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio::sync::mpsc;
+use tokio::io::{AsyncWriteExt, Join, ReadHalf, Sink, WriteHalf};
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Utf8Bytes;
-use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::frame::{Frame as SocketFrame, FrameHeader};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 use tonic::Status;
 use tonic::body::Body;
+
+use super::plain_error;
+use crate::listen::{LongTexts, copy_text};
 
 /// How long the server waits for the client to close the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +40,19 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limit of the messages that wait until the call reads them.
 const QUEUED_MESSAGES_MAX: usize = 16;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+/// Source: RFC 6455, section 4.1.
+const KEY_BYTES: usize = 16;
+
+const TEXT: OpCode = OpCode::Data(Data::Text);
+const PONG: OpCode = OpCode::Control(Control::Pong);
+const CLOSE: OpCode = OpCode::Control(Control::Close);
+
+/// The messages of the client. tungstenite needs a whole frame in memory to send it, so it only reads, and its own
+/// replies are discarded.
+type Messages = WebSocketStream<Join<ReadHalf<TokioIo<Upgraded>>, Sink>>;
+
+/// The sending half of a connection, which is locked for each frame. `None`: the closing frame has been sent.
+struct FrameWriter(Mutex<Option<WriteHalf<TokioIo<Upgraded>>>>);
 
 /// Returns whether a request is a websocket handshake.
 pub fn is_upgrade_request(headers: &HeaderMap) -> bool {
@@ -42,13 +64,34 @@ fn has_token(headers: &HeaderMap, header: HeaderName, token: &str) -> bool {
     values.flat_map(|value| value.split(',')).any(|name| name.trim().eq_ignore_ascii_case(token))
 }
 
-/// The response that turns the connection into a websocket. `None`: the request is not a valid handshake.
-pub fn handshake_response<B>(request: &http::Request<B>) -> Option<http::Response<Body>> {
-    let mut response = create_response_with_body(request, Body::empty).ok()?;
-    if protocol(request.headers()).starts_with("Bearer") {
-        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
+/// The response that turns the connection into a websocket, or that refuses an invalid handshake.
+/// Source: gorilla/websocket server.go (Upgrade).
+pub fn handshake_response<B>(request: &http::Request<B>) -> http::Response<Body> {
+    let refusal = |code: StatusCode| {
+        let mut response = plain_error(code, code.canonical_reason().unwrap_or_default());
+        response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
+        response
+    };
+    if request.method() != Method::GET {
+        return refusal(StatusCode::METHOD_NOT_ALLOWED);
     }
-    Some(response)
+    let is_valid = |key: &&HeaderValue| STANDARD.decode(key).is_ok_and(|key| key.len() == KEY_BYTES);
+    let key = request.headers().get(SEC_WEBSOCKET_KEY).filter(is_valid);
+    let Some(key) = key.filter(|_| has_token(request.headers(), SEC_WEBSOCKET_VERSION, "13")) else {
+        return refusal(StatusCode::BAD_REQUEST);
+    };
+    let accept =
+        HeaderValue::try_from(derive_accept_key(key.as_bytes())).expect("base64 is valid in a header");
+    let mut response = http::Response::new(Body::empty());
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let headers = response.headers_mut();
+    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    if protocol(request.headers()).starts_with("Bearer") {
+        headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
+    }
+    response
 }
 
 fn protocol(headers: &HeaderMap) -> &str {
@@ -84,17 +127,20 @@ pub async fn serve<F>(
     let config = WebSocketConfig::default()
         .max_message_size(Some(message_bytes_max))
         .max_frame_size(Some(message_bytes_max));
-    let socket = Socket::from_raw_socket(TokioIo::new(socket), Role::Server, Some(config)).await;
-    let (mut sink, messages) = socket.split();
+    let (reader, writer) = tokio::io::split(TokioIo::new(socket));
+    let reader = tokio::io::join(reader, tokio::io::sink());
+    let messages = Messages::from_raw_socket(reader, Role::Server, Some(config)).await;
+    let writer = FrameWriter(Mutex::new(Some(writer)));
     let (chunks, received) = mpsc::channel(QUEUED_MESSAGES_MAX);
     let received = unfold(received, |mut received| async move {
         let chunk: Bytes = received.recv().await?;
         Some((Ok::<_, Status>(Frame::data(chunk)), received))
     });
-    let mut receiving = std::pin::pin!(receive(messages, chunks, is_client_streaming));
+    let mut receiving = std::pin::pin!(receive(messages, &writer, chunks, is_client_streaming));
     let responding = async {
         let response = respond(Body::new(StreamBody::new(received))).await;
-        send_response(response.into_body(), &mut sink).await
+        // The client may have closed the connection already.
+        writer.send_response(response).await.ok();
     };
     tokio::select! {
         biased;
@@ -106,13 +152,27 @@ pub async fn serve<F>(
 }
 
 /// Reads until the client has closed the connection. This also responds to pings.
-async fn receive(mut messages: SplitStream<Socket>, chunks: mpsc::Sender<Bytes>, is_client_streaming: bool) {
+async fn receive(
+    mut messages: Messages,
+    writer: &FrameWriter,
+    chunks: mpsc::Sender<Bytes>,
+    is_client_streaming: bool,
+) {
     let mut chunks = Some(chunks);
     while let Some(Ok(message)) = messages.next().await {
-        if !message.is_text() && !message.is_binary() {
-            continue;
-        }
-        let chunk = message.into_data();
+        // If a reply cannot be sent, the connection has ended, which the next read reports.
+        let chunk = match message {
+            Message::Text(_) | Message::Binary(_) => message.into_data(),
+            Message::Ping(payload) => {
+                writer.send(PONG, &payload).await.ok();
+                continue;
+            }
+            Message::Close(reason) => {
+                writer.send(CLOSE, SocketFrame::close(reason).payload()).await.ok();
+                return;
+            }
+            Message::Pong(_) | Message::Frame(_) => continue,
+        };
         let is_blank = chunk.iter().all(u8::is_ascii_whitespace);
         if let Some(chunks) = &chunks {
             // The call may have ended before it has read all messages.
@@ -124,31 +184,40 @@ async fn receive(mut messages: SplitStream<Socket>, chunks: mpsc::Sender<Bytes>,
     }
 }
 
-async fn send_response(mut response: Body, sink: &mut SplitSink<Socket, Message>) {
-    let mut bytes = BytesMut::new();
-    while let Some(Ok(frame)) = response.frame().await {
-        for part in frame.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n') {
-            bytes.extend_from_slice(part);
-            if part.ends_with(b"\n") && !send_line(bytes.split(), sink).await {
-                return;
-            }
+impl FrameWriter {
+    /// Sends each line of a response as one frame, and then the closing frame.
+    async fn send_response(&self, mut response: http::Response<Body>) -> io::Result<()> {
+        let texts: LongTexts = response.extensions_mut().remove().unwrap_or_default();
+        let mut body = response.into_body();
+        while let Some(Ok(frame)) = body.frame().await {
+            let Some(text) = texts.take() else {
+                self.send(TEXT, frame.into_data().unwrap_or_default().trim_ascii_end()).await?;
+                continue;
+            };
+            let mut stream = self.0.lock().await;
+            let stream = stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+            stream.write_all(&frame_header(TEXT, text.bytes)).await?;
+            copy_text(text, frame, &mut body, stream).await?;
+            stream.flush().await?;
         }
+        self.send(CLOSE, &[]).await
     }
-    if send_line(bytes, sink).await {
-        // The client may have closed the connection already.
-        sink.close().await.ok();
+
+    async fn send(&self, opcode: OpCode, payload: &[u8]) -> io::Result<()> {
+        let mut open = self.0.lock().await;
+        let stream = open.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        stream.write_all(&[&frame_header(opcode, payload.len()), payload].concat()).await?;
+        stream.flush().await?;
+        open.take_if(|_| opcode == CLOSE);
+        Ok(())
     }
 }
 
-/// Sends a line as a message. Returns false if the client has disconnected.
-async fn send_line(line: BytesMut, sink: &mut SplitSink<Socket, Message>) -> bool {
-    let line = line.freeze();
-    let line = line.slice(..line.trim_ascii_end().len());
-    if line.is_empty() {
-        return true;
-    }
-    let text = Utf8Bytes::try_from(line).expect("JSON is UTF-8");
-    sink.send(Message::Text(text)).await.is_ok()
+fn frame_header(opcode: OpCode, payload_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let header = FrameHeader { opcode, ..FrameHeader::default() };
+    header.format(payload_bytes as u64, &mut bytes).expect("writing to memory cannot fail");
+    bytes
 }
 
 #[cfg(test)]

@@ -126,6 +126,29 @@ impl JsonWriter {
     }
 }
 
+/// Returns the length of the JSON of a message, without keeping either. `chunks`: the `length` bytes of the message.
+/// Errors: the bytes are no such message.
+pub async fn json_bytes(
+    descriptor: MessageDescriptor,
+    length: usize,
+    mut chunks: impl Iterator<Item: AsRef<[u8]>>,
+) -> Result<usize, Status> {
+    let mut writer = JsonWriter::new(descriptor, length);
+    let mut bytes = BytesMut::new();
+    let mut json_bytes = 0;
+    while !writer.is_complete() {
+        if let Some(part) = writer.write(&mut bytes)? {
+            json_bytes += part.len();
+            // The other clients of the thread must not wait for the whole message.
+            tokio::task::yield_now().await;
+        } else {
+            let chunk = chunks.next().ok_or_else(|| Status::internal("the response is incomplete"))?;
+            bytes.extend_from_slice(chunk.as_ref());
+        }
+    }
+    Ok(json_bytes)
+}
+
 /// Returns the number of the field at the start of `head`, the length of its head, and that of the contents after it.
 fn read_head(head: &[u8]) -> Result<(u32, usize, usize), String> {
     let mut rest = head;

@@ -1,17 +1,16 @@
 //! Passes each HTTP request to its service: gRPC by the content type, everything else as plain HTTP.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use http::{HeaderValue, StatusCode, Version, header};
+use http::{HeaderValue, Method, StatusCode, Version, header};
 use tonic::body::Body;
 use tonic::codegen::Service;
 
+use super::http1::discard_body;
 use super::services::{Call, CallLimits, GrpcServices};
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
@@ -75,13 +74,23 @@ impl HttpRouter {
     /// Begins to serve a request. The future does not contain it, so that it is not copied with the future.
     fn respond(&self, request: http::Request<Body>) -> Call {
         let Some(services) = self.services.as_ref().filter(|_| is_grpc(&request)) else {
-            return match clean_path(request.uri().path()) {
-                Some(path) => Box::pin(ready(Ok(temporary_redirect(&path, request.uri().query())))),
-                None => Box::pin((self.plain)(request.map(drop)).map(Ok)),
-            };
+            return respond_plainly(&self.plain, request);
         };
         services.call(request)
     }
+}
+
+/// Responds to a request that is not gRPC. Like Go's mux, this redirects a path that is not clean.
+pub fn respond_plainly(plain: &PlainHttp, mut request: http::Request<Body>) -> Call {
+    let plain = Arc::clone(plain);
+    Box::pin(async move {
+        discard_body(&mut request).await;
+        let request = request.map(drop);
+        Ok(match clean_path(request.uri().path()) {
+            Some(path) => redirect(request.method(), &path, request.uri().query()),
+            None => plain(request).await,
+        })
+    })
 }
 
 /// The body of a request.
@@ -131,11 +140,22 @@ pub fn clean_path(path: &str) -> Option<String> {
     Some(format!("/{}{end}", parts.join("/"))).filter(|clean| clean != path)
 }
 
-/// Redirects a client to another path of this port. The method stays the same.
-pub fn temporary_redirect(path: &str, query: Option<&str>) -> Response {
+/// Redirects a client to another path of this port. The method stays the same. The response to a GET contains a link
+/// for human readers.
+/// Source: Go's net/http server.go (Redirect).
+pub fn redirect(method: &Method, path: &str, query: Option<&str>) -> Response {
     let location = query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
     let mut response = http::Response::new(Body::empty());
     *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+    if [Method::GET, Method::HEAD].contains(method) {
+        let html = HeaderValue::from_static("text/html; charset=utf-8");
+        response.headers_mut().insert(header::CONTENT_TYPE, html);
+    }
+    if method == Method::GET {
+        let link =
+            location.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&#34;");
+        *response.body_mut() = whole_body(format!("<a href=\"{link}\">Temporary Redirect</a>.\n\n").into());
+    }
     // A URI may contain a control character that is not valid in a header. The response then has no location.
     let location = HeaderValue::from_bytes(location.as_bytes()).ok();
     response.headers_mut().extend(location.map(|location| (header::LOCATION, location)));

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::vec;
 
@@ -46,13 +46,53 @@ type Frames = Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Status>> + Send>>;
 
 /// The body that replaces tonic's, as an extension of the response. An extension must be `Clone`.
 #[derive(Clone)]
-struct LargeResponse(Arc<Mutex<Option<Frames>>>);
+struct LargeResponse(Arc<Mutex<Option<Frames>>>, Previews);
 
 impl LargeResponse {
     fn new(
         messages: impl Stream<Item = Result<impl EncodeInChunks, Status>> + Send + Unpin + 'static,
     ) -> LargeResponse {
-        LargeResponse(Arc::new(Mutex::new(Some(Box::pin(ResponseFrames::new(messages))))))
+        let frames = ResponseFrames::new(messages);
+        let previews = frames.previews.clone();
+        LargeResponse(Arc::new(Mutex::new(Some(Box::pin(frames)))), previews)
+    }
+}
+
+/// An extension of a response, through which the gateway can read each long message once before the body returns it.
+/// So it can compute the length of the JSON without keeping the message. A preview shares keys and values with its
+/// message. `None`: nothing needs previews.
+#[derive(Clone, Default)]
+pub(crate) struct Previews(Arc<Mutex<Option<VecDeque<Preview>>>>);
+
+/// The encoding of a long message, in chunks.
+pub(crate) struct Preview {
+    bytes: usize,
+    parts: Parts,
+}
+
+impl Previews {
+    /// Requests previews of all messages that the body has not begun.
+    pub fn subscribe(&self) {
+        *self.queue() = Some(VecDeque::new());
+    }
+
+    /// Takes the preview of the next message, which has this length. `None`: the body returns the message at once.
+    pub fn take(&self, bytes: usize) -> Option<Preview> {
+        self.queue().as_mut()?.pop_front_if(|preview| preview.bytes == bytes)
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Option<VecDeque<Preview>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Iterator for Preview {
+    type Item = BytesMut;
+
+    fn next(&mut self) -> Option<BytesMut> {
+        let mut chunk = BytesMut::new();
+        self.parts.encode(&mut chunk);
+        (!chunk.is_empty()).then_some(chunk)
     }
 }
 
@@ -98,11 +138,11 @@ where
 /// Replaces the empty body of a response that `respond_in_chunks` or `respond_with_stream` has created with its
 /// messages, and makes the body keep their memory.
 pub(super) fn with_large_body(mut response: http_router::Response) -> http_router::Response {
-    let large = response.extensions_mut().remove::<LargeResponse>();
-    let frames =
-        large.and_then(|large| large.0.lock().expect("no thread panics while it holds the lock").take());
-    if let Some(frames) = frames {
+    if let Some(LargeResponse(frames, previews)) = response.extensions_mut().remove()
+        && let Some(frames) = frames.lock().expect("no thread panics while it holds the lock").take()
+    {
         *response.body_mut() = Body::new(StreamBody::new(frames));
+        response.extensions_mut().insert(previews);
     }
     let Some(held) = response.extensions_mut().remove::<HeldMemory>() else { return response };
     let hold = move |frame: Frame<Bytes>| {
@@ -137,6 +177,7 @@ struct ResponseFrames<S> {
     messages: S,
     /// The rest of the current message.
     parts: Parts,
+    previews: Previews,
     chunk: BytesMut,
     /// The status to send after the current message; `None`: more messages may follow.
     end: Option<Status>,
@@ -148,6 +189,7 @@ impl<S> ResponseFrames<S> {
         ResponseFrames {
             messages,
             parts: Parts::default(),
+            previews: Previews::default(),
             chunk: BytesMut::new(),
             end: None,
             has_ended: false,
@@ -162,9 +204,12 @@ impl<S> ResponseFrames<S> {
         self.chunk.put_u8(0);
         self.chunk.put_u32(length);
         if bytes <= CHUNK_BYTES {
-            message.encode_raw(&mut self.chunk)
-        } else {
-            message.append_to(&mut self.parts)
+            message.encode_raw(&mut self.chunk);
+            return Ok(());
+        }
+        message.append_to(&mut self.parts);
+        if let Some(queue) = &mut *self.previews.queue() {
+            queue.push_back(Preview { bytes, parts: self.parts.clone() });
         }
         Ok(())
     }
@@ -208,9 +253,10 @@ pub(crate) trait EncodeInChunks: Message + Default + Send + 'static {
 }
 
 /// The parts of a message that are not encoded yet.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Parts(VecDeque<Part>);
 
+#[derive(Clone)]
 enum Part {
     Encoded(BytesMut),
     /// Key-value pairs of a repeated field with this number.

@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::connection_limit::ConnectionLimit;
-use super::http_router::{PlainHttp, Response, is_grpc};
+use super::http_router::{PlainHttp, Response, is_grpc, respond_plainly};
 use super::listener::Listener;
 use super::services::{Call, CallLimits, GrpcServices};
 use super::socket::{Options, Security, serve};
@@ -96,7 +96,7 @@ impl Service<http::Request<Incoming>> for PeerRouter {
         {
             Box::pin(Arc::clone(etcd).respond(route, request).map(Ok))
         } else {
-            Box::pin((self.plain)(request.map(drop)).map(Ok))
+            respond_plainly(&self.plain, request.map(Body::new))
         }
     }
 }

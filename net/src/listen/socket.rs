@@ -21,6 +21,7 @@ use super::authority::AuthorityReader;
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::cork::Cork;
 use super::delayed_end::{DelayedEnd, PendingCalls};
+use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
 use super::services::Call;
 use crate::service::OverTls;
@@ -232,7 +233,8 @@ fn builder(options: &Options) -> Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_READ_TIMEOUT)
         .max_buf_size(HTTP1_HEADER_BYTES_MAX)
-        .max_headers(HTTP1_HEADERS_MAX);
+        .max_headers(HTTP1_HEADERS_MAX)
+        .title_case_headers(true);
     let streams_max = if options.streams_max == 0 { u32::MAX } else { options.streams_max };
     builder
         .http2()
@@ -265,23 +267,32 @@ async fn serve_connection(
     let Some((OpenConnection { stream, remote, over_tls }, permit)) = opened else { return };
     let calls = PendingCalls::default();
     let pending_calls = calls.clone();
+    let (cork, corked) = Cork::new(stream, write_timeout, Some(permit));
+    let writer = ResponseWriter::new(corked.clone());
+    let service_writer = writer.clone();
     let service = service_fn(move |mut request: http::Request<Incoming>| {
-        let call = pending_calls.begin(request.version());
+        let version = request.version();
+        let call = pending_calls.begin(version);
         request.extensions_mut().insert(remote);
         if let Some(over_tls) = &over_tls {
             request.extensions_mut().insert(over_tls.clone());
         }
-        let response = router(request);
-        async move {
-            let response = response.await;
+        let http1_writer = (version < http::Version::HTTP_2).then(|| service_writer.clone());
+        let response: Call = match http1_writer.as_ref().and_then(|_| refuse_expectation(&request)) {
+            Some(refusal) => Box::pin(std::future::ready(Ok(refusal))),
+            None => router(request),
+        };
+        response.map_ok(move |response| {
             drop(call);
-            response
-        }
+            match http1_writer {
+                Some(writer) => writer.prepare(response, version),
+                None => response,
+            }
+        })
     });
-    let (cork, corked) = Cork::new(stream, write_timeout, Some(permit));
-    let requests = DelayedEnd::new(corked.clone(), calls);
+    let requests = DelayedEnd::new(corked, calls);
     let requests = AuthorityReader::new(requests, HEADER_LIST_BYTES_MAX as usize);
-    let stream = tokio::io::join(requests, corked);
+    let stream = tokio::io::join(requests, writer);
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     tokio::pin!(connection);
     tokio::select! {

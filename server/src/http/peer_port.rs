@@ -54,7 +54,7 @@ impl PeerEndpoints {
             _ => HttpResponse::error(404, "404 page not found"),
         };
         response.headers.push(("x-holdfast-peer-protocol", PROTOCOL.to_string()));
-        if path == "/members" || path.starts_with("/raft") {
+        if (path == "/members" && method == "GET") || path.starts_with("/raft") {
             response.headers.push(("x-etcd-cluster-id", format!("{:x}", self.cluster_id)));
         }
         response

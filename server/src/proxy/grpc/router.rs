@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use holdfast_ctl::client::Client;
 use holdfast_net::listen::{
-    Call, CallLimits, GrpcServices, PlainHttp, Response, is_grpc, split_path, within,
+    Call, CallLimits, GrpcServices, PlainHttp, Response, is_grpc, respond_plainly, split_path, within,
 };
 use holdfast_net::service::timeout_of;
 use http_body_util::{BodyExt as _, Limited};
@@ -38,7 +38,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 impl ProxyRouter {
     fn respond(&self, request: http::Request<Body>) -> Call {
         if !is_grpc(&request) {
-            return Box::pin((self.plain)(request.map(drop)).map(Ok));
+            return respond_plainly(&self.plain, request);
         }
         // Calls to the cluster have no deadline of their own. They end when their future is dropped.
         within(timeout_of(request.headers()), self.call_service(request))
