@@ -43,6 +43,8 @@ const SEND_BYTES_MAX: usize = 2 * 1024 * 1024;
 const PAUSE: Duration = Duration::from_millis(25);
 /// Maximum number of attempts of a call that may be repeated and has no deadline.
 const ATTEMPTS_MAX: usize = 100;
+/// How long a server may take to respond to a ping by default. Source: grpc-go internal/transport/defaults.go.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The version of the API, which is sent with each call.
 const API_VERSION: &str = "3.7";
 
@@ -62,7 +64,9 @@ pub struct Config {
     pub dial_timeout: Duration,
     /// How long calls without a deadline wait for the first connection. Zero: forever.
     pub connect_timeout: Duration,
+    /// Zero: no pings.
     pub keepalive_time: Duration,
+    /// Zero: 20 seconds.
     pub keepalive_timeout: Duration,
     /// 0: `SEND_BYTES_MAX`.
     pub send_bytes_max: usize,
@@ -80,7 +84,7 @@ impl Config {
             dial_timeout: Duration::from_secs(5),
             connect_timeout: Duration::from_secs(5),
             keepalive_time: Duration::ZERO,
-            keepalive_timeout: Duration::from_secs(20),
+            keepalive_timeout: KEEPALIVE_TIMEOUT,
             send_bytes_max: 0,
             receive_bytes_max: 0,
             tls: None,
@@ -268,6 +272,10 @@ impl Client {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
+        // A write must not take effect if it was certain to be reported as failed, as with a timeout of 0.
+        if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            return Err(CallError::TimedOut);
+        }
         let picked = self.pool.pick(self.deadline).await?;
         let (channel, request) = (picked.channel.clone(), self.request(request));
         let response = match self.deadline {

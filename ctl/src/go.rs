@@ -1,5 +1,6 @@
 //! Go's formats for sizes and JSON, which users and scripts of etcdctl expect. `holdfast_net::go` has the others.
 
+pub(crate) mod csv;
 pub mod humanize;
 pub mod json;
 

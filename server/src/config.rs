@@ -45,6 +45,8 @@ mod tests;
 
 pub use auth::{AuthSettings, JwtOptions};
 pub use clients::ClientSettings;
+#[cfg(not(madsim))]
+pub(crate) use clients::PING_INTERVAL_MIN;
 pub use cluster::{ClusterError, ClusterSettings, ClusterState, MemberUrls, parse_initial_cluster};
 pub use discovery::{Discovery, Service};
 pub use help::ETCD_VERSION;

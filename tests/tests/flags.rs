@@ -18,6 +18,7 @@ mod member;
 mod proxies;
 mod raft;
 mod setup;
+mod special_values;
 mod tls;
 
 #[tokio::test]

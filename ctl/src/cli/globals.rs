@@ -24,7 +24,7 @@ pub const DEBUG: Flag<bool> = Flag::bool("debug", "print the values of the globa
 pub const DIAL_TIMEOUT: Flag<Duration> = Flag::duration(
     "dial-timeout",
     "2s",
-    "timeout for logging in, and delay of the warning about unreachable endpoints",
+    "timeout for logging in, and delay of the warning about unreachable endpoints (0: none)",
 );
 pub const DISCOVERY_SRV: Flag<String> =
     Flag::text("discovery-srv", "", "domain whose DNS SRV records list the endpoints").short('d');
@@ -44,8 +44,11 @@ pub const KEEPALIVE_TIME: Flag<Duration> = Flag::duration(
     "2s",
     "interval of keepalive pings; raised to 10s if shorter (0: no pings)",
 );
-pub const KEEPALIVE_TIMEOUT: Flag<Duration> =
-    Flag::duration("keepalive-timeout", "6s", "time to wait for the response to a ping before disconnecting");
+pub const KEEPALIVE_TIMEOUT: Flag<Duration> = Flag::duration(
+    "keepalive-timeout",
+    "6s",
+    "time to wait for the response to a ping before disconnecting (0: 20s)",
+);
 pub const KEY: Flag<String> = Flag::text("key", "", "private key file of the client certificate");
 pub const MAX_RECV_BYTES: Flag<i64> =
     Flag::int("max-recv-bytes", "0", "maximum size of a response in bytes (0: no limit)");
@@ -129,12 +132,16 @@ pub async fn config(parsed: &ParsedArgs) -> Result<Config, Exit> {
     }
     let bytes = |flag: Flag<i64>| usize::try_from(parsed.get(flag)).unwrap_or(0);
     let dial_timeout = parsed.get(DIAL_TIMEOUT);
+    // etcdctl has no timeout for some commands. Without this one, they would wait forever for a server that is not
+    // available, which only a dial timeout of 0 asks for.
+    let connect_timeout = match dial_timeout {
+        Duration::ZERO => Duration::ZERO,
+        _ => dial_timeout.max(parsed.get(COMMAND_TIMEOUT)),
+    };
     Ok(Config {
         endpoints,
         dial_timeout,
-        // etcdctl has no timeout for some commands. Without this one, they would wait forever for a server that is not
-        // available.
-        connect_timeout: dial_timeout.max(parsed.get(COMMAND_TIMEOUT)),
+        connect_timeout,
         keepalive_time: parsed.get(KEEPALIVE_TIME),
         keepalive_timeout: parsed.get(KEEPALIVE_TIMEOUT),
         send_bytes_max: bytes(MAX_REQUEST_BYTES),

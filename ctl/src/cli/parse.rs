@@ -2,13 +2,14 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::builder::{OsStringValueParser, ValueParser};
+use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use holdfast_net::go::{duration, number};
 
 use super::find::{self, Path};
 use super::spec::{FlagSpec, Kind};
+use crate::go::csv;
 
 /// clap's name for the arguments that are not flags.
 pub const ARGUMENTS: &str = "words";
@@ -56,7 +57,10 @@ fn parser(kind: Kind) -> ValueParser {
         Kind::Duration => ValueParser::from(|text: &str| duration::parse(text)),
         Kind::Int => ValueParser::from(|text: &str| number::parse_int(text, 0)),
         Kind::Uint => ValueParser::from(|text: &str| number::parse_uint::<u64>(text, 0)),
-        Kind::Text | Kind::Texts => ValueParser::from(OsStringValueParser::new()),
+        Kind::Text => ValueParser::from(OsStringValueParser::new()),
+        Kind::Texts => ValueParser::from(
+            OsStringValueParser::new().try_map(|text| csv::fields(&text.to_string_lossy()).map(|_| text)),
+        ),
     }
 }
 

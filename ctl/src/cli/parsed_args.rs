@@ -1,6 +1,7 @@
 //! The flags and arguments of a command, and how to connect to the cluster.
 
 use std::ffi::{OsStr, OsString};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::ArgMatches;
@@ -14,7 +15,11 @@ use super::parse::{self, ARGUMENTS};
 use super::spec::{Flag, FlagSpec, Kind};
 use crate::client::{Client, Config};
 use crate::exit::{Code, Exit};
+use crate::go::csv;
 use crate::output::Printer;
+
+/// What a negative interval means. Without any pause, a task would take a whole processor.
+const NEGATIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The parsed command line.
 pub struct ParsedArgs {
@@ -22,13 +27,13 @@ pub struct ParsedArgs {
     pub program: String,
     pub path: Path,
     matches: ArgMatches,
-    /// When the command started. `--command-timeout` is measured from here.
-    began: Instant,
+    /// When the deadline was first needed. The time in which a command has read its input does not count.
+    began: OnceLock<Instant>,
 }
 
 impl ParsedArgs {
     pub fn new(program: String, path: Path, matches: ArgMatches) -> ParsedArgs {
-        ParsedArgs { program, path, matches, began: Instant::now() }
+        ParsedArgs { program, path, matches, began: OnceLock::new() }
     }
 
     /// The arguments that are not flags, as bytes.
@@ -51,9 +56,27 @@ impl ParsedArgs {
         self.matches.value_source(flag.into().name) == Some(ValueSource::CommandLine)
     }
 
-    /// Returns whether the flag is on the command line or in the environment.
+    /// Returns whether the flag is on the command line, or has a valid value in the environment.
     pub fn is_set<T>(&self, flag: Flag<T>) -> bool {
-        self.is_on_command_line(flag) || self.environment(&flag.spec).is_some()
+        let is_valid = |text: String| match flag.spec.kind {
+            Kind::Bool => number::parse_bool(&text).is_ok(),
+            Kind::Duration => duration::parse(&text).is_ok(),
+            Kind::Int => number::parse_int(&text, 0).is_ok(),
+            Kind::Uint => number::parse_uint::<u64>(&text, 0).is_ok(),
+            Kind::Text | Kind::Texts => true,
+        };
+        self.is_on_command_line(flag) || self.environment(&flag.spec).is_some_and(is_valid)
+    }
+
+    /// The time between two runs of a task. Go's timers expire at once after a negative time, which `get` returns as 0,
+    /// although 0 often has another meaning.
+    #[doc(hidden)]
+    pub fn interval(&self, flag: Flag<Duration>) -> Duration {
+        let typed = self.matches.get_raw(flag.spec.name).and_then(Iterator::last);
+        match typed.and_then(|text| duration::parse_ns(&text.to_string_lossy()).ok()) {
+            Some(..0) => NEGATIVE_INTERVAL,
+            _ => self.get(flag),
+        }
     }
 
     /// The value from the command line, else from the environment, else the default.
@@ -78,7 +101,7 @@ impl ParsedArgs {
         }
     }
 
-    fn value<T: Clone + Send + Sync + 'static>(
+    fn value<T: Clone + Default + Send + Sync + 'static>(
         &self,
         flag: &FlagSpec,
         parse: impl Fn(&str) -> Option<T>,
@@ -86,9 +109,13 @@ impl ParsedArgs {
         if let Some(typed) = self.matches.get_one::<T>(flag.name) {
             return typed.clone();
         }
-        // As in etcdctl, an invalid value in the environment is ignored.
-        let from_environment = self.environment(flag).and_then(|text| parse(&text));
-        from_environment.unwrap_or_else(|| parse(flag.default).expect("defaults can be parsed"))
+        match self.environment(flag).map(|text| parse(&text)) {
+            Some(Some(value)) => value,
+            // pflag stores 0 or false for an invalid variable, and etcdctl ignores the error. With that timeout, every
+            // command would fail.
+            Some(None) if flag.name != globals::COMMAND_TIMEOUT.spec.name => T::default(),
+            _ => parse(flag.default).expect("defaults can be parsed"),
+        }
     }
 
     /// The environment variable of a global flag, if the program has such variables.
@@ -101,7 +128,7 @@ impl ParsedArgs {
 
     /// When a command ends that is subject to `--command-timeout`.
     pub fn deadline(&self) -> Instant {
-        self.began + self.get(globals::COMMAND_TIMEOUT)
+        *self.began.get_or_init(Instant::now) + self.get(globals::COMMAND_TIMEOUT)
     }
 
     /// Prints responses in the format of `--write-out`.
@@ -178,15 +205,32 @@ impl FlagValue for String {
     }
 }
 
-/// The flag of a list may be repeated, and each value may contain several ones, separated by commas.
+/// The flag of a list may be repeated, and each value is a record of CSV.
 impl FlagValue for Vec<String> {
     fn read(parsed: &ParsedArgs, flag: &FlagSpec) -> Vec<String> {
         let typed: Vec<String> = match parsed.matches.get_many::<OsString>(flag.name) {
             Some(values) => values.map(|value| value.to_string_lossy().into_owned()).collect(),
             None => vec![parsed.environment(flag).unwrap_or_else(|| flag.default.to_owned())],
         };
-        // As in pflag, an empty text is an empty list.
-        let typed = typed.iter().filter(|value| !value.is_empty());
-        typed.flat_map(|value| value.split(',')).map(str::to_owned).collect()
+        // Only a variable can be invalid here. etcdctl would use the default, and so perhaps another cluster.
+        let split = |value: &str| value.split(',').map(str::to_owned).collect();
+        typed.iter().flat_map(|value| csv::fields(value).unwrap_or_else(|_| split(value))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::{find, table};
+
+    #[test]
+    fn command_timeout_begins_when_it_is_first_needed() {
+        let found = find::find(&table::ROOT, &["put".into(), "--command-timeout=1s".into()]);
+        let matches = parse::parse(&found.path, &found.rest).expect("the flag is valid");
+        let parsed = ParsedArgs::new("etcdctl".to_owned(), found.path, matches);
+        let input_read = Instant::now();
+        let deadline = parsed.deadline();
+        assert!(deadline >= input_read + Duration::from_secs(1));
+        assert_eq!(parsed.deadline(), deadline);
     }
 }

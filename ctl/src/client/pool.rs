@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use super::connect::Connector;
 use super::error::innermost;
-use super::{CallError, Config, Endpoint};
+use super::{CallError, Config, Endpoint, KEEPALIVE_TIMEOUT};
 use crate::log;
 
 /// Limits of the pauses between two attempts to connect.
@@ -235,7 +235,10 @@ impl LinkReporter {
         // The connector ignores this address. It has its own, and the settings for TLS.
         let mut endpoint = tonic::transport::Endpoint::from_static("http://localhost")
             .origin(connector.origin())
-            .keep_alive_timeout(config.keepalive_timeout)
+            .keep_alive_timeout(match config.keepalive_timeout {
+                Duration::ZERO => KEEPALIVE_TIMEOUT,
+                timeout => timeout,
+            })
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(1 << 21);
         if !config.keepalive_time.is_zero() {

@@ -32,8 +32,11 @@ const REV: Flag<i64> = Flag::int(
     "0",
     "copy only the changes from this revision on (0 or 1: copy the existing keys first)",
 );
-const MAX_TXN_OPS: Flag<u64> =
-    Flag::uint("max-txn-ops", "128", "maximum number of operations in a transaction on the destination");
+const MAX_TXN_OPS: Flag<u64> = Flag::uint(
+    "max-txn-ops",
+    "128",
+    "maximum number of operations in a transaction on the destination (0: no limit)",
+);
 const DEST_PREFIX: Flag<String> =
     Flag::text("dest-prefix", "", "prefix that replaces --prefix on the destination");
 const NO_DEST_PREFIX: Flag<bool> =
@@ -109,7 +112,10 @@ async fn make_mirror(parsed: &ParsedArgs) -> CommandResult {
     }
     let prefix = text(parsed, PREFIX);
     let becomes = if dest_prefix.is_empty() && !no_prefix { prefix.clone() } else { dest_prefix };
-    let ops_max = usize::try_from(parsed.get(MAX_TXN_OPS)).unwrap_or(usize::MAX).max(1);
+    let ops_max = match parsed.get(MAX_TXN_OPS) {
+        0 => usize::MAX,
+        count => usize::try_from(count).unwrap_or(usize::MAX),
+    };
     let copied = Arc::new(AtomicU64::new(0));
     let mirror =
         Mirror { from, to, renaming: Renaming { prefix, becomes }, ops_max, copied: Arc::clone(&copied) };
@@ -166,7 +172,7 @@ struct Mirror {
 
 impl Mirror {
     async fn run(&self, revision: i64) -> CommandResult {
-        let mut revision = (revision - 1).max(0);
+        let mut revision = revision.max(1) - 1;
         if revision == 0 {
             revision = self.copy_all().await?;
         }

@@ -8,6 +8,12 @@ use super::value::Settings;
 
 const PROGRESS_NOTIFY_DEFAULT: Duration = Duration::from_secs(600);
 
+/// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/watch.go (minWatchProgressInterval).
+const PROGRESS_NOTIFY_MIN: Duration = Duration::from_millis(100);
+
+/// The shortest time after which a server pings a client. Source: grpc-go 1.83.2 server.go (KeepaliveParams).
+pub(crate) const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// Limits and options for the requests and connections of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -37,26 +43,24 @@ pub struct ClientSettings {
 
 impl ClientSettings {
     pub(super) fn read(settings: &Settings, report: &mut Report) -> ClientSettings {
-        let progress_interval =
-            report.take(settings.duration("watch-progress-notify-interval"), Duration::ZERO);
         let max_request_bytes = settings.uint("max-request-bytes");
         if max_request_bytes == 0 {
             // A member could not even publish its own name. etcd would retry this forever.
             report.refuse("--max-request-bytes must be >0 (set to 0)");
         }
-        // A negative time has the same meaning as 0, as in etcd.
-        let keepalive = |name| settings.duration(name).unwrap_or(Duration::ZERO);
         ClientSettings {
             max_txn_ops: settings.uint("max-txn-ops"),
             max_request_bytes,
             max_concurrent_streams: u32::try_from(settings.uint("max-concurrent-streams"))
                 .unwrap_or(u32::MAX),
-            grpc_keepalive_interval: keepalive("grpc-keepalive-interval"),
-            grpc_keepalive_timeout: keepalive("grpc-keepalive-timeout"),
-            watch_progress_notify_interval: if progress_interval.is_zero() {
-                PROGRESS_NOTIFY_DEFAULT
-            } else {
-                progress_interval
+            grpc_keepalive_interval: match settings.duration("grpc-keepalive-interval") {
+                Duration::ZERO => Duration::ZERO,
+                interval => interval.max(PING_INTERVAL_MIN),
+            },
+            grpc_keepalive_timeout: settings.duration("grpc-keepalive-timeout"),
+            watch_progress_notify_interval: match settings.duration("watch-progress-notify-interval") {
+                Duration::ZERO => PROGRESS_NOTIFY_DEFAULT,
+                interval => interval.max(PROGRESS_NOTIFY_MIN),
             },
             priority_request: settings.is_gate_open("PriorityRequest"),
             enable_grpc_gateway: settings.bool("enable-grpc-gateway"),

@@ -92,7 +92,11 @@ impl ClusterSettings {
         let discovery = report.take(discovery::read(settings), Discovery::Listed);
         let (initial_cluster, initial_cluster_token) =
             initial_cluster(settings, &discovery, &name, &urls.peer);
-        let downgrade_check_time = report.take(settings.duration("downgrade-check-time"), Duration::ZERO);
+        let downgrade_check_time = match settings.duration_ns("downgrade-check-time") {
+            // etcd then checks without a pause.
+            ..0 => Duration::from_millis(100),
+            _ => settings.duration("downgrade-check-time"),
+        };
         let max_learners = settings.int("max-learners");
         if max_learners < 0 {
             // etcd does not start either, but its error is about too many learners.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::value::{NegativeDuration, Settings};
+use super::value::Settings;
 
 /// The source of the list of members of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +53,6 @@ pub enum DiscoveryFlagError {
     Incomplete,
     #[error("--discovery-endpoints must not contain empty endpoints")]
     EmptyEndpoint,
-    #[error(transparent)]
-    Duration(#[from] NegativeDuration),
 }
 
 /// Reads the discovery settings.
@@ -76,10 +74,10 @@ pub fn read(settings: &Settings) -> Result<Discovery, DiscoveryFlagError> {
     Ok(Discovery::Service(Box::new(Service {
         token,
         endpoints,
-        dial_timeout: settings.duration("discovery-dial-timeout")?,
-        request_timeout: settings.duration("discovery-request-timeout")?,
-        keepalive_time: settings.duration("discovery-keepalive-time")?,
-        keepalive_timeout: settings.duration("discovery-keepalive-timeout")?,
+        dial_timeout: settings.duration("discovery-dial-timeout"),
+        request_timeout: settings.duration("discovery-request-timeout"),
+        keepalive_time: settings.duration("discovery-keepalive-time"),
+        keepalive_timeout: settings.duration("discovery-keepalive-timeout"),
         send_bytes_max: bytes_max("discovery-max-request-bytes"),
         receive_bytes_max: bytes_max("discovery-max-recv-bytes"),
         insecure_transport: settings.bool("discovery-insecure-transport"),

@@ -107,7 +107,7 @@ fn read_value(flag: &Flag, node: &Node) -> Result<Value, NodeError> {
     match flag.kind {
         Kind::Bool => read_bool(&text).map(Value::Bool).ok_or_else(|| invalid(ValueError::NotYamlBool)),
         // In a config file, etcd accepts durations only as nanoseconds. This server also accepts texts such as `10m`.
-        Kind::Duration => match text.parse() {
+        Kind::Duration => match whole_number(&text).as_deref().unwrap_or(&text).parse() {
             Ok(nanoseconds) => Ok(Value::Duration(nanoseconds)),
             Err(_) => Value::parse(flag.kind, &text).map_err(invalid),
         },

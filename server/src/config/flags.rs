@@ -119,8 +119,8 @@ pub const FLAGS: &[Flag] = flags! {
         "grpc-keepalive-min-time" Duration, "5s", NoEffect("clients may ping as often as they want");
             "Minimum time that etcd allows between two keepalive pings of a client."
         "grpc-keepalive-interval" Duration, "2h", Supported;
-            "Time without data from a client after which the server sends a keepalive ping. If this flag or \
-             --grpc-keepalive-timeout is 0, both use their defaults."
+            "Time without data from a client after which the server sends a keepalive ping, at least 1s. If this \
+             flag or --grpc-keepalive-timeout is 0, both use their defaults."
         "grpc-keepalive-timeout" Duration, "20s", Supported;
             "Time to wait for the response to a keepalive ping before the client's connection is closed."
         "socket-reuse-port" Bool, "false", Supported, at "socket-options/reuse-port";
@@ -167,7 +167,7 @@ pub const FLAGS: &[Flag] = flags! {
              raised to 10s, and 0 disables pings."
         "discovery-keepalive-timeout" Duration, "6s", Supported, at "discovery-config/client/keepalive-timeout";
             "Time to wait for the response to a keepalive ping before the connection to the discovery service is \
-             closed."
+             closed. 0 means 20s."
         "discovery-insecure-transport" Bool, "true", Supported, at "discovery-config/client/secure/insecure-transport";
             "Connect to the discovery service without TLS, unless its endpoint or another discovery flag requires \
              TLS."
@@ -323,7 +323,8 @@ pub const FLAGS: &[Flag] = flags! {
         "compaction-sleep-interval" Duration, "0s", NoEffect(COMPACTION_STEPS);
             "Time that etcd waits between two batches of a compaction."
         "watch-progress-notify-interval" Duration, "0s", Supported;
-            "Time between two progress notifications to an idle watcher that has requested them. 0 means 10m."
+            "Time between two progress notifications to an idle watcher that has requested them, at least 100ms. 0 \
+             means 10m."
         "warning-apply-duration" Duration, "100ms", Supported;
             "Log a warning if the member takes longer than this to process one batch of requests and log entries."
         "bootstrap-defrag-threshold-megabytes" Uint, "0", NoEffect("a start loads the data without free space");

@@ -216,10 +216,16 @@ impl Rotation {
     pub fn parse(text: &str) -> Result<Rotation, LogFlagError> {
         let settings: Value = serde_json::from_str(text).map_err(LogFlagError::RotationSyntax)?;
         let settings = settings.as_object().ok_or(LogFlagError::RotationNotObject)?;
-        let find = |name: &str| settings.get(name).filter(|value| !value.is_null());
+        // Go's JSON decoder ignores the case of names.
+        let find = |name: &str| {
+            let found =
+                settings.iter().rfind(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_null());
+            found.map(|(_, value)| value)
+        };
         let invalid = |name, expected| LogFlagError::RotationValue { name, expected };
         let number = |name| match find(name) {
             None => Ok(0),
+            Some(value) if name != "maxsize" && value.as_i64().is_some_and(i64::is_negative) => Ok(0),
             Some(value) => value.as_u64().ok_or_else(|| invalid(name, "a number that is not negative")),
         };
         let boolean = |name| match find(name) {
@@ -318,6 +324,10 @@ mod tests {
             is_compressed: true,
         };
         assert_eq!(rotation(text), Ok(expected));
+        assert_eq!(
+            rotation(r#"{"MaxSize": 1, "maxage": -1, "maxbackups": -1}"#),
+            rotation(r#"{"maxsize": 1}"#)
+        );
         for (text, expected) in [
             (
                 "{\"maxsize\": true}",

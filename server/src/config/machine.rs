@@ -38,7 +38,7 @@ pub fn read(settings: &Settings, peer_urls: &[Url], report: &mut Report) -> Mach
 /// Reads a duration, and raises it to `minimum` if it is shorter.
 /// Source: etcd 3.7.4 server/etcdmain/config.go (configFromCmdLine).
 fn at_least(settings: &Settings, name: &str, minimum: Duration, report: &mut Report) -> Duration {
-    let value = report.take(settings.duration(name), minimum);
+    let value = settings.duration(name);
     if value < minimum {
         report.notes.push(format!("{name} increased to minimum value: {}", GoDuration::from(minimum)));
     }

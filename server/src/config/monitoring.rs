@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::gates;
-use super::report::Report;
 use super::value::Settings;
 
 const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
@@ -18,19 +17,21 @@ pub struct Monitoring {
     pub feature_gates: Vec<(&'static str, &'static str, bool)>,
     /// `--warning-apply-duration`
     pub warning_apply_duration: Duration,
-    /// `--warning-unary-request-duration`; 300 ms if it was 0.
+    /// `--warning-unary-request-duration`; 300 ms if it was 0, and zero if it was negative.
     pub warning_unary_request_duration: Duration,
 }
 
 impl Monitoring {
-    pub(super) fn read(settings: &Settings, report: &mut Report) -> Monitoring {
-        let apply = report.take(settings.duration("warning-apply-duration"), Duration::ZERO);
-        let unary = report.take(settings.duration("warning-unary-request-duration"), Duration::ZERO);
+    pub(super) fn read(settings: &Settings) -> Monitoring {
+        let unary = match settings.duration_ns("warning-unary-request-duration") {
+            0 => WARNING_UNARY_DEFAULT,
+            _ => settings.duration("warning-unary-request-duration"),
+        };
         Monitoring {
             extensive_metrics: settings.text("metrics") == "extensive",
             feature_gates: gates::all(settings),
-            warning_apply_duration: apply,
-            warning_unary_request_duration: if unary.is_zero() { WARNING_UNARY_DEFAULT } else { unary },
+            warning_apply_duration: settings.duration("warning-apply-duration"),
+            warning_unary_request_duration: unary,
         }
     }
 }

@@ -52,7 +52,7 @@ impl ServerConfig {
             raft,
             security,
             storage,
-            monitoring: Monitoring::read(settings, report),
+            monitoring: Monitoring::read(settings),
             auth: AuthSettings::read(settings, report),
             store: StoreSettings::read(settings, report),
             memory: MemorySettings::read(settings),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_core::lease;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, REVISION_INTERVAL_NS};
-use holdfast_net::go::duration;
+use holdfast_net::go::duration::{self, GoDuration};
 use thiserror::Error;
 
 use super::report::Report;
@@ -62,19 +62,22 @@ fn check_lease_gates(settings: &Settings, report: &mut Report) -> Option<Duratio
 
 /// Returns which comparisons of the members' data are enabled, and their intervals.
 fn integrity_checks(settings: &Settings, report: &mut Report) -> IntegrityChecks {
-    let mut nanos = |name| {
-        let time = report.take(settings.duration(name), Duration::MAX);
-        u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
-    };
-    let compaction_ns = nanos("compact-hash-check-time");
-    let periodic_ns = nanos("corrupt-check-time");
-    if compaction_ns == 0 {
-        report.refuse("--compact-hash-check-time must be >0 (set to 0s)");
+    let compaction_ns = settings.duration_ns("compact-hash-check-time");
+    let periodic_ns = settings.duration_ns("corrupt-check-time");
+    if compaction_ns <= 0 {
+        report.refuse(format!("--compact-hash-check-time must be >0 (set to {})", GoDuration(compaction_ns)));
+    }
+    if periodic_ns < 0 {
+        // etcd panics.
+        report.refuse(format!(
+            "--corrupt-check-time must not be negative (set to {})",
+            GoDuration(periodic_ns)
+        ));
     }
     IntegrityChecks {
         initial: settings.is_gate_open("InitialCorruptCheck"),
-        periodic_ns: Some(periodic_ns).filter(|pause_ns| *pause_ns > 0),
-        compaction_ns: settings.is_gate_open("CompactHashCheck").then_some(compaction_ns),
+        periodic_ns: u64::try_from(periodic_ns).ok().filter(|pause_ns| *pause_ns > 0),
+        compaction_ns: settings.is_gate_open("CompactHashCheck").then_some(compaction_ns.unsigned_abs()),
     }
 }
 

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod mistakes;
 mod security;
+mod special_values;
 
 use holdfast_core::node::AutoCompaction;
 
@@ -292,7 +293,7 @@ fn invalid_settings_exit_with_1() {
             vec!["--discovery-fallback=proxy"],
             "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"",
         ),
-        (vec!["--warning-apply-duration=-1s"], "--warning-apply-duration must not be negative (set to -1s)"),
+        (vec!["--corrupt-check-time=-1s"], "--corrupt-check-time must not be negative (set to -1s)"),
     ] {
         assert_eq!(exit_line(&arguments), (1, text.to_owned()), "{arguments:?}");
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use holdfast_net::go::duration::{self, GoDuration};
+use holdfast_net::go::duration;
 use holdfast_net::go::number::{NumberError, NumberFault, parse_bool, parse_int, parse_uint};
 use thiserror::Error;
 
@@ -53,13 +53,6 @@ impl From<NumberFault> for ValueError {
     fn from(fault: NumberFault) -> ValueError {
         if fault == NumberFault::Range { ValueError::Range } else { ValueError::Syntax }
     }
-}
-
-#[derive(Debug, Error)]
-#[error("--{flag} must not be negative (set to {value})")]
-pub struct NegativeDuration {
-    flag: String,
-    value: GoDuration,
 }
 
 impl Value {
@@ -181,10 +174,9 @@ impl Settings {
         gates::GATES.iter().any(|gate| gate.name == name && gate.default != is_changed)
     }
 
-    pub fn duration(&self, name: &str) -> Result<Duration, NegativeDuration> {
-        let ns = self.duration_ns(name);
-        let negative = |_| NegativeDuration { flag: name.to_owned(), value: GoDuration(ns) };
-        u64::try_from(ns).map(Duration::from_nanos).map_err(negative)
+    /// A negative duration is 0. The few flags for which etcd distinguishes the two use `duration_ns`.
+    pub fn duration(&self, name: &str) -> Duration {
+        Duration::from_nanos(self.duration_ns(name).max(0).cast_unsigned())
     }
 
     fn value(&self, name: &str) -> Value {

@@ -89,6 +89,8 @@ impl Port {
         }
         let host = match url.host.parse::<IpAddr>() {
             Ok(IpAddr::V6(host)) => format!("[{host}]:{}", url.port),
+            // Go listens on all addresses if the host is empty.
+            _ if url.host.is_empty() => format!("{}:{}", Ipv4Addr::UNSPECIFIED, url.port),
             _ => format!("{}:{}", url.host, url.port),
         };
         let refusal = |operation, error: io::Error| {

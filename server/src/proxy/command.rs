@@ -95,7 +95,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
     let endpoints: Vec<String> = remotes.iter().map(Remote::to_string).collect();
     info!(endpoints = endpoints.join(","), address, "ready to proxy client requests");
     notify_ready();
-    Gateway::new(Remotes::new(remotes), parsed.get(RETRY_DELAY)).run(listener).await;
+    Gateway::new(Remotes::new(remotes), parsed.interval(RETRY_DELAY)).run(listener).await;
     Ok(())
 }
 

@@ -64,7 +64,7 @@ fn has_effect(help: &str) -> bool {
 }
 
 /// The source of a test function in a formatted file; `None` if there is no such test.
-fn test_source<'a>(file: &'a str, test: &str) -> Option<&'a str> {
+pub fn test_source<'a>(file: &'a str, test: &str) -> Option<&'a str> {
     let (before, rest) = file.split_once(&format!("fn {test}("))?;
     let attribute = before.rsplit('\n').nth(1)?;
     let code = attribute.trim_start();
@@ -74,7 +74,7 @@ fn test_source<'a>(file: &'a str, test: &str) -> Option<&'a str> {
 }
 
 /// Whether the source contains `name`, and not only as a part of a longer name.
-fn mentions(source: &str, name: &str) -> bool {
+pub fn mentions(source: &str, name: &str) -> bool {
     let is_in_name = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
     let mut found = source.match_indices(name);
     found.any(|(at, _)| {

@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use holdfast_tests::client::Client;
 use holdfast_tests::process::Schemes;
@@ -98,6 +99,44 @@ async fn member_and_proxy_ping_silent_clients_and_disconnect_them() {
     }
     check_pings(&to_members).await;
     check_pings(&to_proxies).await;
+}
+
+#[tokio::test]
+async fn proxy_uses_the_default_only_for_the_keepalive_flag_that_is_0() {
+    let site = Site::new();
+    let server = site.start("one", &[]);
+    let endpoints = format!("--endpoints={}", server.endpoint());
+    let (mut proxies, mut connections) = (Vec::new(), Vec::new());
+    for (interval, timeout) in [("0", "1s"), ("1s", "0"), ("1ns", "200ms")] {
+        let flags = ["--grpc-keepalive-interval", interval, "--grpc-keepalive-timeout", timeout, &endpoints];
+        proxies.push(ProxyProcess::start("grpc-proxy", &flags, None));
+    }
+    for proxy in &proxies {
+        connections.push(SilentConnection::connect(proxy.address.port()).await);
+    }
+    check_pings(&connections).await;
+}
+
+/// All programs share this client.
+#[tokio::test]
+async fn client_with_a_keepalive_timeout_of_0_waits_for_the_response_to_a_ping() {
+    let began = Instant::now();
+    let (mut proxies, mut connections) = (Vec::new(), Vec::new());
+    for timeout in ["0", "200ms"] {
+        let (listener, address) = listen().await;
+        let flags =
+            ["--endpoints", &address, "--dial-keepalive-time=10s", "--dial-keepalive-timeout", timeout];
+        let proxy = ProxyProcess::start("grpc-proxy", &flags, None);
+        let mut client = Client::new(&proxy.endpoint());
+        tokio::spawn(async move { client.put("k", "v").await });
+        connections.push(SilentConnection::accept(listener).await);
+        proxies.push(proxy);
+    }
+    until_set("the first connection is pinged", &connections[0].is_pinged).await;
+    until_set("the second connection is closed", &connections[1].is_closed).await;
+    assert!(
+        !connections[0].is_closed.load(Ordering::Relaxed) || began.elapsed() >= Duration::from_secs(10 + 20)
+    );
 }
 
 /// One test covers both clients, because each waits for at least ten seconds before its first ping.

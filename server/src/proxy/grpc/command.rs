@@ -28,7 +28,7 @@ use super::router::{LIMITS, ProxyRouter};
 use super::security;
 use super::watch::ProxyWatchService;
 use crate::config::Url;
-use crate::config::{LogLevel, LogSettings};
+use crate::config::{LogLevel, LogSettings, PING_INTERVAL_MIN};
 use crate::host::supervisor::{Signals, notify_ready};
 use crate::http::grpc_count::CountCalls;
 use crate::http::ports::{Port, PortOptions, serve_all, thread_count};
@@ -115,7 +115,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
             serve_all(&[port], || router.clone(), &port_options, &stop.subscribe()).map_err(thread_error)?,
         );
     }
-    tokio::spawn(sync_endpoints(client, parsed.get(flags::ENDPOINTS_AUTO_SYNC_INTERVAL)));
+    tokio::spawn(sync_endpoints(client, parsed.interval(flags::ENDPOINTS_AUTO_SYNC_INTERVAL)));
     info!(address, "started gRPC proxy");
     notify_ready();
 
@@ -134,12 +134,17 @@ fn bind(url: &str) -> Result<Port, Exit> {
 }
 
 fn options(parsed: &ParsedArgs) -> Options {
+    let defaults = Options::default();
+    // Unlike in a member, 0 resets only the flag that has it.
+    let or_default =
+        |flag, default| Some(parsed.get(flag)).filter(|time: &Duration| !time.is_zero()).unwrap_or(default);
     Options {
         streams_max: u32::try_from(parsed.get(flags::MAX_CONCURRENT_STREAMS)).unwrap_or(u32::MAX),
-        keepalive_interval: parsed.get(flags::GRPC_KEEPALIVE_INTERVAL),
-        keepalive_timeout: parsed.get(flags::GRPC_KEEPALIVE_TIMEOUT),
+        keepalive_interval: or_default(flags::GRPC_KEEPALIVE_INTERVAL, defaults.keepalive_interval)
+            .max(PING_INTERVAL_MIN),
+        keepalive_timeout: or_default(flags::GRPC_KEEPALIVE_TIMEOUT, defaults.keepalive_timeout),
         grace: DRAIN_TIMEOUT,
-        ..Options::default()
+        ..defaults
     }
 }
 

@@ -31,7 +31,7 @@ pub const DIAL_KEEPALIVE_TIME: Flag<Duration> = Flag::duration(
 pub const DIAL_KEEPALIVE_TIMEOUT: Flag<Duration> = Flag::duration(
     "dial-keepalive-timeout",
     "20s",
-    "time to wait for the cluster's response to a ping before disconnecting",
+    "time to wait for the cluster's response to a ping before disconnecting (0 means 20s)",
 );
 pub const DISCOVERY_SRV: Flag<String> = Flag::text(
     "discovery-srv",
@@ -63,14 +63,14 @@ pub const EXPERIMENTAL_SERIALIZABLE_ORDERING: Flag<bool> = Flag::bool(
 pub const GRPC_KEEPALIVE_INTERVAL: Flag<Duration> = Flag::duration(
     "grpc-keepalive-interval",
     "2h0m0s",
-    "time without data from a client before a ping (0 resets it and the timeout)",
+    "time without data from a client before a ping; at least 1s (0 means 2h)",
 );
 pub const GRPC_KEEPALIVE_MIN_TIME: Flag<Duration> =
     Flag::duration("grpc-keepalive-min-time", "5s", "has no effect: clients may ping as often as they want");
 pub const GRPC_KEEPALIVE_TIMEOUT: Flag<Duration> = Flag::duration(
     "grpc-keepalive-timeout",
     "20s",
-    "time to wait for a client's response to a ping (0 resets it and the interval)",
+    "time to wait for a client's response to a ping (0 means 20s)",
 );
 pub const INSECURE_DISCOVERY: Flag<bool> =
     Flag::bool("insecure-discovery", "also use SRV records of endpoints without TLS");
