@@ -78,7 +78,7 @@ async fn endpoint_with_trailing_slash_is_redirected() {
     for (target, location) in cases {
         let response = get_page(&port, target).await;
         assert!(response.starts_with("HTTP/1.1 307 Temporary Redirect\r\n"), "{response}");
-        assert!(response.contains(&format!("\r\nlocation: {location}\r\n")), "{response}");
+        assert!(response.contains(&format!("\r\nLocation: {location}\r\n")), "{response}");
     }
     assert!(
         get_page(&port, "//\x7f").await.starts_with("HTTP/1.1 "),
