@@ -21,6 +21,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::codec::DecodeError;
 use crate::command::{Action, AuthChange, Command, CommandHeader, LeaseCheckpoint, RequestId};
 use crate::conf::ConfCommand;
+use crate::entry_report::Reporter;
 use crate::permit;
 use crate::raft::{Committed, Payload};
 use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
@@ -104,6 +105,7 @@ pub struct Applier {
     /// Whether `take_ended_lease` returns anything.
     pub(crate) describes_leases: bool,
     ended_lease: Option<Box<EndedLease>>,
+    pub(crate) reporter: Reporter,
 }
 
 struct Current {
@@ -129,6 +131,7 @@ impl Applier {
             unread: None,
             describes_leases: false,
             ended_lease: None,
+            reporter: Reporter::default(),
         }
     }
 
@@ -193,7 +196,10 @@ impl Applier {
             }
         };
         let Some((result, change)) = done else { return Ok(None) };
-        let Current { index, term, id, .. } = self.current.take().expect("in use above");
+        let Current { index, term, id, run } = self.current.take().expect("in use above");
+        if let Run::Write(run) = run {
+            self.reporter.set_operations(run.operations);
+        }
         Ok(Some(finish(state, Applied { index, term, id, result: Some(result), change })))
     }
 
@@ -229,6 +235,7 @@ impl Applier {
             Payload::Empty => return Ok(without_result(Change::TermStarted)),
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes).map_err(unreadable)?;
+                self.reporter.begin_conf(state, &command);
                 return Ok(Some(apply_conf(state, index, term, command)));
             }
             Payload::Command(bytes) => Command::decode_entry(bytes).map_err(unreadable)?,
@@ -243,6 +250,7 @@ impl Applier {
         } else if !state.seen.admit(command.header.id) {
             return Ok(without_result(Change::None));
         }
+        self.reporter.begin_command(state, &command);
         let id = command.header.id;
         let check = if is_from_etcd { from_etcd::check_permission } else { check_permission };
         if let Err(status) =

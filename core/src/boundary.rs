@@ -35,6 +35,7 @@ use crate::base::{
 };
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
+use crate::entry_report::EntryReport;
 use crate::node::PastSize;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
@@ -138,6 +139,9 @@ pub enum FurtherInput {
     EventBudget(u64),
     /// Before the first turn: asks for [`FurtherOutput::LeaseEnded`].
     ReportEndedLeases,
+    /// Before the first turn: asks for `FurtherOutput::EntryApplied`.
+    #[doc(hidden)]
+    ReportAppliedEntries,
     /// The program has compared this member with those of its cluster that still run etcd. `None`: they are equal.
     ComparedWithEtcd(Option<EtcdDifference>),
 }
@@ -163,6 +167,9 @@ pub enum FurtherOutput {
     /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and neither
     /// are leases that a snapshot lacks.
     LeaseEnded(Box<EndedLease>),
+    /// This member has applied an entry. Entries that it replays after a restart are not reported.
+    #[doc(hidden)]
+    EntryApplied(Box<EntryReport>),
 }
 
 /// A lease that has expired, or that a client has revoked.

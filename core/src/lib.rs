@@ -91,6 +91,8 @@ pub mod command;
 #[doc(hidden)]
 pub mod conf;
 #[doc(hidden)]
+pub mod entry_report;
+#[doc(hidden)]
 pub mod etcd_peer;
 #[doc(hidden)]
 pub mod lease;

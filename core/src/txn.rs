@@ -22,6 +22,7 @@ pub use class::{
     GRANT_COST_BYTES, has_put, is_read_only, is_serializable, put_cost_bytes, quota_cost_bytes,
     txn_cost_bytes,
 };
+pub use plan::Operations;
 pub(crate) use precheck::check_range_revision;
 pub use read::ReadTxnRun;
 pub(crate) use response::Ranges;
@@ -42,6 +43,8 @@ use precheck::PlanChecker;
 #[derive(Debug)]
 pub struct TxnRun {
     phase: Phase,
+    /// Empty until the checks have passed.
+    pub(crate) operations: Operations,
 }
 
 #[derive(Debug)]
@@ -54,17 +57,21 @@ enum Phase {
 }
 
 impl TxnRun {
+    fn new(phase: Phase) -> TxnRun {
+        TxnRun { phase, operations: Operations::default() }
+    }
+
     pub fn put(request: PutRequest) -> TxnRun {
-        TxnRun { phase: Phase::Check(PlanChecker::new(vec![TxnStep::Put(request)])) }
+        TxnRun::new(Phase::Check(PlanChecker::new(vec![TxnStep::Put(request)])))
     }
 
     pub fn delete_range(request: DeleteRangeRequest) -> TxnRun {
-        TxnRun { phase: Phase::Check(PlanChecker::new(vec![TxnStep::DeleteRange(request)])) }
+        TxnRun::new(Phase::Check(PlanChecker::new(vec![TxnStep::DeleteRange(request)])))
     }
 
     /// `request` has passed `check_request` before it was proposed.
     pub fn txn(request: TxnRequest) -> TxnRun {
-        TxnRun { phase: Phase::Plan(Planner::new(request)) }
+        TxnRun::new(Phase::Plan(Planner::new(request)))
     }
 
     /// Continues for about `work` keys. Returns the response when it is complete; the caller fills in the term.
@@ -112,6 +119,7 @@ impl TxnRun {
                         return Some(Err(status));
                     }
                     Ok(steps) => {
+                        self.operations = Operations::of(&steps);
                         mvcc.begin();
                         self.phase = Phase::Execute(Executor::new(steps));
                     }

@@ -55,6 +55,7 @@ impl Node {
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
+        self.outputs.extend(self.machine.take_report(&applied).map(FurtherOutput::EntryApplied));
         let Applied { index, term, id, result, change } = applied;
         self.consensus.on_applied(index, term, self.config.keep());
         if let Some(leadership) = &mut self.leadership {

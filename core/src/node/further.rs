@@ -19,6 +19,7 @@ impl Node {
             }
             FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
             FurtherInput::ReportEndedLeases => self.machine.describe_ended_leases(),
+            FurtherInput::ReportAppliedEntries => self.machine.report_entries(),
             FurtherInput::ComparedWithEtcd(difference) => self.etcd_move.difference = difference,
         }
     }

@@ -8,6 +8,7 @@ use super::{Config, Proposals, Turn};
 use crate::apply::{Applied, Applier, Change, Unreadable};
 use crate::base::{Instant, Revision};
 use crate::boundary::{EndedLease, Note};
+use crate::entry_report::EntryReport;
 use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
@@ -66,6 +67,18 @@ impl StateMachine {
     /// Takes the description of the lease that the last entry has ended, unless that entry is of an earlier run.
     pub fn take_ended_lease(&mut self) -> Option<Box<EndedLease>> {
         self.applier.take_ended_lease().filter(|_| !self.replay.is_applying())
+    }
+
+    pub fn report_entries(&mut self) {
+        self.applier.reporter.is_enabled = true;
+    }
+
+    /// Takes the report of the last entry, unless that entry is of an earlier run.
+    pub fn take_report(&mut self, applied: &Applied) -> Option<Box<EntryReport>> {
+        self.applier
+            .reporter
+            .take(&self.state, applied.result.as_ref())
+            .filter(|_| !self.replay.is_applying())
     }
 
     /// Whether an entry is partly applied.

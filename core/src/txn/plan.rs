@@ -21,6 +21,35 @@ pub(super) enum TxnStep {
     Leave,
 }
 
+/// The numbers of operations in a plan, for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Operations {
+    pub ranges: u64,
+    pub puts: u64,
+    pub deletes: u64,
+    /// The keys and values in the requests of the puts.
+    pub put_bytes: u64,
+}
+
+impl Operations {
+    pub(super) fn of(steps: &[TxnStep]) -> Operations {
+        let mut operations = Operations::default();
+        for step in steps {
+            match step {
+                TxnStep::Range(_) => operations.ranges += 1,
+                TxnStep::Put(put) => {
+                    operations.puts += 1;
+                    operations.put_bytes += (put.key.len() + put.value.len()) as u64;
+                }
+                TxnStep::DeleteRange(_) => operations.deletes += 1,
+                TxnStep::Enter { .. } | TxnStep::Leave => {}
+            }
+        }
+        operations
+    }
+}
+
 /// Turns a txn into a plan. As in etcd, all compares see the state before the txn.
 #[derive(Debug)]
 pub(super) struct Planner {
