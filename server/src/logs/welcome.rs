@@ -3,18 +3,31 @@
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
-use crate::config::Url;
+use crate::config::{self, Url};
 
 /// The URL that clients connect to if they are given none.
 const DEFAULT_URL: &str = "http://localhost:2379";
 
-/// Writes the note to standard error if that is a terminal. Programs that collect the log never receive it.
+/// Writes the note to standard error if that is a terminal, and the start has no settings for the log. Programs that
+/// collect the log never receive it.
 pub fn show(client_urls: &[Url], data_dir: &Path) {
-    if let Some(url) = client_urls.first().filter(|_| io::stderr().is_terminal()) {
+    let is_plain =
+        config::with_process_context(|arguments, context| is_plain(&arguments, context.environment));
+    if let Some(url) = client_urls.first().filter(|_| is_plain && io::stderr().is_terminal()) {
         let text = text(&url.to_string(), &data_dir.display().to_string(), &client());
         // A terminal that was closed must not stop the member.
         io::stderr().write_all(text.as_bytes()).ok();
     }
+}
+
+/// Whether a start has neither settings for the log nor a config file, which may contain some. With such settings, a
+/// program may parse each line, even on a terminal.
+fn is_plain(arguments: &[String], environment: &[(String, String)]) -> bool {
+    let flags = arguments.iter().filter_map(|argument| argument.strip_prefix('-'));
+    let flags = flags.map(|flag| flag.trim_start_matches('-').replace('-', "_").to_uppercase());
+    let variables = environment.iter().filter(|(_, value)| !value.is_empty());
+    let variables = variables.filter_map(|(name, _)| Some(name.strip_prefix("ETCD_")?.to_owned()));
+    !flags.chain(variables).any(|name| name.starts_with("LOG") || name.starts_with("CONFIG_FILE"))
 }
 
 /// The command that starts the client. After `cargo run`, the client has not been built or installed.
@@ -45,6 +58,19 @@ fn text(url: &str, data_dir: &str, client: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn start_with_settings_for_the_log_is_not_plain() {
+        let with_flag = |flag: &str| is_plain(&[flag.to_owned()], &[]);
+        let with_variable = |name: &str| is_plain(&[], &[(name.to_owned(), "x".to_owned())]);
+        assert!(
+            is_plain(&[], &[]) && with_flag("--data-dir=log") && with_flag("log") && with_variable("LOGNAME")
+        );
+        for flag in ["--log-level=debug", "-log-format", "--logger=zap", "--config-file=etcd.yml"] {
+            assert!(!with_flag(flag), "{flag}");
+        }
+        assert!(!with_variable("ETCD_LOG_OUTPUTS"));
+    }
 
     #[test]
     fn commands_have_only_the_flags_that_the_url_needs() {
