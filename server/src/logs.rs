@@ -2,16 +2,20 @@
 //!
 //! `{"level":"info","ts":"2026-07-23T10:00:00.123456Z","caller":"server/logs.rs:12","msg":"...", fields}`, with the
 //! fields in the order of the event. Events come from `tracing`. Field names with dashes, as etcd has them, must be
-//! written as strings: `tracing::info!("local-member-id" = %id, "published local member")`. etcd drops most lines of a
-//! burst of equal ones; here every line is written.
+//! written as strings: `tracing::info!("local-member-id" = %id, "published local member")`. The rate of equal lines and
+//! the length of fields are limited.
 //! Source: etcd v3.7.4 client/pkg/logutil/zap.go, server/embed/config_logging.go.
 
 pub mod announce;
 pub mod event_log;
 pub mod welcome;
 
+pub(crate) mod entries;
+pub(crate) mod requests;
+
 mod format;
 mod journal;
+mod limit;
 mod rotation;
 
 #[cfg(test)]
@@ -22,12 +26,13 @@ pub use format::List;
 use format::EtcdFormat;
 use holdfast_net::go::system::error_text;
 use journal::Journal;
+use limit::RateLimit;
 use rotation::RotatingFile;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::FilterFn;
@@ -41,6 +46,12 @@ pub use crate::config::{LogFormat, LogLevel, LogOutput, LogSettings};
 /// Target of events after which the process ends. `tracing` has no level above error; events with this target are
 /// written with the level `fatal`, and are the only ones that `--log-level=fatal` allows.
 pub const FATAL: &str = "holdfast::fatal";
+
+/// Limit for a name or a key that a client has chosen.
+const NAME_BYTES_MAX: usize = 256;
+
+/// The limit for the lines of this process.
+static RATE_LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
 
 /// The outputs of log lines.
 /// Shape: without duplicates. If empty, all lines are discarded.
@@ -137,8 +148,19 @@ impl<'a> MakeWriter<'a> for Outputs {
 /// Sends all events of this process to the outputs. Must be called once, before other threads start.
 pub fn init(settings: &LogSettings) -> Result<(), LogError> {
     let outputs = Outputs::open(settings)?;
-    let subscriber = subscriber(settings, outputs, EtcdFormat::new(settings.format));
+    let subscriber = subscriber(settings, outputs, EtcdFormat::new(settings.format, RATE_LIMIT.clone()));
     Ok(tracing::subscriber::set_global_default(subscriber)?)
+}
+
+/// Logs the counts of suppressed lines without the usual delay, because the process ends.
+#[cfg(not(madsim))]
+pub(crate) fn report_suppressed() {
+    RATE_LIMIT.report();
+}
+
+/// The beginning of a name or a key that a client has chosen.
+pub(crate) fn short(text: impl AsRef<[u8]>) -> String {
+    format::shortened(text.as_ref(), NAME_BYTES_MAX)
 }
 
 fn subscriber<W>(settings: &LogSettings, outputs: W, format: EtcdFormat) -> impl tracing::Subscriber + use<W>

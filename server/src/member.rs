@@ -9,6 +9,7 @@ mod etcd_comparison;
 mod observed_node;
 pub mod passwords;
 mod recording;
+mod reports;
 pub mod run;
 pub mod streams;
 mod timeline;

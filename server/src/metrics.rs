@@ -5,6 +5,7 @@
 //! Each member has its own registry, because several members run in one process in the simulation.
 //! Source: etcd 3.7.4, all metrics that apply to this server. Their names never change.
 
+pub(crate) mod entries;
 pub mod process;
 pub(crate) mod requests;
 
@@ -52,6 +53,7 @@ pub struct Metrics {
     pub memory: MemoryMetrics,
     pub etcd: EtcdMetrics,
     scrapes: ScrapeMetrics,
+    alarms: IntGaugeVec,
 }
 
 /// Metrics of leadership and proposals.
@@ -241,6 +243,7 @@ impl Metrics {
         let memory = MemoryMetrics::new(&registrar);
         let etcd = EtcdMetrics::new(&registrar);
         let scrapes = ScrapeMetrics::new(&registrar);
+        let alarms = entries::new_alarms(&registrar);
         idle::register(&registrar);
         old_names::register(&registrar, &store);
         Metrics {
@@ -257,6 +260,7 @@ impl Metrics {
             memory,
             etcd,
             scrapes,
+            alarms,
         }
     }
 

@@ -83,6 +83,7 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
         Ok(runtime) => runtime.block_on(serve(&config)),
         Err(error) => Err(ServeError::Runtime(error)),
     };
+    logs::report_suppressed();
     match served {
         Ok(ending) => ending.exit(),
         Err(why) => {
@@ -255,7 +256,7 @@ fn log_served(client_ports: &[Port], http_ports: &[Port]) {
         let address = port.address.clone();
         info!(address, "ready to serve client requests");
         if port.is_plain {
-            warn!(traffic, address, "serving client traffic insecurely; this is strongly discouraged!");
+            info!(traffic, address, "serving client traffic insecurely; this is strongly discouraged!");
         }
         if port.is_secure {
             info!(traffic, address, "serving client traffic securely");

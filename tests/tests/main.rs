@@ -36,6 +36,7 @@ mod limits;
 mod members_file;
 mod metrics;
 mod operations;
+mod operators;
 mod overview;
 mod packages;
 mod pages;

@@ -58,7 +58,7 @@ fn value(text: &str, name: &str) -> f64 {
 }
 
 /// Names in the list of `docs/metrics.md` under this heading.
-fn listed(heading: &str) -> Vec<String> {
+pub fn listed(heading: &str) -> Vec<String> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
     let text = std::fs::read_to_string(path).expect("the docs are in the repository");
     let (_, section) = text.split_once(heading).expect("the page has this heading");

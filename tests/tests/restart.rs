@@ -61,10 +61,16 @@ fn restart_keeps_the_size_and_logs_no_old_alarms() {
     let before = restart(&mut server);
     assert_eq!(size(&server), large);
     let log = new_log_lines(&server, &before);
-    for old in ["alarm raised", "alarm disarmed", "scheduled compaction", "storing new hash", "took too long"]
-    {
+    for old in ["alarm raised", "alarm disarmed", "storing new hash", "took too long"] {
         assert!(!log.contains(old), "{old} is logged again:\n{log}");
     }
+    // The member repeats both compactions, and logs that it has completed the last one.
+    block_until("the compaction is logged", || {
+        new_log_lines(&server, &before).contains("scheduled compaction")
+    });
+    let log = new_log_lines(&server, &before);
+    assert_eq!(log.matches("scheduled compaction").count(), 1, "{log}");
+    assert!(log.contains(r#""msg":"finished scheduled compaction","compact-revision":4"#), "{log}");
     run_ok(&server, &["defrag"]);
     let small = size(&server);
     assert!(small < MB / 10, "{small}");

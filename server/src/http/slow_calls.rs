@@ -11,6 +11,8 @@ use holdfast_net::go::duration::GoDuration;
 use holdfast_net::tls::Remote;
 use tracing::warn;
 
+use crate::logs::short;
+
 /// Limit for the bytes of a length in protobuf, which have seven bits each. It is sufficient for any message that a
 /// server accepts.
 const LENGTH_DIGITS_MAX: usize = 5;
@@ -66,7 +68,7 @@ fn content(path: &str, message: &[u8]) -> String {
     if !is_put && !matches!(path, "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/DeleteRange") {
         return String::new();
     }
-    let quoted = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
+    let quoted = |bytes: &[u8]| format!("{:?}", short(bytes));
     let Some((_, key, rest)) = take_field(1, message) else { return String::new() };
     let key = quoted(key);
     match take_field(2, rest) {

@@ -91,6 +91,16 @@ pub fn auto_compaction(revision: i64, mode: Option<AutoCompaction>) {
     info!(revision, detail = "starting auto compaction", "starting auto {mode} compaction");
 }
 
+/// Logs that the replay after a restart has completed the compaction at `revision`. The earlier run may not have done
+/// so.
+pub(crate) fn compaction_replayed(revision: i64) {
+    info!(
+        "compact-revision" = revision,
+        detail = "repeated after a restart",
+        "finished scheduled compaction"
+    );
+}
+
 /// Logs the version of the cluster, once after each start.
 /// Source: etcd 3.7.4 server/etcdserver/api/{membership/cluster,capability}.go.
 pub fn initial_cluster_version(version: ClusterVersion) {

@@ -1,6 +1,7 @@
 //! Formats an event as one line.
 
 use super::FATAL;
+use super::limit::RateLimit;
 use crate::config::LogFormat;
 use chrono::{DateTime, FixedOffset, Local};
 use serde_json::{Number, Value};
@@ -13,6 +14,9 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Marks the debug text of a `List` as JSON. It is a control character, with which other fields do not begin.
 const JSON_MARK: char = '\u{1e}';
+
+/// Limit for the text of a field, which may come from a client. Only a fatal error is written in full.
+const FIELD_BYTES_MAX: usize = 2048;
 
 /// A list of texts as the value of a field: `"listen-client-urls" = ?List(&urls)` is written as a JSON array, as in
 /// etcd.
@@ -28,18 +32,19 @@ impl<T: fmt::Display> fmt::Debug for List<'_, T> {
 /// Formats lines as etcd does.
 pub struct EtcdFormat {
     format: LogFormat,
+    limit: RateLimit,
     /// Returns the local time. Tests replace it.
     now: fn() -> DateTime<FixedOffset>,
 }
 
 impl EtcdFormat {
-    pub fn new(format: LogFormat) -> EtcdFormat {
-        EtcdFormat { format, now: || Local::now().fixed_offset() }
+    pub fn new(format: LogFormat, limit: RateLimit) -> EtcdFormat {
+        EtcdFormat { format, limit, now: || Local::now().fixed_offset() }
     }
 
     #[cfg(test)]
     pub fn with_clock(format: LogFormat, now: fn() -> DateTime<FixedOffset>) -> EtcdFormat {
-        EtcdFormat { format, now }
+        EtcdFormat { format, limit: RateLimit::default(), now }
     }
 }
 
@@ -52,6 +57,13 @@ where
         let metadata = event.metadata();
         let mut fields = Fields::default();
         event.record(&mut fields);
+        if metadata.target() != FATAL {
+            fields.shorten();
+            let first = fields.named.first().and_then(|(_, value)| value.as_str());
+            if !self.limit.admits(metadata, &fields.message, first) {
+                return Ok(());
+            }
+        }
         let time = time_text((self.now)());
         let level = level_name(metadata);
         let caller = caller_text(metadata);
@@ -81,6 +93,12 @@ where
             }
         }
     }
+}
+
+/// The first `bytes_max` bytes of a text, with a mark if there are more.
+pub fn shortened(text: &[u8], bytes_max: usize) -> String {
+    let (kept, rest) = text.split_at(text.len().min(bytes_max));
+    String::from_utf8_lossy(kept).into_owned() + if rest.is_empty() { "" } else { "..." }
 }
 
 /// Formats a time as `2026-07-23T10:00:00.123456Z`. Outside UTC, the offset replaces the `Z`, as in `+0200`.
@@ -121,6 +139,16 @@ struct Fields {
 }
 
 impl Fields {
+    fn shorten(&mut self) {
+        let texts = self.named.iter_mut().filter_map(|(_, value)| match value {
+            Value::String(text) => Some(text),
+            _ => None,
+        });
+        for text in texts.chain([&mut self.message]).filter(|text| text.len() > FIELD_BYTES_MAX) {
+            *text = shortened(text.as_bytes(), FIELD_BYTES_MAX);
+        }
+    }
+
     fn push(&mut self, field: &Field, value: Value) {
         match (field.name(), value) {
             ("message", Value::String(text)) => self.message = text,

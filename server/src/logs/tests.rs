@@ -122,6 +122,17 @@ fn events_under_the_level_are_not_logged() {
 }
 
 #[test]
+fn long_texts_are_shortened_except_in_a_fatal_error() {
+    let long = "x".repeat(100_000);
+    let lines = logged(LogLevel::Info, LogFormat::Json, utc, || {
+        tracing::warn!(host = long, "{long}");
+        tracing::error!(target: FATAL, error = long, "x");
+    });
+    assert_eq!(lines[0].matches(&format!("\"{}...\"", &long[..2048])).count(), 2, "{}", lines[0]);
+    assert!(lines[1].contains(&long));
+}
+
+#[test]
 fn lines_are_appended_to_a_file() {
     let path = std::env::temp_dir().join(format!("holdfast-logs-{}.log", std::process::id()));
     let to = |path| LogSettings { outputs: vec![LogOutput::File(path)], ..LogSettings::default() };

@@ -22,15 +22,14 @@ use crate::event::DiskFailure;
 pub use crate::event::Event;
 use crate::host::Progress;
 use crate::journal::{JournalWriter, PendingRequest};
-use crate::logs::event_log;
+use crate::logs::{self, event_log};
 use crate::member::clients::Clients;
 use crate::member::clock::MemberClock;
 use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
+use crate::member::reports::{self, RequestReport};
 use crate::member::streams::Streams;
-use crate::metrics::requests;
-use crate::metrics::requests::{Kind, RequestTimer};
-use crate::metrics::{Metrics, Share, WorkTimes};
+use crate::metrics::{Metrics, Share, WorkTimes, entries, requests};
 use crate::peers::Peers;
 use crate::peers::unreachable_reporter::UnreachableReporter;
 use crate::users;
@@ -96,7 +95,7 @@ pub struct CoreLoopParts<C> {
 struct Waiter {
     reply: Reply,
     pending: PendingRequest,
-    timer: RequestTimer,
+    report: RequestReport,
 }
 
 /// The node, its queues, and the callers that are waiting.
@@ -128,6 +127,8 @@ pub struct CoreLoop<C> {
     removal_reported_at: Option<Instant>,
     /// Whether the node was still replaying the log of earlier runs when the latest turn began.
     was_replaying: bool,
+    /// The compact revision of the state that this run has started with.
+    first_compact_revision: i64,
     times: WorkTimes,
     /// The part of the latest turn's duration that is attributed to each of its requests.
     share_of_request: Share,
@@ -138,6 +139,7 @@ impl<C: MemberClock> CoreLoop<C> {
         let next_tick = Instant(parts.clock.ticking_now().0 + parts.tick_ns);
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
+            first_compact_revision: node.gauges().compact_revision,
             node,
             parts,
             // The member chooses the ids, so the keys of the hash need not be secret.
@@ -326,21 +328,18 @@ impl<C: MemberClock> CoreLoop<C> {
         match inbound {
             Inbound::Call { waiter, credentials, request, reply, origin } => {
                 self.clients.count(self.turn_at, origin, &credentials, &request);
-                let timer = RequestTimer::new(&request);
-                if let Kind::Defragment = timer.kind {
-                    self.parts.metrics.disk.defrags.inc();
-                    event_log::defragmenting();
-                }
+                let report =
+                    RequestReport::begin(&self.node, &self.parts.metrics, origin, (&credentials, &request));
                 let mut pending = PendingRequest::new(&request, self.turn_at, origin, credentials.clone());
                 if pending.is_operator_action() {
                     pending.identify(&self.node);
                 }
-                self.waiters.insert(waiter, Waiter { reply, pending, timer });
+                self.waiters.insert(waiter, Waiter { reply, pending, report });
                 self.inputs.push(Input::Client { waiter, credentials, request });
             }
             Inbound::Abandon { waiter } => {
-                if let Some(Waiter { timer, pending, .. }) = self.waiters.remove(&waiter) {
-                    timer.end(&self.parts.metrics);
+                if let Some(Waiter { report, pending, .. }) = self.waiters.remove(&waiter) {
+                    report.on_abandoned(&self.node, &self.parts.metrics);
                     // The request may still take effect.
                     self.record(pending, Some(Status::ContextCanceled));
                     self.inputs.push(Input::Abandon { waiter });
@@ -397,7 +396,10 @@ impl<C: MemberClock> CoreLoop<C> {
         let completed =
             self.effects.list.iter().filter(|effect| matches!(effect, Effect::Reply { .. })).count();
         let continues = self.effects.wake_at.is_some_and(|wake_at| wake_at <= self.turn_at);
+        let (outputs, identity) = (self.node.outputs(), self.parts.core_handle.identity());
+        let completed = completed + reports::foreign_entry_count(outputs, identity);
         self.share_of_request = self.times.share(took, completed, continues);
+        reports::on_entries(outputs, identity, &self.parts.metrics, self.share_of_request);
         // The metrics are updated before the replies are sent, so that a client with its reply can already see the
         // effect in the metrics.
         self.publish(took);
@@ -422,17 +424,16 @@ impl<C: MemberClock> CoreLoop<C> {
             Effect::Reply { waiter, result } => {
                 // If no caller waits, this is dropped here.
                 let held = held.contains(&waiter).then(|| self.parts.core_handle.hold(waiter));
-                if let Some(Waiter { reply, pending, timer }) = self.waiters.remove(&waiter) {
-                    timer.end(&self.parts.metrics);
-                    timer.count(&self.parts.metrics, &result, self.share_of_request);
-                    if let Kind::Defragment = timer.kind {
-                        event_log::defragmented(result.as_ref().err());
-                    }
+                if let Some(Waiter { reply, pending, report }) = self.waiters.remove(&waiter) {
+                    report.on_reply(&self.node, &self.parts.metrics, &result, self.share_of_request);
                     self.record(pending, result.as_ref().err().copied());
                     self.responses.push_holding(reply, result, held);
                 }
             }
-            Effect::Deliver { stream, response } => self.streams.deliver(stream, response, self.stepped_at),
+            Effect::Deliver { stream, response } => {
+                logs::requests::watch_response(&response, || self.streams.origin(stream));
+                self.streams.deliver(stream, response, self.stepped_at);
+            }
             Effect::Checkpoint(step) => {
                 self.parts.progress.advance();
                 let sent = self.parts.checkpoints.send(step);
@@ -443,6 +444,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 self.parts.passwords.check(job, password, hash);
             }
             Effect::Send { to, message } => {
+                reports::on_sent(&self.node, &self.parts.metrics, &message);
                 if !self.parts.peers.send(to, message) {
                     self.inputs.push(Input::Unreachable { member: to });
                 }
@@ -469,6 +471,9 @@ impl<C: MemberClock> CoreLoop<C> {
             event_log::write(note, self.parts.core_handle.identity());
         }
         requests::count_note(&self.parts.metrics, note, self.parts.core_handle.identity().wall);
+        if matches!(note, Note::Alarm { .. } | Note::SnapshotInstalled { .. }) {
+            entries::set_alarms(&self.parts.metrics, self.node.state());
+        }
         match note {
             Note::Published { .. } => {
                 event_log::initial_cluster_version(self.node.state().versions.cluster);
@@ -506,7 +511,12 @@ impl<C: MemberClock> CoreLoop<C> {
     fn publish(&mut self, took: Duration) {
         let gauges = self.node.gauges();
         if self.was_replaying {
-            self.times.skip_replay(&gauges)
+            self.times.skip_replay(&gauges);
+            let has_compacted =
+                gauges.compacted_records > 0 || gauges.compact_revision > self.first_compact_revision;
+            if has_compacted && !self.node.is_replaying() {
+                event_log::compaction_replayed(gauges.compact_revision);
+            }
         } else {
             self.times.record_compaction(&self.parts.metrics.work.compaction, &gauges, took)
         }

@@ -26,6 +26,7 @@ impl ObservedNode {
         recording: Option<RecordingWriter>,
     ) -> ObservedNode {
         let mut observed = ObservedNode { node, timeline, recording, outputs: Vec::new() };
+        observed.pass(FurtherInput::ReportAppliedEntries);
         if observed.timeline.is_some() {
             observed.pass(FurtherInput::ReportEndedLeases);
         }

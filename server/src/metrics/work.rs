@@ -1,7 +1,8 @@
 //! Measures how long the node works on requests and on compactions.
 //!
 //! The core has no clock, so its turns are timed from outside. The time of a turn is divided equally among the requests
-//! that it completes. Preceding turns that completed none are included, because a large range takes many turns.
+//! and entries that it completes. Preceding turns that completed none are included, because a large range takes many
+//! turns.
 
 use std::time::{Duration, Instant};
 
