@@ -8,8 +8,8 @@ use crate::config::{self, Url};
 /// The URL that clients connect to if they are given none.
 const DEFAULT_URL: &str = "http://localhost:2379";
 
-/// Writes the note to standard error if that is a terminal, and the start has no settings for the log. Programs that
-/// collect the log never receive it.
+/// Writes the note to standard error if that is a terminal, and the start is plain. Programs that collect the log never
+/// receive it.
 pub fn show(client_urls: &[Url], data_dir: &Path) {
     let is_plain =
         config::with_process_context(|arguments, context| is_plain(&arguments, context.environment));
@@ -20,14 +20,15 @@ pub fn show(client_urls: &[Url], data_dir: &Path) {
     }
 }
 
-/// Whether a start has neither settings for the log nor a config file, which may contain some. With such settings, a
-/// program may parse each line, even on a terminal.
+/// Whether a start has no settings for the log, no config file, and neither a token nor a state for its cluster. With
+/// such settings, a program has probably started the member, and may parse each line even on a terminal.
 fn is_plain(arguments: &[String], environment: &[(String, String)]) -> bool {
     let flags = arguments.iter().filter_map(|argument| argument.strip_prefix('-'));
     let flags = flags.map(|flag| flag.trim_start_matches('-').replace('-', "_").to_uppercase());
     let variables = environment.iter().filter(|(_, value)| !value.is_empty());
     let variables = variables.filter_map(|(name, _)| Some(name.strip_prefix("ETCD_")?.to_owned()));
-    !flags.chain(variables).any(|name| name.starts_with("LOG") || name.starts_with("CONFIG_FILE"))
+    let prefixes = ["LOG", "CONFIG_FILE", "INITIAL_CLUSTER_"];
+    !flags.chain(variables).any(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))
 }
 
 /// The command that starts the client. After `cargo run`, the client has not been built or installed.
@@ -60,13 +61,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn start_with_settings_for_the_log_is_not_plain() {
+    fn start_with_settings_of_a_deployment_is_not_plain() {
         let with_flag = |flag: &str| is_plain(&[flag.to_owned()], &[]);
         let with_variable = |name: &str| is_plain(&[], &[(name.to_owned(), "x".to_owned())]);
         assert!(
             is_plain(&[], &[]) && with_flag("--data-dir=log") && with_flag("log") && with_variable("LOGNAME")
         );
-        for flag in ["--log-level=debug", "-log-format", "--logger=zap", "--config-file=etcd.yml"] {
+        for flag in
+            ["--log-level=debug", "-log-format", "--initial-cluster-token=new", "--config-file=etcd.yml"]
+        {
             assert!(!with_flag(flag), "{flag}");
         }
         assert!(!with_variable("ETCD_LOG_OUTPUTS"));
