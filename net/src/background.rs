@@ -27,6 +27,9 @@ pub async fn run<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send 
     result.await.ok()
 }
 
+#[doc(hidden)]
+pub use lower_priority as stand_back;
+
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {
@@ -40,6 +43,3 @@ mod tests {
         assert_eq!(super::run("test", || panic!("on purpose")).await, None::<()>);
     }
 }
-
-#[doc(hidden)]
-pub use lower_priority as stand_back;

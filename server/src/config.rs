@@ -219,7 +219,7 @@ pub(crate) fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &ReadCont
     let context = ReadContext {
         environment: &environment,
         read_file: &read_file,
-        default_host: &machine::default_host,
+        default_host: &default_host,
     };
     reader(arguments, &context)
 }
