@@ -49,6 +49,9 @@ impl Entry {
             | Event::Paused { ms }
             | Event::Busy { ms }
             | Event::ClockStepped { ms } => is_time(ms),
+            Event::SlowLink { ms, round_trip_ms, .. } | Event::SlowLinkEnded { ms, round_trip_ms, .. } => {
+                is_time(ms) && is_time(round_trip_ms)
+            }
             Event::Renewals(seen) => {
                 [seen.confirmed_ago_ms, seen.tried_ago_ms, seen.interval_ms].iter().flatten().all(is_time)
             }
@@ -124,6 +127,18 @@ pub enum Event {
     Reconnected {
         member: Id,
     },
+    /// Round trips to a member take half an election timeout or more.
+    SlowLink {
+        member: Id,
+        ms: i64,
+        round_trip_ms: i64,
+    },
+    /// Round trips to a member have stopped to take about `round_trip_ms`.
+    SlowLinkEnded {
+        member: Id,
+        ms: i64,
+        round_trip_ms: i64,
+    },
     /// A write of the log is not complete.
     DiskStalled {
         ms: i64,
@@ -183,6 +198,9 @@ impl Event {
             Event::Members { .. } => Some("members".to_owned()),
             Event::Leader { .. } => Some("leader".to_owned()),
             Event::Silent { member, .. } | Event::Heard { member, .. } => Some(format!("hears {member:x}")),
+            Event::SlowLink { member, .. } | Event::SlowLinkEnded { member, .. } => {
+                Some(format!("link {member:x}"))
+            }
             Event::DiskStalled { .. } | Event::DiskRecovered { .. } => Some("disk".to_owned()),
             Event::Dropped { of_leases } => Some(format!("dropped {of_leases}")),
             _ => None,
@@ -203,6 +221,12 @@ pub struct Run {
     pub election_ms: i64,
     /// Further flags that concern elections, leases or the disk, with their values.
     pub settings: BTreeMap<String, String>,
+    /// Whether it has started with data and `--force-new-cluster`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forced: bool,
+    /// Whether it is the first run of a member of a new, empty cluster. `None`: that is not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founds_cluster: Option<bool>,
 }
 
 impl Run {
@@ -223,7 +247,16 @@ impl Run {
             heartbeat_ms,
             election_ms: heartbeat_ms.saturating_mul(config.election_ticks.into()),
             settings: settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+            is_forced: false,
+            founds_cluster: None,
         }
+    }
+
+    /// The run of a node that is opened in this way.
+    pub fn opened(opening: &crate::recording::Opening) -> Run {
+        let founds_cluster = opening.bootstrap.is_some();
+        let is_forced = opening.forces_new_cluster && !founds_cluster;
+        Run { is_forced, founds_cluster: Some(founds_cluster), ..Run::of(&opening.config) }
     }
 }
 
@@ -303,6 +336,12 @@ pub struct LeaseEnd {
 
 /// Limit for the length of a key or a user's name in an entry.
 const NAME_BYTES_MAX: usize = 256;
+
+/// How the key of a lock or an election ends that a client holds or waits for with this lease.
+/// Source: etcd 3.7.4 client/v3/concurrency/mutex.go (tryAcquire), election.go (Campaign).
+pub fn lock_suffix(lease: i64) -> String {
+    format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs())
+}
 
 /// A key or a name as entries contain it.
 pub fn shortened(name: &[u8]) -> String {

@@ -76,8 +76,11 @@ impl Timeline {
         })
     }
 
-    /// Drops the entries outside of a span, except for those that describe the state at its beginning.
+    /// Drops the entries outside of a span, except for those that describe the state at its beginning or at its end.
     fn cut(&mut self, since_ms: i64, until_ms: i64) {
+        // A member that is down or paused records that only later. Without that entry, the network would be blamed.
+        let next = self.entries.iter().find(|it| it.at_ms > until_ms && it.event.lease().is_none());
+        let next_start_ms = next.filter(|it| matches!(it.event, Event::Started(_))).map(|it| it.at_ms);
         let leases: BTreeSet<i64> = (self.entries.iter())
             .filter(|entry| (since_ms..=until_ms).contains(&entry.at_ms))
             .filter_map(|entry| entry.event.lease())
@@ -85,7 +88,15 @@ impl Timeline {
         let mut states = BTreeSet::new();
         self.entries.reverse();
         self.entries.retain(|Entry { at_ms, event }| match event.lease() {
-            _ if *at_ms > until_ms => false,
+            _ if *at_ms > until_ms => match event {
+                Event::Started(_) => Some(*at_ms) == next_start_ms,
+                Event::Paused { ms }
+                | Event::Busy { ms }
+                | Event::Silent { ms, .. }
+                | Event::SlowLink { ms, .. }
+                | Event::DiskStalled { ms } => at_ms - ms <= until_ms,
+                _ => false,
+            },
             _ if *at_ms >= since_ms => true,
             // The caller has selected the leases, and the holder of each may have been recorded long before.
             Some(lease) => leases.contains(&lease) || matches!(event, Event::Renewals(_)),

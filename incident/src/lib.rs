@@ -9,6 +9,7 @@
 
 pub mod event;
 pub mod file;
+mod forced;
 mod incident;
 mod observer;
 pub mod page;

@@ -5,6 +5,7 @@
 //! network.
 
 mod leases;
+mod round_trips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,6 +18,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, Peer, Run};
 use leases::Holders;
+use round_trips::RoundTrips;
 
 /// A smaller change of the wall clock is drift, or the time between the readings of two clocks.
 const CLOCK_STEP_MS_MIN: i64 = 500;
@@ -79,6 +81,7 @@ impl Wait {
 struct Link {
     next_message: Wait,
     is_disconnected: bool,
+    round_trips: RoundTrips,
 }
 
 /// What is known about the latest election, so that each step of it is recorded once.
@@ -125,7 +128,8 @@ impl Observer {
         }
         // A follower starts an election after `election_ticks` at the earliest, and its silence must be known by then.
         let silent_ticks = (self.election_ticks - 2).max(SILENT_TICKS_MIN);
-        for (member, Link { next_message, .. }) in &mut self.links {
+        for (member, Link { next_message, round_trips, .. }) in &mut self.links {
+            self.events.extend(round_trips.on_tick(*member, self.now_ms).map(|event| (self.now_ms, event)));
             if next_message.becomes_long(silent_ticks) {
                 let event = Event::Silent { member: *member, ms: self.now_ms - next_message.since_ms };
                 self.events.push((self.now_ms, event));
@@ -239,7 +243,11 @@ impl Observer {
                 Effect::Append { .. } => self.append = Some(Wait::new(self.now_ms)),
                 Effect::Send { to, message: PeerMessage::Raft(message) } => self.on_sent(node, to.0, message),
                 Effect::Connect { member, .. } => {
-                    let link = Link { next_message: Wait::new(self.now_ms), is_disconnected: false };
+                    let link = Link {
+                        next_message: Wait::new(self.now_ms),
+                        is_disconnected: false,
+                        round_trips: RoundTrips::default(),
+                    };
                     self.links.entry(member.0).or_insert(link);
                 }
                 Effect::Disconnect { member } => drop(self.links.remove(&member.0)),
@@ -316,6 +324,17 @@ impl Observer {
                 Some(why) => Event::Disconnected { member, why: crate::event::shortened(why.as_bytes()) },
                 None => Event::Reconnected { member },
             });
+        }
+    }
+
+    /// Call it after `on_tick` with the latest round trip to each member that has responded to a probe since the last
+    /// tick.
+    pub fn on_round_trip(&mut self, member: Id, took_ms: i64) {
+        let Some(link) = self.links.get_mut(&member) else { return };
+        let slow_ms = self.heartbeat_ms * self.election_ticks / 2;
+        for event in link.round_trips.on_response(member, self.now_ms, took_ms, slow_ms).into_iter().flatten()
+        {
+            self.record(event);
         }
     }
 

@@ -52,6 +52,8 @@ impl Incident {
                 | Event::Silent { .. }
                 | Event::Heard { .. }
                 | Event::Reconnected { .. }
+                | Event::SlowLink { .. }
+                | Event::SlowLinkEnded { .. }
                 | Event::DiskStalled { .. }
                 | Event::DiskRecovered { .. }
                 | Event::Paused { .. }

@@ -3,6 +3,8 @@
 //! The scenario has the faults that the timelines show, at the same times. It does not have the data or the requests of
 //! the cluster, which no timeline contains.
 
+mod premises;
+
 use std::fmt::Write as _;
 
 use thiserror::Error;
@@ -25,6 +27,10 @@ const RENEWAL_MS: i64 = 50;
 /// A fault that lasts longer after the subject is shortened to this, since it would only make the replay long.
 const AFTERMATH_MS_MAX: i64 = 600_000;
 
+/// A fault that returns within this time after the subject belongs to the incident, up to so many troubles.
+const RELAPSE_MS_MAX: i64 = 60_000;
+const TROUBLES_MAX: usize = 200;
+
 /// Why an answer cannot be replayed.
 #[derive(Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
@@ -46,7 +52,9 @@ pub fn write(incident: &Incident, answer: &Answer) -> Result<String, ScenarioErr
     let (election_ms, heartbeat_ms) = incident.timing_at(subject.at_ms);
     let writer =
         Writer { members, zero_ms: subject.from_ms - LEAD_MS, last_ms: subject.at_ms + AFTERMATH_MS_MAX };
-    let troubles = trouble::find(incident, subject.from_ms, subject.at_ms);
+    let mut troubles = with_relapses(trouble::find(incident, subject.from_ms, writer.last_ms), subject.at_ms);
+    let is_shortened = troubles.len() > TROUBLES_MAX;
+    troubles.truncate(TROUBLES_MAX);
     let mut steps = writer.hand_over(subject, cause);
     steps.extend(troubles.iter().flat_map(|trouble| writer.fault_of_member(trouble)));
     steps.extend(writer.cuts(&troubles, trouble::spread_ms(incident, subject.at_ms)));
@@ -68,7 +76,40 @@ pub fn write(incident: &Incident, answer: &Answer) -> Result<String, ScenarioErr
     );
     line(&mut text, format_args!("cause = \"{}\"", cause.name()));
     writer.holder(&mut text, subject, cause, &troubles);
+    list(&mut text, "slow", troubles.iter().filter_map(|trouble| writer.slow_link(trouble)));
+    let mut guesses = premises::guesses(incident, subject, &troubles, writer.last_ms);
+    guesses.extend(is_shortened.then(|| format!("The faults end after the first {TROUBLES_MAX}.")));
+    list(&mut text, "guesses", guesses.iter().map(|it| quoted(it)));
+    list(
+        &mut text,
+        "assumptions",
+        premises::assumptions(incident, subject, &troubles).iter().map(|it| quoted(it)),
+    );
     Ok(text)
+}
+
+/// Keeps the troubles up to a time, and those later ones that continue them. With a longer timeout or TTL, the rest of
+/// a restart loop would matter too.
+fn with_relapses(troubles: Vec<Trouble>, at_ms: i64) -> Vec<Trouble> {
+    let mut kept: Vec<Trouble> = Vec::new();
+    for trouble in troubles {
+        let is_continued = |earlier: &Trouble| {
+            (earlier.member, earlier.peer) == (trouble.member, trouble.peer)
+                && trouble.from_ms <= earlier.until_ms + RELAPSE_MS_MAX
+        };
+        if trouble.from_ms <= at_ms || kept.iter().any(is_continued) {
+            kept.push(trouble);
+        }
+    }
+    kept
+}
+
+/// Adds a list with a line for each item, unless it is empty.
+fn list(text: &mut String, key: &str, items: impl Iterator<Item = String>) {
+    let items: String = items.map(|item| format!("  {item},\n")).collect();
+    if !items.is_empty() {
+        line(text, format_args!("{key} = [\n{items}]"));
+    }
 }
 
 /// What has happened in a replay: the end of this lease, or else the first loss of a leader after the time 0.
@@ -137,6 +178,22 @@ impl Writer {
         format!("\"{}ms\"", (at_ms - self.zero_ms).max(0))
     }
 
+    fn lasts(&self, trouble: &Trouble) -> String {
+        format!("\"{}ms\"", (trouble.until_ms.min(self.last_ms) - trouble.from_ms.max(self.zero_ms)).max(1))
+    }
+
+    fn slow_link(&self, trouble: &Trouble) -> Option<String> {
+        let peer = trouble.peer.filter(|_| trouble.cause == Cause::SlowNetwork)?;
+        Some(format!(
+            "{{ between = {}, and = {}, at = {}, lasts = {}, round_trip = \"{}ms\" }}",
+            self.number(trouble.member)?,
+            self.number(peer)?,
+            self.time(trouble.from_ms),
+            self.lasts(trouble),
+            trouble.round_trip_ms
+        ))
+    }
+
     /// The step with which a leader gives up its leadership on purpose.
     fn hand_over(&self, subject: &Subject, cause: Cause) -> Vec<(i64, String)> {
         match (&subject.what, cause) {
@@ -156,7 +213,7 @@ impl Writer {
             return Vec::new();
         };
         let from_ms = trouble.from_ms.max(self.zero_ms);
-        let lasts = format!("\"{}ms\"", (trouble.until_ms.min(self.last_ms) - from_ms).max(1));
+        let lasts = self.lasts(trouble);
         match trouble.cause {
             Cause::Paused | Cause::Overload => {
                 vec![(from_ms, format!("pause = {{ member = {member}, lasts = {lasts} }}"))]
@@ -180,7 +237,8 @@ impl Writer {
             let (from, to) = (self.number(it.member)?, self.number(it.peer?)?);
             Some(Link { from, to, from_ms: it.from_ms, until_ms: it.until_ms })
         };
-        let mut links: Vec<Link> = troubles.iter().filter_map(link).collect();
+        let mut links: Vec<Link> =
+            troubles.iter().filter(|it| it.cause != Cause::SlowNetwork).filter_map(link).collect();
         let mut cuts: Vec<(String, Vec<Link>)> = Vec::new();
         for member in 0..self.members.len() {
             let others = || (0..self.members.len()).filter(move |other| *other != member);

@@ -3,10 +3,13 @@
 //! A silence alone says little, because a dead process, a paused one and a cut cable all sound the same. So it counts as
 //! a fault of the network only if the timelines of both members show that they were running.
 
+mod slow;
+
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use crate::event::{Entry, Event, Id};
+use crate::forced::without_forks;
 use crate::incident::{Incident, Names, Timeline};
 use crate::words::{duration, printable, time};
 
@@ -21,7 +24,7 @@ pub enum Cause {
     Partition,
     /// Messages were lost in one direction, while those in the other arrived.
     OneWayLoss,
-    /// Messages were lost, and the timelines do not show in which directions the network has failed.
+    /// Messages were lost or delayed, and the timelines do not show which, or in which directions.
     Network,
     StalledDisk,
     /// A process did not run.
@@ -42,11 +45,15 @@ pub enum Cause {
     SilentHolder,
     /// A client has revoked the lease.
     Revoked,
+    /// Messages arrived, but late.
+    SlowNetwork,
+    /// A member has left the cluster through `--force-new-cluster`.
+    Forced,
 }
 
 impl Cause {
     /// All causes, with their names in files and in JSON.
-    pub const NAMES: [(&str, Cause); 14] = [
+    pub const NAMES: [(&str, Cause); 16] = [
         ("partition", Cause::Partition),
         ("one_way_loss", Cause::OneWayLoss),
         ("network", Cause::Network),
@@ -61,6 +68,8 @@ impl Cause {
         ("removed", Cause::Removed),
         ("silent_holder", Cause::SilentHolder),
         ("revoked", Cause::Revoked),
+        ("slow_network", Cause::SlowNetwork),
+        ("forced", Cause::Forced),
     ];
 
     pub fn name(self) -> &'static str {
@@ -68,15 +77,15 @@ impl Cause {
     }
 
     pub(crate) fn is_network(self) -> bool {
-        matches!(self, Cause::Partition | Cause::OneWayLoss | Cause::Network)
+        matches!(self, Cause::Partition | Cause::OneWayLoss | Cause::Network | Cause::SlowNetwork)
     }
 
     pub(crate) fn is_down(self) -> bool {
-        matches!(self, Cause::Killed | Cause::Failed | Cause::Shutdown | Cause::Unreachable)
+        matches!(self, Cause::Killed | Cause::Failed | Cause::Shutdown | Cause::Unreachable | Cause::Forced)
     }
 }
 
-/// A time in which a member could not work, or in which its messages to `peer` were lost.
+/// A time in which a member could not work, or in which its messages to `peer` were lost or delayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub cause: Cause,
@@ -87,11 +96,24 @@ pub struct Trouble {
     pub until_ms: i64,
     /// The error of a process that has failed.
     pub failure: Option<String>,
+    /// The longest one of a slow link.
+    pub round_trip_ms: i64,
+    /// False if no member has seen when a process ended. `from_ms` is then an estimate.
+    pub is_start_known: bool,
 }
 
 impl Trouble {
     fn new(cause: Cause, member: Id, from_ms: i64, until_ms: i64) -> Trouble {
-        Trouble { cause, member, peer: None, from_ms, until_ms, failure: None }
+        Trouble {
+            cause,
+            member,
+            peer: None,
+            from_ms,
+            until_ms,
+            failure: None,
+            round_trip_ms: 0,
+            is_start_known: true,
+        }
     }
 
     pub fn overlaps(&self, from_ms: i64, until_ms: i64) -> bool {
@@ -100,6 +122,19 @@ impl Trouble {
 
     pub fn lasts_ms(&self) -> i64 {
         self.until_ms - self.from_ms
+    }
+
+    /// For how long it has kept a member from hearing another one.
+    pub fn gap_ms(&self) -> i64 {
+        if self.cause == Cause::SlowNetwork { self.round_trip_ms } else { self.lasts_ms() }
+    }
+
+    fn is_reverse_of(&self, other: &Trouble) -> bool {
+        Some(self.member) == other.peer && self.peer == Some(other.member)
+    }
+
+    fn shares_link(&self, other: &Trouble) -> bool {
+        self.is_reverse_of(other) || (self.member, self.peer) == (other.member, other.peer)
     }
 
     /// The member at the other end of a link from `member`; `None` if this is no fault of one of its links.
@@ -113,32 +148,41 @@ impl Trouble {
 /// The troubles that overlap a span, by their beginning.
 /// Cost: linear in the length of the timelines, and quadratic in the number of troubles near the span.
 pub fn find(incident: &Incident, from_ms: i64, until_ms: i64) -> Vec<Trouble> {
+    let incident = &*without_forks(incident);
     let mut troubles = Vec::new();
     let mut silences = Vec::new();
+    let mut measured = Vec::new();
     for timeline in &incident.timelines {
-        read_states(timeline, &mut troubles, &mut silences);
+        let end_ms = read_states(timeline, &mut troubles, &mut silences);
+        measured.extend(slow::measured(timeline, end_ms));
     }
     // What explains a silence may end some timeouts before it does.
     let margin_ms = 10 * incident.timing_at(until_ms).0.max(1000);
     let near = from_ms - margin_ms..=until_ms + margin_ms;
-    for list in [&mut troubles, &mut silences] {
+    for list in [&mut troubles, &mut silences, &mut measured] {
         list.retain(|it| it.overlaps(*near.start(), *near.end()));
     }
     for timeline in &incident.timelines {
         troubles.extend(downtimes(incident, timeline, &silences, &near));
     }
     troubles.extend(unreachable(incident, &silences));
-    silences.retain(|silence| !is_explained(incident, silence, &troubles));
-    let of_network: Vec<Trouble> =
-        silences.iter().filter_map(|silence| classify(incident, silence, &silences, &troubles)).collect();
+    silences.retain(|silence| !is_explained(incident, silence, &troubles, &near));
+    let suspected_ms = slow::suspected_ms(incident, &silences, &troubles);
+    let classified = silences.iter().filter_map(|silence| {
+        let cause = classify(incident, silence, &silences, &troubles)?;
+        let is_doubtful = is_doubtful(incident, cause, silence, &silences, &suspected_ms);
+        Some(Trouble { cause: if is_doubtful { Cause::Network } else { cause }, ..silence.clone() })
+    });
+    let of_network = slow::with_silences(incident, slow::links(measured, &troubles), classified.collect());
     troubles.extend(of_network);
     troubles.retain(|it| it.overlaps(from_ms, until_ms));
     troubles.sort_by_key(|trouble| (trouble.from_ms, trouble.member));
     troubles
 }
 
-/// Adds the pauses and stalls of a member, and the times in which it has not heard others.
-fn read_states(timeline: &Timeline, troubles: &mut Vec<Trouble>, silences: &mut Vec<Trouble>) {
+/// Adds the pauses and stalls of a member, and the times in which it has not heard others. Returns the end of what
+/// has not ended in the timeline.
+fn read_states(timeline: &Timeline, troubles: &mut Vec<Trouble>, silences: &mut Vec<Trouble>) -> i64 {
     let own = timeline.member;
     let silence = |member, from_ms, until_ms| Trouble {
         peer: Some(own),
@@ -179,6 +223,7 @@ fn read_states(timeline: &Timeline, troubles: &mut Vec<Trouble>, silences: &mut 
     let until_ms = if timeline.clock_ahead_ms.is_some() { ONGOING } else { last_ms };
     open.into_iter().for_each(|(what, from_ms)| close(what, from_ms, until_ms));
     troubles.extend(found);
+    until_ms
 }
 
 /// The times between the runs of a member that may overlap a span.
@@ -204,9 +249,23 @@ fn downtimes(
         let witnesses = witnesses
             .filter(|it| it.until_ms >= until_ms.min(incident.until_ms) - election_ms || until_ms == ONGOING);
         let exact = witnesses.clone().filter(|it| !begins_with_a_start(incident, it));
-        let heard_ms = exact.map(|it| it.from_ms).max().or(witnesses.map(|it| it.from_ms).min());
-        let from_ms = heard_ms.or((until_ms != ONGOING).then_some(until_ms - election_ms))?;
-        Some(Trouble::new(Cause::Killed, own, from_ms.max(last.at_ms), until_ms))
+        let exact_ms = exact.map(|it| it.from_ms).max();
+        let heard_ms = exact_ms.or(witnesses.map(|it| it.from_ms).min());
+        let mut from_ms = heard_ms.or((until_ms != ONGOING).then_some(until_ms - election_ms))?;
+        // In a restart loop, a run may be heard for a moment without leaving an entry at that time.
+        let earlier_ms = |from_ms: i64| {
+            let unrecorded =
+                silences.iter().filter(|it| it.member == own && (last.at_ms..from_ms).contains(&it.from_ms));
+            unrecorded.filter(|it| (it.until_ms - from_ms).abs() <= election_ms).map(|it| it.from_ms).min()
+        };
+        while let Some(at_ms) = earlier_ms(from_ms).filter(|at_ms| at_ms + election_ms / 2 < from_ms) {
+            from_ms = at_ms;
+        }
+        let is_start_known = exact_ms.is_some_and(|at_ms| at_ms > last.at_ms - election_ms);
+        Some(Trouble {
+            is_start_known,
+            ..Trouble::new(Cause::Killed, own, from_ms.max(last.at_ms), until_ms)
+        })
     };
     let is_of_run =
         |entry: &&Entry| entry.event.lease().is_none() && !matches!(entry.event, Event::Dropped { .. });
@@ -217,7 +276,9 @@ fn downtimes(
     let restarts = restarts.filter(|pair| pair[1].at_ms >= since_ms && pair[0].at_ms <= *span.end());
     let last = entries.last().filter(|_| timeline.clock_ahead_ms.is_none());
     let ends = restarts.map(|pair| (pair[0], pair[1].at_ms)).chain(last.map(|last| (*last, ONGOING)));
-    ends.filter_map(|(last, until_ms)| down(last, until_ms)).collect()
+    let fork = entries.last().filter(|last| matches!(&last.event, Event::Started(run) if run.is_forced));
+    let fork = fork.map(|start| Trouble::new(Cause::Forced, own, start.at_ms, ONGOING));
+    ends.filter_map(|(last, until_ms)| down(last, until_ms)).chain(fork).collect()
 }
 
 /// Whether the member that has noticed a silence had only just started, so that the silence may have begun earlier.
@@ -234,7 +295,7 @@ fn begins_with_a_start(incident: &Incident, silence: &Trouble) -> bool {
 }
 
 /// The time up to which a timeline lacks entries that are not about leases.
-fn dropped_until(timeline: &Timeline) -> i64 {
+pub fn dropped_until(timeline: &Timeline) -> i64 {
     let dropped = timeline.entries.iter().filter(|entry| entry.event == Event::Dropped { of_leases: false });
     dropped.map(|entry| entry.at_ms + 1).max().unwrap_or(0)
 }
@@ -263,15 +324,33 @@ fn unreachable(incident: &Incident, silences: &[Trouble]) -> Vec<Trouble> {
     found
 }
 
-/// Whether a trouble of either member accounts for a silence between them.
-fn is_explained(incident: &Incident, silence: &Trouble, troubles: &[Trouble]) -> bool {
+/// Whether troubles of either member account for the part of a silence between them that is in a span.
+fn is_explained(
+    incident: &Incident,
+    silence: &Trouble,
+    troubles: &[Trouble],
+    span: &RangeInclusive<i64>,
+) -> bool {
     let (election_ms, _) = incident.timing_at(silence.from_ms);
-    troubles.iter().any(|trouble| {
-        // It takes members up to two timeouts to notice a lost leader, and some time to connect again.
-        (trouble.member == silence.member || Some(trouble.member) == silence.peer)
-            && trouble.overlaps(silence.from_ms, silence.from_ms + election_ms)
-            && (silence.until_ms - trouble.until_ms < 3 * election_ms.max(1000))
-    })
+    // It takes members up to two timeouts to notice a lost leader, and some time to connect again.
+    let recovery_ms = 3 * election_ms.max(1000);
+    let mut own: Vec<&Trouble> =
+        troubles.iter().filter(|it| silence.other_end(it.member).is_some()).collect();
+    own.sort_by_key(|it| it.from_ms);
+    let begins_it = |it: &&&Trouble| {
+        // The wait for the first message begins just after a start.
+        let start_ms = if it.cause.is_down() { election_ms / 2 } else { 0 };
+        it.overlaps(silence.from_ms - start_ms, silence.from_ms + election_ms)
+            || silence.from_ms < *span.start() && it.from_ms <= span.start() + recovery_ms
+    };
+    let Some(mut covered_ms) = own.iter().filter(begins_it).map(|it| it.until_ms).max() else { return false };
+    // In a restart loop, a process may end again before it has been heard.
+    for trouble in own {
+        if trouble.from_ms <= covered_ms + recovery_ms {
+            covered_ms = covered_ms.max(trouble.until_ms);
+        }
+    }
+    silence.until_ms.min(incident.until_ms).min(*span.end()) - covered_ms < recovery_ms
 }
 
 /// Limit for the time between the last messages on links that were cut at the same moment.
@@ -290,14 +369,19 @@ fn classify(
     silence: &Trouble,
     silences: &[Trouble],
     troubles: &[Trouble],
-) -> Option<Trouble> {
+) -> Option<Cause> {
     let (election_ms, heartbeat_ms) = incident.timing_at(silence.from_ms);
     let slack_ms = 5 * heartbeat_ms;
     let end = |it: &Trouble| it.until_ms.min(incident.until_ms);
     let is_short = |it: &Trouble| end(it) - it.from_ms <= 2 * election_ms + slack_ms;
-    let is_echo = |it: &Trouble, of: &Trouble| is_short(it) && end(it) + slack_ms < end(of);
+    let only_responds = |it: &Trouble| is_short(it) && followed(incident, it.member, it.from_ms) == it.peer;
+    let is_echo = |it: &Trouble, of: &Trouble| end(it) + slack_ms < end(of) && only_responds(it);
+    let has_resigned = |peer| followed(incident, peer, silence.from_ms + heartbeat_ms) != Some(peer);
+    if only_responds(silence) && silence.peer.is_some_and(has_resigned) {
+        return None;
+    }
     let spread_ms = spread_ms(incident, silence.from_ms);
-    let is_reverse = |it: &&Trouble| Some(it.member) == silence.peer && it.peer == Some(silence.member);
+    let is_reverse = |it: &&Trouble| it.is_reverse_of(silence);
     let mut reverse =
         silences.iter().filter(is_reverse).filter(|it| it.overlaps(silence.from_ms, silence.until_ms));
     // A member that does not run sends nothing, and cannot record what it misses.
@@ -307,14 +391,53 @@ fn classify(
     let cause = match reverse.clone().max_by_key(|it| it.lasts_ms()) {
         Some(other) if is_echo(silence, other) => return None,
         _ if !have_run => Cause::Network,
-        Some(other) if other.from_ms > silence.from_ms + spread_ms => Cause::OneWayLoss,
+        Some(other) if other.from_ms > silence.from_ms + spread_ms => {
+            // On a slow link, the silence of the responses begins when that of the requests ends.
+            if end(silence) > other.from_ms + spread_ms { Cause::OneWayLoss } else { Cause::Network }
+        }
         Some(other) if silence.from_ms > other.from_ms + spread_ms => Cause::Network,
         Some(other) if !is_short(other) && !is_short(silence) => Cause::Partition,
         Some(_) if reverse.any(|other| is_echo(other, silence)) => Cause::OneWayLoss,
         None if !is_short(silence) => Cause::OneWayLoss,
         _ => Cause::Network,
     };
-    Some(Trouble { cause, ..silence.clone() })
+    Some(cause)
+}
+
+/// Whether a slow link could also have caused a silence that looks like this kind of loss.
+fn is_doubtful(
+    incident: &Incident,
+    cause: Cause,
+    silence: &Trouble,
+    silences: &[Trouble],
+    suspected_ms: &[i64],
+) -> bool {
+    let spread_ms = spread_ms(incident, silence.from_ms);
+    match cause {
+        Cause::Partition => {
+            let may_still_arrive =
+                silence.until_ms == ONGOING && incident.until_ms - silence.from_ms <= slow::DELAY_MS_MAX;
+            may_still_arrive || suspected_ms.iter().any(|at_ms| (at_ms - silence.from_ms).abs() <= spread_ms)
+        }
+        // The two connections of a very slow link time out at different moments.
+        Cause::OneWayLoss => silences.iter().any(|it| {
+            it.is_reverse_of(silence)
+                && it.from_ms < silence.from_ms - spread_ms
+                && it.until_ms > silence.from_ms - slow::DELAY_MS_MAX
+        }),
+        _ => false,
+    }
+}
+
+/// The leader of a member at a time, which may be the member itself.
+fn followed(incident: &Incident, member: Id, at_ms: i64) -> Option<Id> {
+    let earlier = incident.timeline(member)?.entries.iter().rev().filter(|entry| entry.at_ms <= at_ms);
+    let mut leaders = earlier.filter_map(|entry| match entry.event {
+        Event::Leader { leader, .. } => Some(leader),
+        Event::Started(_) => Some(None),
+        _ => None,
+    });
+    leaders.next()?
 }
 
 /// A sentence for each of these troubles, without its full stop. Faults of the links of `subject` become one sentence.
@@ -340,7 +463,9 @@ fn describe_group(names: &Names, subject: Id, group: &[&Trouble]) -> String {
     let from_ms = group.iter().map(|it| it.from_ms).min().unwrap_or_default();
     let until_ms = group.iter().map(|it| it.until_ms).max().unwrap_or_default();
     let span = match until_ms {
+        ONGOING if !first.is_start_known => "from an unknown time on".to_owned(),
         ONGOING => format!("from {} on", time(from_ms)),
+        _ if !first.is_start_known => format!("from an unknown time to {}", time(until_ms)),
         _ => format!("from {} to {} ({})", time(from_ms), time(until_ms), duration(until_ms - from_ms)),
     };
     let subject = if first.other_end(subject).is_some() { subject } else { first.member };
@@ -358,7 +483,16 @@ fn describe_group(names: &Names, subject: Id, group: &[&Trouble]) -> String {
                 "Messages from {others} did not reach {name} {span}, while those in the other direction arrived"
             )
         }
-        Cause::Network => format!("The network lost messages on the links of {name} to {others} {span}"),
+        Cause::Network => {
+            format!("The network lost or delayed messages on the links of {name} to {others} {span}")
+        }
+        Cause::SlowNetwork => {
+            let longest = duration(group.iter().map(|it| it.round_trip_ms).max().unwrap_or_default());
+            format!("The links of {name} to {others} were slow {span}: a round trip took {longest}")
+        }
+        Cause::Forced => {
+            format!("{name} was started with --force-new-cluster, and was a cluster of its own {span}")
+        }
         Cause::StalledDisk => format!("The disk of {name} did not complete a write {span}"),
         Cause::Paused => format!("The process of {name} did not run {span}"),
         Cause::Overload => format!("{name} was too busy to send or answer messages {span}"),

@@ -1,15 +1,22 @@
 //! Answers why a leader was lost, or why a lease has ended. A cause is named only if the timelines show it.
 
+mod gaps;
 mod leader;
 mod lease;
+mod remedy;
+
+use std::collections::BTreeSet;
 
 use crate::event::{Entry, Event, Id};
+use crate::forced::without_forks;
 use crate::incident::Incident;
 use crate::trouble::{Cause, Trouble};
-use crate::words::{self, date_and_time, printable};
+use crate::words;
+pub(crate) use gaps::unknown_voters;
+pub use gaps::{breaks, founded_ms, gaps};
 pub use leader::leader;
 pub(crate) use lease::Holder;
-pub use lease::{latest_expiry, lease};
+pub use lease::{ended_leases, latest_expiry, lease, lease_end};
 
 /// Limit for the entries that an answer quotes.
 const EVIDENCE_MAX: usize = 16;
@@ -74,6 +81,18 @@ impl Answer {
         self.sentences.extend(sentences.into_iter().map(|sentence| sentence + "."));
     }
 
+    /// Says that no cause was found. `unknown`: the members whose entries are missing.
+    fn admit_no_cause(&mut self, incident: &Incident, unknown: BTreeSet<Id>) {
+        self.sentences.push(if unknown.is_empty() {
+            "The cause is unknown: no member has recorded a fault that explains it.".to_owned()
+        } else {
+            format!(
+                "The cause is unknown: the entries of {} for that time are missing.",
+                incident.names().list(unknown)
+            )
+        });
+    }
+
     /// Adds the subject, and with it the evidence and the gaps.
     fn about(mut self, incident: &Incident, subject: Subject) -> Answer {
         let lease = if let What::Lease { id, .. } = subject.what { Some(id) } else { None };
@@ -105,73 +124,14 @@ fn is_detail(event: &Event) -> bool {
     matches!(event, Event::Voted { .. } | Event::Leader { .. } | Event::Disconnected { .. })
 }
 
-/// What the timelines lack from a time on.
-pub fn gaps(incident: &Incident, since_ms: i64, needs_leases: bool) -> Vec<String> {
-    let names = incident.names();
-    let mut gaps = Vec::new();
-    for missing in &incident.missing {
-        let name = if missing.member == 0 { printable(&missing.name) } else { names.of(missing.member) };
-        let seen = if needs_leases { "the renewals that it received" } else { "the messages that it missed" };
-        gaps.push(format!(
-            "{name} {}. Its pauses, its disk and {seen} are unknown.",
-            printable(&missing.why)
-        ));
-    }
-    for timeline in &incident.timelines {
-        let name = names.of(timeline.member);
-        let dropped = timeline.entries.iter().filter(|entry| match entry.event {
-            Event::Dropped { of_leases } => entry.at_ms >= since_ms && (needs_leases || !of_leases),
-            _ => false,
-        });
-        if let Some(until_ms) = dropped.map(|entry| entry.at_ms).max() {
-            gaps.push(format!("{name} has dropped entries up to {}.", date_and_time(until_ms)));
-        } else if let Some(first) =
-            timeline.entries.first().filter(|first| first.at_ms > since_ms && since_ms > 0)
-        {
-            gaps.push(format!("The timeline of {name} begins only at {}.", date_and_time(first.at_ms)));
-        }
-    }
-    if incident.timelines.len() > 1
-        && incident.timelines.iter().any(|timeline| timeline.clock_ahead_ms.is_none())
-    {
-        gaps.push(
-            "The members were stopped, so their clocks could not be compared. They are taken to agree."
-                .to_owned(),
-        );
-    }
-    gaps
-}
-
-/// What to check after a trouble. `None`: it was intended.
-fn remedy(cause: Cause) -> Option<&'static str> {
-    Some(match cause {
-        Cause::Partition | Cause::Network => "Check the network between these members at that time.",
-        Cause::OneWayLoss => "Check firewalls, routes and congestion in that direction.",
-        Cause::StalledDisk => {
-            "Check whether the disk was full, failing or busy with other programs. --wal-dir gives the log its own disk."
-        }
-        Cause::Paused => {
-            "Check whether the machine was frozen, migrated or swapping, or whether a CPU limit or SIGSTOP held the process."
-        }
-        Cause::Overload => {
-            "Find the requests with `holdfastctl journal` and `holdfastctl top`, or give the member more CPU."
-        }
-        Cause::Killed => {
-            "Check the system's log for the out-of-memory killer, a failed liveness probe or a restart of the machine."
-        }
-        Cause::Failed => "The log of the member has the error and its remedy.",
-        Cause::Unreachable => {
-            "Ask again when the member responds, or read its directory with `holdfastutl incident save`."
-        }
-        Cause::Shutdown | Cause::Transfer | Cause::Removed | Cause::SilentHolder | Cause::Revoked => {
-            return None;
-        }
-    })
+/// The members that these troubles have taken down.
+fn downed(troubles: &[Trouble]) -> impl Iterator<Item = Id> + Clone {
+    troubles.iter().filter(|it| it.cause.is_down()).map(|it| it.member)
 }
 
 /// The member that led at a time, or else the first one that has led afterwards.
 pub(crate) fn leader_at(incident: &Incident, at_ms: i64) -> Option<Id> {
-    leader::leaderships(incident).iter().find(|it| it.until_ms > at_ms).map(|it| it.member)
+    leader::leaderships(&without_forks(incident)).iter().find(|it| it.until_ms > at_ms).map(|it| it.member)
 }
 
 /// The answers that an incident has: about a lease, or else the one that has most probably mattered, and about the latest

@@ -71,6 +71,9 @@ pub fn client(renewals: &Renewals) -> String {
 pub fn event(names: &Names, member: Id, event: &Event) -> String {
     let name = |id: &Id| names.of(*id);
     let text = match event {
+        Event::Started(run) if run.is_forced => {
+            format!("starts, with Holdfast {} and --force-new-cluster", run.version)
+        }
         Event::Started(run) => format!("starts, with Holdfast {}", run.version),
         Event::Stopped { failure: None } => "shuts down".to_owned(),
         Event::Stopped { failure: Some(why) } => format!("stops with an error: {why}"),
@@ -81,12 +84,7 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         Event::Leader { leader: None, .. } => "knows no leader".to_owned(),
         Event::Leader { term, leader: Some(leader) } if *leader == member => format!("leads in term {term}"),
         Event::Leader { term, leader: Some(leader) } => format!("follows {} in term {term}", name(leader)),
-        Event::Campaign { term, reason: CampaignReason::Timeout } => {
-            format!("asks for votes in term {term}, because it hears no leader")
-        }
-        Event::Campaign { term, reason: CampaignReason::Transfer } => {
-            format!("asks for votes in term {term}, at the request of the leader")
-        }
+        Event::Campaign { term, reason } => format!("asks for votes in term {term}, {}", campaign(*reason)),
         Event::Voted { term, candidate } => format!("votes for {} in term {term}", name(candidate)),
         Event::Elected { term, votes } if votes.is_empty() => {
             format!("is elected in term {term}, as the only voter")
@@ -101,6 +99,12 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         Event::Heard { member, ms } => format!("hears {} again after {}", name(member), duration(*ms)),
         Event::Disconnected { member, why } => format!("has no connection to {}: {why}", name(member)),
         Event::Reconnected { member } => format!("is connected to {} again", name(member)),
+        Event::SlowLink { member, round_trip_ms, .. } => {
+            format!("measures round trips of {} to {}", duration(*round_trip_ms), name(member))
+        }
+        Event::SlowLinkEnded { member, round_trip_ms, .. } => {
+            format!("no longer measures round trips of {} to {}", duration(*round_trip_ms), name(member))
+        }
         Event::DiskStalled { ms } => format!("has waited for its disk for {}", duration(*ms)),
         Event::DiskRecovered { ms } => format!("completes a write to its disk after {}", duration(*ms)),
         Event::Paused { ms } => format!("runs again after a pause of {}", duration(*ms)),
@@ -122,6 +126,13 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         }
     };
     printable(&format!("{} {text}", names.of(member)))
+}
+
+fn campaign(reason: CampaignReason) -> &'static str {
+    match reason {
+        CampaignReason::Timeout => "because it hears no leader",
+        CampaignReason::Transfer => "at the request of the leader",
+    }
 }
 
 pub(crate) fn hand_over(reason: HandOverReason) -> &'static str {

@@ -18,6 +18,7 @@ mod metrics;
 mod outbox;
 mod presence;
 mod receive;
+mod round_trips;
 mod sending_half;
 mod transport;
 
@@ -38,6 +39,8 @@ pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
 pub use presence::{Presence, WaitingHost, probe};
+#[doc(hidden)]
+pub use round_trips::RoundTrips;
 #[cfg(madsim)]
 pub use transport::Block;
 pub use transport::PeerTransport;
@@ -172,6 +175,8 @@ pub struct Shared {
     /// `None`: no member may run etcd.
     #[cfg(not(madsim))]
     pub etcd: Option<Arc<crate::from_etcd::EtcdPeers>>,
+    #[doc(hidden)]
+    pub round_trips: RoundTrips,
     /// A permit for each byte of `RECEIVED_BYTES_MAX`.
     received_bytes: Arc<Semaphore>,
 }
@@ -195,6 +200,7 @@ impl Shared {
             timeouts: PeerTimeouts::MIN,
             #[cfg(not(madsim))]
             etcd: None,
+            round_trips: RoundTrips::default(),
             received_bytes,
         }
     }

@@ -165,6 +165,8 @@ fn label(cause: Cause, peers: &str) -> String {
         Cause::Failed => "down, after an error".to_owned(),
         Cause::Shutdown => "shut down".to_owned(),
         Cause::Unreachable => "silent".to_owned(),
+        Cause::Forced => "a cluster of its own".to_owned(),
+        Cause::SlowNetwork => format!("slow link to {peers}"),
         _ => format!("does not reach {peers}"),
     }
 }

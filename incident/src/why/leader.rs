@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Answer, Subject, What, gaps, remedy};
-use crate::event::{Entry, Event, HandOverReason, Id};
+use super::gaps::{begin_ms, gaps, unknown_voters};
+use super::remedy::{ONE_AT_A_TIME, remedy};
+use super::{Answer, Subject, What, downed};
+use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id};
+use crate::forced::{self, ForcedStart, without_forks};
 use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
 use crate::words::{date_and_time, duration, hand_over, time};
@@ -16,13 +19,34 @@ pub struct Leadership {
     pub from_ms: i64,
     /// `ONGOING` if it still leads.
     pub until_ms: i64,
+    end: End,
+}
+
+/// What the timelines show of the end of a leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The leader has recorded it, or so many followers that it had no majority.
+    Seen,
+    /// Only the election of another leader shows it, so it may have been earlier.
+    Inferred,
+    /// The members that were not read may have continued with this leader.
+    Doubtful,
+}
+
+/// When a member has last stopped to follow a leader, or to lead.
+#[derive(Clone, Copy, Debug)]
+struct Departure {
+    /// `ONGOING` if it has not.
+    at_ms: i64,
+    /// Whether its own process has ended, which says nothing about the leader.
+    by_own_end: bool,
 }
 
 /// All leaderships that any member knows of, by term.
 pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
     let mut by_term: BTreeMap<u64, Leadership> = BTreeMap::new();
     // For each term, the members that have followed its leader, and when they have last stopped to.
-    let mut left: BTreeMap<u64, BTreeMap<Id, i64>> = BTreeMap::new();
+    let mut left: BTreeMap<u64, BTreeMap<Id, Departure>> = BTreeMap::new();
     for timeline in &incident.timelines {
         let mut followed = None;
         for Entry { at_ms, event } in &timeline.entries {
@@ -31,90 +55,167 @@ pub fn leaderships(incident: &Incident) -> Vec<Leadership> {
                 Event::Leader { .. } | Event::Started(_) | Event::Stopped { .. } | Event::Removed
             ) && let Some(term) = followed.take()
             {
-                left.entry(term).or_default().insert(timeline.member, *at_ms);
+                let by_own_end = !matches!(event, Event::Leader { .. });
+                left.entry(term)
+                    .or_default()
+                    .insert(timeline.member, Departure { at_ms: *at_ms, by_own_end });
             }
             if let Event::Leader { term, leader: Some(member) } = *event {
-                let new = Leadership { member, term, from_ms: *at_ms, until_ms: ONGOING };
+                let new = Leadership { member, term, from_ms: *at_ms, until_ms: ONGOING, end: End::Seen };
                 let known = by_term.entry(term).or_insert(new);
                 known.from_ms = known.from_ms.min(*at_ms);
-                left.entry(term).or_default().insert(timeline.member, ONGOING);
+                left.entry(term)
+                    .or_default()
+                    .insert(timeline.member, Departure { at_ms: ONGOING, by_own_end: false });
                 followed = Some(term);
             }
         }
     }
     let mut all: Vec<Leadership> = by_term.into_values().collect();
+    let forced = forced::starts(incident);
     for index in 0..all.len() {
         let Leadership { member, term, .. } = all[index];
         let mut followers = left.remove(&term).unwrap_or_default();
-        let own_ms = followers.remove(&member).unwrap_or(ONGOING);
-        let next_ms = all.get(index + 1).map_or(ONGOING, |next| next.from_ms);
-        // If no timeline is missing, a leader that all have left has no quorum. Otherwise it is the best evidence.
-        let followers_ms = followers.into_values().max().unwrap_or(ONGOING);
-        let is_alone = own_ms != ONGOING || !is_running(incident, member);
-        all[index].until_ms = own_ms.min(next_ms).min(if is_alone { followers_ms } else { ONGOING });
+        let own = followers.remove(&member).map(|own| own.at_ms);
+        let next = all.get(index + 1).copied();
+        let next_ms = next.map_or(ONGOING, |next| next.from_ms);
+        let has_recorded_end = own.is_some_and(|at_ms| at_ms != ONGOING);
+        if own.is_some() && !has_recorded_end && is_running(incident, member) {
+            all[index].until_ms = next_ms;
+            continue;
+        }
+        // A killed leader records its end only with its next start. One that all have left had no quorum before.
+        followers.retain(|_, it| has_recorded_end || !it.by_own_end);
+        let followers_ms = followers.values().map(|it| it.at_ms).max().unwrap_or(ONGOING);
+        let until_ms = own.unwrap_or(ONGOING).min(next_ms).min(followers_ms);
+        let voters = voters(incident, until_ms);
+        let remaining = voters.iter().filter(|id| followers.get(id).is_none_or(|it| it.at_ms == ONGOING));
+        all[index].until_ms = until_ms;
+        all[index].end = match next {
+            _ if has_recorded_end || remaining.count() <= voters.len() / 2 => End::Seen,
+            Some(next) if forced_ms(&forced, &all[index], &next).is_none() => End::Inferred,
+            _ => End::Doubtful,
+        };
     }
     all
+}
+
+/// The forced start that has made the next leader the only member, if there was one.
+fn forced_ms(starts: &[ForcedStart], lost: &Leadership, next: &Leadership) -> Option<i64> {
+    let own = starts.iter().filter(|start| start.member == next.member);
+    own.map(|start| start.at_ms).find(|at_ms| (lost.from_ms..=next.from_ms).contains(at_ms))
 }
 
 fn is_running(incident: &Incident, member: Id) -> bool {
     incident.timeline(member).is_some_and(|timeline| timeline.clock_ahead_ms.is_some())
 }
 
+fn voters(incident: &Incident, at_ms: i64) -> BTreeSet<Id> {
+    incident.members_at(at_ms).iter().filter(|peer| !peer.is_learner).map(|peer| peer.id).collect()
+}
+
 /// Explains the latest loss of a leader up to `before_ms`.
 pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
-    let names = incident.names();
+    let incident = &*without_forks(incident);
     let all = leaderships(incident);
     let span = incident.since_ms..=before_ms.min(ONGOING - 1);
     let Some(index) = all.iter().rposition(|it| span.contains(&it.until_ms)) else {
-        let current = all.iter().rfind(|it| it.from_ms <= before_ms);
-        let since_ms = current.map_or(0, |it| it.from_ms).max(incident.since_ms);
-        let sentence = match current {
-            Some(it) => format!(
-                "No leader was lost. {} has led since {}.",
-                names.of(it.member),
-                date_and_time(it.from_ms)
-            ),
-            None => "No member has recorded a leader.".to_owned(),
-        };
-        return Answer { gaps: gaps(incident, since_ms, false), ..Answer::plain(sentence) };
+        return without_loss(incident, all.iter().rfind(|it| it.from_ms <= before_ms));
     };
     let lost = all[index];
     let next = all.get(index + 1);
     let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
-    let mut answer = Answer::plain(format!(
-        "{} lost the leadership of term {} at {}.",
-        names.of(lost.member),
-        lost.term,
-        date_and_time(lost.until_ms)
-    ));
+    let mut answer = Answer::default();
     // Followers wait for up to two timeouts. A leader checks its quorum once in each, and an election may be repeated.
     let from_ms = lost.until_ms - 3 * election_ms;
     let troubles = trouble::find(incident, from_ms.max(lost.from_ms), lost.until_ms);
     let blamed = explain(incident, lost, &troubles, election_ms - 3 * heartbeat_ms, &mut answer);
-    answer.sentences.push(match next {
-        Some(next) => {
-            let after = duration(
-                (next.from_ms
-                    - blamed.iter().map(|it| it.from_ms).min().unwrap_or(lost.until_ms).min(lost.until_ms))
-                .max(0),
-            );
-            let since = if blamed.is_empty() { "later" } else { "after the trouble began" };
-            format!(
-                "{} became the leader of term {} at {}, {after} {since}.",
-                names.of(next.member),
-                next.term,
-                time(next.from_ms)
-            )
-        }
-        None => "No member has recorded a new leader.".to_owned(),
-    });
-    answer.remedy = leader_remedy(answer.causes.first().copied(), &blamed, election_ms);
+    answer.sentences.insert(0, loss(incident, lost, &blamed));
+    answer.sentences.push(succession(incident, lost, next, &blamed));
+    if let Some(cause) = answer.causes.first().copied() {
+        answer.remedy = leader_remedy(incident, cause, &blamed, election_ms);
+        let own = (cause == Cause::Shutdown && blamed.is_empty()).then_some(lost.member);
+        answer.report_restart_loops(incident, downed(&blamed).chain(own), lost.until_ms);
+    }
     let starts = blamed.iter().map(|it| it.from_ms).filter(|at_ms| *at_ms >= from_ms - 60_000);
     let ends = blamed.iter().map(|it| it.until_ms).chain(next.map(|next| next.from_ms));
     let until_ms = ends.filter(|at_ms| *at_ms != ONGOING).max().unwrap_or(0).max(lost.until_ms) + election_ms;
     let from_ms = starts.min().unwrap_or(from_ms).min(lost.until_ms).max(lost.from_ms + 1) - heartbeat_ms;
+    let forced_ms = next.and_then(|next| forced_ms(&forced::starts(incident), &lost, next));
+    let from_ms = forced_ms.map_or(from_ms, |at_ms| from_ms.min(at_ms - 1));
     let what = What::Leader { member: lost.member, successor: next.map(|next| next.member) };
     answer.about(incident, Subject { at_ms: lost.until_ms, from_ms, until_ms, what })
+}
+
+/// The answer if no timeline shows a loss. `latest`: the last leadership before the time of the question.
+fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> Answer {
+    let gaps = gaps(incident, incident.since_ms, false);
+    let begin = begin_ms(incident)
+        .map(|at_ms| format!(" The timelines reach back only to {}.", date_and_time(at_ms)));
+    let Some(&Leadership { member, term, from_ms, until_ms, .. }) = latest else {
+        return Answer {
+            gaps,
+            ..Answer::plain(format!("No member has recorded a leader.{}", begin.unwrap_or_default()))
+        };
+    };
+    let (name, since) = (incident.names().of(member), date_and_time(from_ms));
+    let still_follows = |timeline: &crate::Timeline| {
+        let last =
+            timeline.entries.iter().rfind(|it| matches!(it.event, Event::Leader { .. } | Event::Started(_)));
+        timeline.clock_ahead_ms.is_some()
+            && last.is_some_and(|it| it.event == Event::Leader { term, leader: Some(member) })
+    };
+    let sentence = match (begin, incident.timelines.iter().any(still_follows)) {
+        (None, true) => format!("No leader was lost. {name} has led since {since}."),
+        (None, false) if until_ms != ONGOING => {
+            format!("No leader was lost before that time. {name} led from {since} on.")
+        }
+        (begin, _) => format!(
+            "No loss of a leader is recorded.{} {name} was the leader at {since}.",
+            begin.unwrap_or_default()
+        ),
+    };
+    Answer { gaps, ..Answer::plain(sentence) }
+}
+
+/// The sentence about the end of a leadership, which is only as certain as the timelines are.
+fn loss(incident: &Incident, lost: Leadership, blamed: &[Trouble]) -> String {
+    let (name, term, at) = (incident.names().of(lost.member), lost.term, date_and_time(lost.until_ms));
+    match lost.end {
+        End::Seen if blamed.iter().all(|it| it.is_start_known) => {
+            format!("{name} lost the leadership of term {term} at {at}.")
+        }
+        End::Seen | End::Inferred => format!("{name} lost the leadership of term {term} at or before {at}."),
+        End::Doubtful => format!(
+            "It is unknown whether {name} has lost the leadership of term {term}, since too few timelines show that. \
+             The members that were read have not followed it since {at}."
+        ),
+    }
+}
+
+/// The sentence about the next leader.
+fn succession(
+    incident: &Incident,
+    lost: Leadership,
+    next: Option<&Leadership>,
+    blamed: &[Trouble],
+) -> String {
+    let Some(next) = next else { return "No member has recorded a new leader.".to_owned() };
+    let elected = format!(
+        "{} became the leader of term {} at {}",
+        incident.names().of(next.member),
+        next.term,
+        time(next.from_ms)
+    );
+    if forced_ms(&forced::starts(incident), &lost, next).is_some() {
+        return format!("{elected}, as the only member, because it was started with --force-new-cluster.");
+    }
+    if blamed.iter().any(|it| !it.is_start_known) || blamed.is_empty() && lost.end != End::Seen {
+        return format!("{elected}.");
+    }
+    let began_ms = blamed.iter().map(|it| it.from_ms).fold(lost.until_ms, i64::min);
+    let since = if blamed.is_empty() { "later" } else { "after the trouble began" };
+    format!("{elected}, {} {since}.", duration((next.from_ms - began_ms).max(0)))
 }
 
 /// Adds the cause to the answer, and returns the troubles that it consists of. `notable_ms`: a shorter pause cannot start
@@ -126,7 +227,7 @@ fn explain(
     notable_ms: i64,
     answer: &mut Answer,
 ) -> Vec<Trouble> {
-    let is_notable = |it: &&Trouble| it.cause.is_down() || it.lasts_ms() >= notable_ms;
+    let is_notable = |it: &&Trouble| it.cause.is_down() || it.gap_ms() >= notable_ms;
     let is_own = |it: &&Trouble| it.member == lost.member && it.peer.is_none();
     let mut blamed: Vec<Trouble> = troubles.iter().filter(is_own).filter(is_notable).cloned().collect();
     if let Some((cause, sentence)) = intention(incident, lost) {
@@ -134,7 +235,19 @@ fn explain(
         answer.causes.push(cause);
         answer.sentences.push(sentence);
     } else {
-        let without_quorum = lost_quorum(incident, lost, troubles.iter().filter(is_notable));
+        let notable = troubles.iter().filter(is_notable);
+        let mut without_quorum =
+            lost_quorum(incident, lost, notable.clone().filter(|it| it.cause != Cause::SlowNetwork));
+        // A cluster may live with slow links for a long time, so they are the cause only if nothing else is.
+        if without_quorum.is_empty() && blamed.is_empty() {
+            without_quorum = lost_quorum(incident, lost, notable);
+        }
+        if let Some(successor) = asked_to_lead(incident, lost) {
+            let successor = incident.names().of(successor);
+            answer
+                .sentences
+                .push(format!("It handed over to {successor}, for a reason that only its own timeline has."));
+        }
         // A leader that has lost its quorum may be stopped later, and one that is down may take others with it.
         let first = |troubles: &[Trouble]| troubles.iter().map(|it| it.from_ms).min().unwrap_or(ONGOING);
         let last_ms = without_quorum.iter().map(|it| it.from_ms).max().unwrap_or(ONGOING);
@@ -147,9 +260,9 @@ fn explain(
     }
     answer.blame(incident, lost.member, &blamed);
     if answer.causes.is_empty() {
-        answer
-            .sentences
-            .push("The cause is unknown: no member has recorded a fault that explains it.".to_owned());
+        let (election_ms, _) = incident.timing_at(lost.until_ms);
+        let from_ms = (lost.until_ms - 3 * election_ms).max(lost.from_ms).min(lost.until_ms);
+        answer.admit_no_cause(incident, unknown_voters(incident, from_ms, lost.until_ms, false));
     }
     blamed
 }
@@ -172,14 +285,20 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
     })
 }
 
+/// The member to which a leader without a timeline has handed over.
+fn asked_to_lead(incident: &Incident, lost: Leadership) -> Option<Id> {
+    let campaign = Event::Campaign { term: lost.term + 1, reason: CampaignReason::Transfer };
+    let found = incident.entries().find(|(_, entry)| entry.event == campaign);
+    found.map(|(member, _)| member).filter(|_| !trouble::is_known(incident, lost.member, lost.until_ms))
+}
+
 /// The troubles that have kept followers from the leader, if too few remained for a quorum. Otherwise none.
 fn lost_quorum<'a>(
     incident: &Incident,
     lost: Leadership,
     troubles: impl Iterator<Item = &'a Trouble>,
 ) -> Vec<Trouble> {
-    let voters = incident.members_at(lost.until_ms).iter().filter(|peer| !peer.is_learner);
-    let voters: BTreeSet<Id> = voters.map(|peer| peer.id).collect();
+    let voters = voters(incident, lost.until_ms);
     let follower = |it: &Trouble| {
         let member = if it.peer.is_some() { it.other_end(lost.member)? } else { it.member };
         (member != lost.member && voters.contains(&member)).then_some(member)
@@ -189,15 +308,19 @@ fn lost_quorum<'a>(
     if voters.len() - absent.len() > voters.len() / 2 { Vec::new() } else { troubles }
 }
 
-fn leader_remedy(cause: Option<Cause>, blamed: &[Trouble], election_ms: i64) -> Option<String> {
-    let check = remedy(cause?)?;
-    let longest_ms = blamed.iter().map(Trouble::lasts_ms).max().unwrap_or(ONGOING);
+fn leader_remedy(incident: &Incident, cause: Cause, blamed: &[Trouble], election_ms: i64) -> Option<String> {
+    let check = remedy(incident, cause, blamed)?;
+    let longest_ms = blamed.iter().map(Trouble::gap_ms).max().unwrap_or(ONGOING);
     // A longer timeout also delays the recovery from each real failure, so it is advice only for short troubles.
-    if longest_ms > 5 * election_ms || cause?.is_down() {
-        return Some(check.to_owned());
+    // Messages that were perhaps only delayed do not show for how long the network was slow.
+    if !(election_ms + 1..=5 * election_ms).contains(&longest_ms)
+        || cause.is_down()
+        || cause == Cause::Network
+    {
+        return Some(check);
     }
     Some(format!(
-        "{check} An election timeout above {} would have kept the leader; it is {}.",
+        "{check} An election timeout above {} would have kept the leader; it is {}. {ONE_AT_A_TIME}",
         duration(longest_ms),
         duration(election_ms)
     ))

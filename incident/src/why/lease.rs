@@ -1,11 +1,27 @@
 //! Why a lease has ended.
 
+use std::collections::BTreeSet;
+
+use super::gaps::{gaps, unknown_voters};
 use super::leader::leaderships;
-use super::{Answer, Subject, What, gaps, remedy};
+use super::remedy::remedy;
+use super::{Answer, Subject, What, downed};
 use crate::event::{Event, Id, LeaseEnd, Renewals};
+use crate::forced::without_forks;
 use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
 use crate::words::{self, date_and_time, duration, time};
+
+/// A part of a TTL, in percent.
+#[derive(Clone, Copy)]
+struct Share(i64);
+
+/// Most clients renew after a third of the TTL, and some after a half.
+const USUAL_INTERVAL: Share = Share(33);
+const LONGEST_INTERVAL: Share = Share(50);
+
+/// Limit for the time by which a renewal is late, and by which two members' records of it differ.
+const TOLERANCE: Share = Share(10);
 
 /// What the members together have seen of the holder of a lease.
 #[derive(Clone, Debug)]
@@ -15,7 +31,7 @@ pub struct Holder {
     /// The last renewal, or the grant.
     pub renewed_ms: i64,
     /// Whether a later renewal is impossible. A member that is killed forgets all but the first one.
-    is_exact: bool,
+    pub is_exact: bool,
     pub is_renewed: bool,
     pub interval_ms: Option<i64>,
     /// The first attempt after the last renewal.
@@ -27,11 +43,12 @@ pub struct Holder {
 /// The lease that an incident is probably about: the latest expired one that had keys and was renewed, or else the latest
 /// expired one.
 pub fn latest_expiry(incident: &Incident) -> Option<i64> {
+    let incident = &*without_forks(incident);
     let renewed = incident.entries().filter_map(|(_, entry)| match &entry.event {
         Event::Renewals(seen) if seen.is_renewed => Some(seen.lease),
         _ => None,
     });
-    let renewed: std::collections::BTreeSet<i64> = renewed.collect();
+    let renewed: BTreeSet<i64> = renewed.collect();
     let expiries = incident.entries().filter_map(|(_, entry)| match &entry.event {
         Event::LeaseEnded(end) if end.has_expired && entry.at_ms >= incident.since_ms => Some(end),
         _ => None,
@@ -39,6 +56,19 @@ pub fn latest_expiry(incident: &Incident) -> Option<i64> {
     expiries
         .max_by_key(|end| (renewed.contains(&end.lease), end.key_count > 0, end.index))
         .map(|end| end.lease)
+}
+
+/// The ends of all leases, each once, oldest first.
+pub fn ended_leases(incident: &Incident) -> Vec<LeaseEnd> {
+    let incident = without_forks(incident);
+    let ends = incident.entries().filter_map(|(_, entry)| match &entry.event {
+        Event::LeaseEnded(end) => Some(end.clone()),
+        _ => None,
+    });
+    let mut ends: Vec<LeaseEnd> = ends.collect();
+    ends.sort_by_key(|end| (end.index, end.lease));
+    ends.dedup_by_key(|end| (end.index, end.lease));
+    ends
 }
 
 /// The ends of a lease that members have recorded, each with its time.
@@ -51,16 +81,28 @@ fn ends(incident: &Incident, id: i64) -> impl Iterator<Item = (i64, &LeaseEnd)> 
 
 /// Explains the latest end of a lease.
 pub fn lease(incident: &Incident, id: i64) -> Answer {
+    lease_end(incident, id, u64::MAX)
+}
+
+/// Explains the latest end of a lease up to a log entry. Clients that choose their ids grant the same one again.
+pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
+    let incident = &*without_forks(incident);
     let name = words::lease(id);
     // A member that lags applies the end later than it happened.
-    let Some((ended_ms, end)) =
-        ends(incident, id).min_by_key(|(at_ms, end)| (std::cmp::Reverse(end.index), *at_ms))
+    let Some((ended_ms, end)) = ends(incident, id)
+        .filter(|(_, end)| end.index <= index_max)
+        .min_by_key(|(at_ms, end)| (std::cmp::Reverse(end.index), *at_ms))
     else {
-        let sentence = format!(
-            "It is unknown what became of lease {name}: no member has recorded its end. It may never have existed, or a \
-             client has revoked it while it had no keys."
-        );
-        return Answer { gaps: gaps(incident, incident.since_ms, true), ..Answer::plain(sentence) };
+        let gaps = gaps(incident, incident.since_ms, true);
+        let reason = if gaps.is_empty() {
+            "no member has recorded its end. It may never have existed, or a client has revoked it while it had no keys"
+        } else {
+            "the timelines do not have its end, but they are incomplete"
+        };
+        return Answer {
+            gaps,
+            ..Answer::plain(format!("It is unknown what became of lease {name}: {reason}."))
+        };
     };
     let how = if end.has_expired { "expired" } else { "was revoked by a client" };
     let deleted = match end.key_count {
@@ -83,14 +125,14 @@ pub fn lease(incident: &Incident, id: i64) -> Answer {
         );
     }
     let (election_ms, _) = incident.timing_at(ended_ms);
-    let mut expiry = Expiry { incident, end, ended_ms, ttl_ms, troubles: Vec::new() };
-    let holder = expiry.holder();
+    let mut expiry = Expiry { incident, end, ended_ms, ttl_ms, election_ms, troubles: Vec::new() };
+    let holder = expiry.holder().filter(|holder| !expiry.is_outdated(holder));
     let renewed_ms = holder.as_ref().filter(|holder| holder.is_exact).map(|holder| holder.renewed_ms);
     let from_ms = renewed_ms.unwrap_or(ended_ms - ttl_ms - 3 * election_ms).min(ended_ms);
     expiry.troubles = trouble::find(incident, from_ms, ended_ms);
     let blamed = match &holder {
         Some(holder) => expiry.explain(holder, &mut answer),
-        None => expiry.explain_without_holder(election_ms, &mut answer),
+        None => expiry.explain_without_holder(from_ms, &mut answer),
     };
     let ends = blamed.iter().map(|it| it.until_ms).chain(holder.as_ref().and_then(|holder| holder.tried_ms));
     let until_ms = ends.filter(|at_ms| *at_ms != ONGOING).max().unwrap_or(0).max(ended_ms) + election_ms;
@@ -102,10 +144,15 @@ struct Expiry<'a> {
     end: &'a LeaseEnd,
     ended_ms: i64,
     ttl_ms: i64,
+    election_ms: i64,
     troubles: Vec<Trouble>,
 }
 
 impl Expiry<'_> {
+    fn ms(&self, share: Share) -> i64 {
+        self.ttl_ms * share.0 / 100
+    }
+
     /// `None`: no member has seen the holder.
     fn holder(&self) -> Option<Holder> {
         let Expiry { incident, end, .. } = *self;
@@ -113,10 +160,15 @@ impl Expiry<'_> {
         // The id may have been granted before.
         let since_ms =
             all_ends().filter(|(_, it)| it.index < end.index).map(|(at_ms, _)| at_ms).max().unwrap_or(0);
+        // It may also have been granted again.
+        let is_of_later_grant = |at_ms: i64, seen: &Renewals| {
+            seen.confirmed_ago_ms.is_some_and(|ago_ms| at_ms - ago_ms > self.ended_ms + self.election_ms)
+                || all_ends().any(|(later_ms, it)| it.index > end.index && later_ms <= at_ms)
+        };
         let seen: Vec<(Id, i64, &Renewals)> = (incident.entries())
             .filter_map(|(member, entry)| match &entry.event {
                 Event::Renewals(seen) if seen.lease == end.lease && entry.at_ms > since_ms => {
-                    Some((member, entry.at_ms, seen))
+                    (!is_of_later_grant(entry.at_ms, seen)).then_some((member, entry.at_ms, seen))
                 }
                 _ => None,
             })
@@ -129,7 +181,7 @@ impl Expiry<'_> {
             .filter_map(|(at_ms, it)| it.forwarded.map(|(member, ago_ms)| (at_ms - ago_ms, true, member)));
         let is_forwarded = forwarded.clone().next().is_some();
         // A renewal shortly before the end has reached a leader whose log already contained the expiry.
-        let is_in_time = |(at_ms, ..): &(i64, bool, Id)| *at_ms <= self.ended_ms - self.ttl_ms / 2;
+        let is_in_time = |(at_ms, ..): &(i64, bool, Id)| *at_ms <= self.ended_ms - self.ms(LONGEST_INTERVAL);
         let all = confirmed.chain(forwarded);
         let in_vain = all.clone().filter(|it| !is_in_time(it)).map(|(at_ms, _, member)| (at_ms, member));
         let renewals = all.filter(is_in_time);
@@ -137,9 +189,9 @@ impl Expiry<'_> {
         // The leader and the member of the holder record the same renewal at slightly different times.
         let is_exact = renewals
             .into_iter()
-            .any(|(at_ms, is_exact, _)| is_exact && at_ms > renewed_ms - self.ttl_ms / 10);
+            .any(|(at_ms, is_exact, _)| is_exact && at_ms > renewed_ms - self.ms(TOLERANCE));
         let tries = seen.iter().filter_map(|(member, at_ms, it)| Some((at_ms - it.tried_ago_ms?, *member)));
-        let tried = tries.chain(in_vain).filter(|(at_ms, _)| *at_ms > renewed_ms - self.ttl_ms / 10).min();
+        let tried = tries.chain(in_vain).filter(|(at_ms, _)| *at_ms > renewed_ms - self.ms(TOLERANCE)).min();
         let member =
             tried.filter(|(at_ms, _)| *at_ms <= self.ended_ms).map_or(renewed_by, |(_, member)| member);
         let own = || seen.iter().filter(|(seen_by, ..)| *seen_by == renewed_by).map(|(.., seen)| *seen);
@@ -154,14 +206,32 @@ impl Expiry<'_> {
         })
     }
 
+    /// Whether the lease has lasted so long that the holder must have renewed it later, at a leader without a timeline.
+    fn is_outdated(&self, holder: &Holder) -> bool {
+        let leaders = leaderships(self.incident);
+        let Some(last) = leaders.iter().rfind(|it| it.from_ms <= self.ended_ms) else { return false };
+        // A new leader adds an election timeout to each TTL.
+        let due_ms = holder.renewed_ms.max(last.from_ms + self.election_ms) + self.ttl_ms;
+        self.ended_ms > due_ms + self.election_ms
+            && self.unknown_since(holder.renewed_ms).contains(&last.member)
+    }
+
+    /// The voters whose entries are missing between a time and the expiry.
+    fn unknown_since(&self, from_ms: i64) -> BTreeSet<Id> {
+        unknown_voters(self.incident, from_ms, self.ended_ms, true)
+    }
+
     /// Adds the cause to the answer, and returns the troubles that it consists of.
     fn explain(&self, holder: &Holder, answer: &mut Answer) -> Vec<Trouble> {
-        let member = self.incident.names().of(holder.member);
+        let names = self.incident.names();
+        let member = names.of(holder.member);
+        let unknown = self.unknown_since(holder.renewed_ms);
         let (client, at) = (&holder.client, time(holder.renewed_ms));
         answer.sentences.push(match (holder.is_renewed, holder.is_exact) {
-            (false, _) => {
+            (false, _) if unknown.is_empty() => {
                 format!("Its holder{client} received it at {at} from {member}, and never renewed it.")
             }
+            (false, _) => format!("Its holder{client} received it at {at} from {member}."),
             (true, true) => format!("Its holder{client} last renewed it at {at}, through {member}."),
             (true, false) => format!("Its holder{client} renewed it through {member} from {at} on."),
         });
@@ -172,39 +242,46 @@ impl Expiry<'_> {
                 time(tried_ms)
             ));
         }
-        let blamed = self.obstacles(holder, in_time.is_some());
+        let Obstacles { blamed, are_possible } = self.obstacles(holder, in_time);
         answer.blame(self.incident, holder.member, &blamed);
-        if let Some(cause) = answer.causes.first() {
-            let switch =
-                "Give the holder the endpoints of all members, so that it can switch to another one.";
-            answer.remedy =
-                Some(remedy(*cause).map_or(switch.to_owned(), |check| format!("{check} {switch}")));
-        } else if in_time.is_some()
-            || !holder.is_exact
-            || !trouble::is_known(self.incident, holder.member, holder.renewed_ms)
-        {
-            answer
-                .sentences
-                .push("The cause is unknown: no member has recorded a fault that explains it.".to_owned());
+        if let Some(cause) = answer.causes.first().copied() {
+            answer.remedy = remedy(self.incident, cause, &blamed);
+            answer.report_restart_loops(self.incident, downed(&blamed), self.ended_ms);
+            if cause != Cause::Forced && self.incident.members_at(self.ended_ms).len() > 1 {
+                answer.advise(
+                    "Give the holder the endpoints of all members, so that it can switch to another one.",
+                );
+            }
+        } else if in_time.is_some() || !holder.is_exact || unknown.contains(&holder.member) {
+            answer.admit_no_cause(self.incident, unknown);
+        } else if !unknown.is_empty() {
+            answer.sentences.push(format!(
+                "The cause is unknown. No further renewal reached {member} in time, \
+                 so the holder may have ended, but it may also have turned to {}, \
+                 whose entries for that time are missing.",
+                names.list(unknown)
+            ));
+            answer.advise(CHECK_HOLDER);
+        } else if are_possible {
+            answer.sentences.push(format!(
+                "The cause is unknown. No further renewal reached any member in time, but {member} had brief faults or \
+                 slow links, which may have hindered the holder."
+            ));
+            answer.advise(CHECK_HOLDER);
         } else {
-            self.blame_holder(holder.tried_ms, answer);
+            self.blame_holder(holder.tried_ms.map(|late_ms| (holder.renewed_ms, late_ms)), answer);
         }
         blamed
     }
 
-    /// The troubles that have kept the holder's renewals from a leader. `has_tried`: one has arrived in time, and failed.
-    fn obstacles(&self, holder: &Holder, has_tried: bool) -> Vec<Trouble> {
+    /// The troubles that have kept the holder's renewals from a leader. `tried_ms`: one has arrived in time, and
+    /// failed.
+    fn obstacles(&self, holder: &Holder, tried_ms: Option<i64>) -> Obstacles {
         let leaders = leaderships(self.incident);
         let has_led = |member: Id| {
             leaders.iter().any(|it| {
                 it.member == member && it.from_ms <= self.ended_ms && it.until_ms >= holder.renewed_ms
             })
-        };
-        // Clients renew after a third or a half of the TTL. One that has had a turn before or after a trouble, and has not
-        // used it, was not kept from renewing by that trouble.
-        let leaves_no_turn = |it: &Trouble| {
-            (it.from_ms <= holder.renewed_ms + self.ttl_ms * 6 / 10 || !holder.is_exact)
-                && it.until_ms >= self.ended_ms - self.ttl_ms / 2
         };
         let in_span = || self.troubles.iter().filter(|it| it.overlaps(holder.renewed_ms, self.ended_ms));
         let has_cut_off_leader =
@@ -213,23 +290,51 @@ impl Expiry<'_> {
             Some(_) => it.other_end(holder.member).is_some() && has_cut_off_leader(it.cause),
             None => it.member == holder.member,
         };
-        let own = in_span().filter(concerns_member);
-        let covering: Vec<Trouble> = own.clone().filter(|it| leaves_no_turn(it)).cloned().collect();
-        if !covering.is_empty() || !has_tried {
-            return covering;
+        let (slow, own): (Vec<&Trouble>, Vec<&Trouble>) =
+            in_span().filter(concerns_member).partition(|it| it.cause == Cause::SlowNetwork);
+        // A holder that has had a turn before or after a series, and has not used it, was not kept from renewing by it.
+        let last_turn_ms = holder.renewed_ms + self.ms(LONGEST_INTERVAL) + self.ms(TOLERANCE);
+        let mut all = self.series(&own);
+        all.retain(|it| {
+            (it.from_ms <= last_turn_ms || !holder.is_exact)
+                && it.until_ms >= self.ended_ms - self.ms(LONGEST_INTERVAL)
+        });
+        let are_possible = !all.is_empty() || !slow.is_empty();
+        let long = all.into_iter().filter(|it| it.troubled_ms >= self.ms(USUAL_INTERVAL));
+        let mut blamed: Vec<Trouble> = long.flat_map(|it| it.troubles).collect();
+        if let Some(tried_ms) = tried_ms.filter(|_| blamed.is_empty()) {
+            let of_leader =
+                in_span().filter(|it| it.peer.is_none() && it.member != holder.member && has_led(it.member));
+            blamed.extend(own.into_iter().chain(of_leader).filter(|it| it.until_ms >= tried_ms).cloned());
+            if blamed.is_empty() {
+                blamed.extend(slow.into_iter().filter(|it| it.until_ms >= tried_ms).cloned());
+            }
         }
-        let of_leader =
-            in_span().filter(|it| it.peer.is_none() && it.member != holder.member && has_led(it.member));
-        let tried_ms = holder.tried_ms.unwrap_or(self.ended_ms);
-        own.chain(of_leader).filter(|it| it.until_ms >= tried_ms).cloned().collect()
+        Obstacles { blamed, are_possible }
     }
 
-    fn explain_without_holder(&self, election_ms: i64, answer: &mut Answer) -> Vec<Trouble> {
-        let from_ms = self.ended_ms - self.ttl_ms - 3 * election_ms;
-        let members = self.incident.members_at(self.ended_ms);
-        let is_complete = members.iter().all(|peer| trouble::is_known(self.incident, peer.id, from_ms))
-            && gaps(self.incident, from_ms, true).is_empty();
-        if is_complete && !self.troubles.iter().any(|it| it.overlaps(from_ms, self.ended_ms)) {
+    /// Joins troubles, which are sorted by their beginning, if a holder may have had no turn between them.
+    fn series(&self, troubles: &[&Trouble]) -> Vec<Series> {
+        let mut all: Vec<Series> = Vec::new();
+        for trouble in troubles {
+            let Trouble { from_ms, until_ms, .. } = **trouble;
+            if all.last().is_none_or(|last| from_ms > last.until_ms + self.ms(LONGEST_INTERVAL)) {
+                all.push(Series { from_ms, until_ms: from_ms, troubled_ms: 0, troubles: Vec::new() });
+            }
+            let series = all.last_mut().expect("there is one now");
+            series.troubled_ms += (until_ms - from_ms.max(series.until_ms)).max(0);
+            series.until_ms = series.until_ms.max(until_ms);
+            series.troubles.push((*trouble).clone());
+        }
+        all
+    }
+
+    /// `from_ms`: the earliest time at which the last renewal can have been.
+    fn explain_without_holder(&self, from_ms: i64, answer: &mut Answer) -> Vec<Trouble> {
+        let unknown = self.unknown_since(from_ms);
+        if !unknown.is_empty() {
+            answer.admit_no_cause(self.incident, unknown);
+        } else if gaps(self.incident, from_ms, true).is_empty() && self.troubles.is_empty() {
             self.blame_holder(None, answer);
         } else {
             answer.sentences.push("The cause is unknown: no member has a record of its holder.".to_owned());
@@ -237,30 +342,46 @@ impl Expiry<'_> {
         Vec::new()
     }
 
-    /// `late_ms`: when the holder has tried to renew the lease after its end.
-    fn blame_holder(&self, late_ms: Option<i64>, answer: &mut Answer) {
+    /// `silence`: the last renewal, and the attempt after the end of the lease.
+    fn blame_holder(&self, silence: Option<(i64, i64)>, answer: &mut Answer) {
         answer.causes.push(Cause::SilentHolder);
-        let members =
-            if self.incident.missing.is_empty() { "any member" } else { "any member that was read" };
-        let silent = format!(
-            "No further renewal reached {members} in time, although the cluster could have served it"
-        );
-        answer.sentences.push(match late_ms {
-            Some(late_ms) => format!(
-                "{silent}. The holder tried again at {}, so it had been paused or cut off from the cluster.",
-                time(late_ms)
-            ),
-            None => {
-                format!("{silent}, so the holder had ended, was paused, or was cut off from the cluster.")
-            }
-        });
-        answer.remedy = Some(match late_ms {
-            Some(late_ms) => format!(
-                "Check the holder for pauses, such as garbage collection, and its network. A TTL above {} would have kept the lease.",
-                duration(self.ttl_ms + late_ms - self.ended_ms)
-            ),
-            None => "If the holder should still have the lease, check its log and its network at that time."
-                .to_owned(),
-        });
+        let silent =
+            "No further renewal reached any member in time, although the cluster could have served it";
+        let Some((renewed_ms, late_ms)) = silence else {
+            answer.sentences.push(format!(
+                "{silent}, so the holder had ended, was paused, or was cut off from the cluster."
+            ));
+            return answer.advise(CHECK_HOLDER);
+        };
+        answer.sentences.push(format!(
+            "{silent}. The holder tried again at {}, so it had been paused or cut off from the cluster, \
+             or it renews too rarely.",
+            time(late_ms)
+        ));
+        // The next pause may begin just before a renewal is due.
+        let ttl_ms = (late_ms - renewed_ms) * 100 / (100 - USUAL_INTERVAL.0);
+        answer.advise(&format!(
+            "Check the holder for pauses, such as garbage collection, and its network. \
+             A client that renews after a third of its TTL needs a TTL above {} to outlast such a silence.",
+            duration(ttl_ms)
+        ));
     }
+}
+
+const CHECK_HOLDER: &str =
+    "If the holder should still have the lease, check its log and its network at that time.";
+
+struct Obstacles {
+    blamed: Vec<Trouble>,
+    /// Whether there were troubles that may have hindered the holder, even if they are too slight to be blamed.
+    are_possible: bool,
+}
+
+/// Troubles in quick succession, such as those of a restart loop.
+struct Series {
+    from_ms: i64,
+    until_ms: i64,
+    /// The time that is covered by any of them.
+    troubled_ms: i64,
+    troubles: Vec<Trouble>,
 }

@@ -358,6 +358,9 @@ impl Dial {
         if let Some(took) = probes.take(received.probe, received.at) {
             let round_trip = &self.shared.metrics.round_trip;
             round_trip.with_label_values(&[&hex(self.member)]).observe(took.as_secs_f64());
+            if self.kind == ConnectionKind::Messages {
+                self.shared.round_trips.record(self.member, took);
+            }
         }
     }
 }

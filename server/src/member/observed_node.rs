@@ -5,6 +5,7 @@ use std::ops::Deref;
 
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::{Effects, FurtherInput, FurtherOutput, Input, Node};
+use holdfast_net::peer::Shared;
 
 use super::recording::RecordingWriter;
 use super::timeline::TimelineWriter;
@@ -31,6 +32,13 @@ impl ObservedNode {
             observed.pass(FurtherInput::ReportEndedLeases);
         }
         observed
+    }
+
+    /// Lets the timeline record when these connections to other members are slow.
+    pub fn watch_links(&mut self, connections: &Shared) {
+        if let Some(timeline) = &mut self.timeline {
+            timeline.watch_links(connections.round_trips.clone());
+        }
     }
 
     pub fn pass(&mut self, input: FurtherInput) {

@@ -186,7 +186,7 @@ async fn assemble<D: Disk, C: MemberClock>(
     let Opened { node, opening, identity, layout, checkpoints, known } =
         open(config, &host, limits, stored, &host.peer_listener.transport()).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
-    let node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
+    let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     core_handle.request_memory().limit(config.memory.request_bytes());
     let metrics = new_metrics(config, identity);
@@ -220,6 +220,7 @@ async fn assemble<D: Disk, C: MemberClock>(
     };
     let spares = Spares { disk, requests, log: work.downgrade() };
     let (peers, links, peer_events) = new_peer_links(config, &node, identity, known, &metrics, peer_listener);
+    node.watch_links(links.service.shared());
     let parts = CoreLoopParts {
         core_handle: core_handle.clone(),
         inbox,
@@ -256,7 +257,7 @@ fn observe(
     let recording =
         config.storage.recording.as_ref().map(|settings| RecordingWriter::start(settings, opening, disk));
     let recording = recording.transpose()?;
-    let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::of(&opening.config), wall, queue));
+    let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::opened(opening), wall, queue));
     let mut node = ObservedNode::new(node, timeline, recording);
     node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
     node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));

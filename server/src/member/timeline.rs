@@ -8,7 +8,7 @@ use holdfast_core::{Effect, FurtherOutput, Input, Node};
 use holdfast_incident::event::Run;
 use holdfast_incident::{Entry, Event, Observer};
 use holdfast_net::clock::WallClock;
-use holdfast_net::peer::PeerNote;
+use holdfast_net::peer::{PeerNote, RoundTrips};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 
@@ -31,13 +31,26 @@ pub struct TimelineWriter {
     /// Entries for which the queue of the journal had no space.
     waiting: Vec<Entry>,
     failure: Option<String>,
+    round_trips: RoundTrips,
 }
 
 impl TimelineWriter {
     /// `run`: that of a node that has just been opened, at its time 0.
     pub fn new(run: Run, wall: WallClock, journal: mpsc::Sender<JournalEntry>) -> TimelineWriter {
         let observer = Observer::new(run, Instant(0), wall.unix_ms());
-        TimelineWriter { observer, wall, journal, waiting: Vec::new(), failure: None }
+        TimelineWriter {
+            observer,
+            wall,
+            journal,
+            waiting: Vec::new(),
+            failure: None,
+            round_trips: RoundTrips::default(),
+        }
+    }
+
+    /// Reads the round trips of these connections at each tick.
+    pub fn watch_links(&mut self, round_trips: RoundTrips) {
+        self.round_trips = round_trips;
     }
 
     /// Must be called on the thread of the node.
@@ -56,6 +69,10 @@ impl TimelineWriter {
                 self.wall.unix_ms(),
                 u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX),
             );
+            for (member, took) in self.round_trips.take() {
+                self.observer
+                    .on_round_trip(member.0, u32::try_from(took.as_millis()).unwrap_or(u32::MAX).into());
+            }
         }
         self.observer.before_turn(node, now, inputs, address_of);
     }

@@ -104,6 +104,28 @@ pub struct NetworkPlan {
     pub hostile: f64,
     /// Whether every message is encoded and decoded on its way.
     pub passes_bytes: bool,
+    /// Only incidents have them.
+    pub slow_links: Vec<SlowLink>,
+}
+
+/// A span of time in which the messages between two members take half of a round trip longer.
+#[derive(Clone, Debug, Default)]
+pub struct SlowLink {
+    pub ends: [usize; 2],
+    pub from_ns: u64,
+    pub lasts_ns: u64,
+    pub round_trip_ns: u64,
+}
+
+impl NetworkPlan {
+    /// The additional delay of a message that is sent at this time.
+    pub fn slowness_ns(&self, from: usize, to: usize, at_ns: u64) -> u64 {
+        let slow = self.slow_links.iter().filter(|link| {
+            (link.ends == [from, to] || link.ends == [to, from])
+                && (link.from_ns..link.from_ns + link.lasts_ns).contains(&at_ns)
+        });
+        slow.map(|link| link.round_trip_ns / 2).max().unwrap_or(0)
+    }
 }
 
 named_enum! {
@@ -289,6 +311,7 @@ impl Draw<'_> {
             hostile: 0.0,
             false_losses: 0.0,
             passes_bytes: rng.chance(0.125),
+            slow_links: Vec::new(),
         };
         if self.profile == Profile::StaleReads {
             network.late = 0.02;

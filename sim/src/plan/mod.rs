@@ -30,7 +30,7 @@ use crate::workload::Mix;
 pub use clocks::ClockPlan;
 pub use costs::{Greed, GreedPlan};
 use faults::Draw;
-pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, Timing};
+pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
 pub use membership::{MemberMachine, MembershipPlan};
 pub use planted_fault::PlantedFault;
 pub use profile::Profile;

@@ -11,7 +11,7 @@ use holdfast_scenarios::format::{FLAG, List, Number, OneOf, TEXT, TIME};
 use holdfast_scenarios::table::{FileError, Read};
 use holdfast_scenarios::{Action, Condition, Down, FlushFault, MemberRef, ScenarioStep, StepRequest, When};
 
-use crate::plan::{MS, Plan, SECOND};
+use crate::plan::{MS, Plan, SECOND, SlowLink};
 
 /// The lease of the holder.
 pub const LEASE: LeaseId = LeaseId(1);
@@ -32,6 +32,9 @@ pub struct IncidentTable {
     pub cause: Cause,
     /// `None`: member 0 has lost the leadership. Otherwise the lease of this client has expired.
     pub holder: Option<Holder>,
+    /// Sentences about what the timelines have left open, and about what the file simplifies.
+    pub guesses: Vec<String>,
+    pub assumptions: Vec<String>,
     /// The place of the table in its file.
     place: usize,
 }
@@ -94,10 +97,22 @@ impl IncidentTable {
             return Ok(None);
         }
         let place = f.place_of("incident");
-        let mut table = IncidentTable { names: Vec::new(), cause: Cause::Network, holder: None, place };
+        let mut table = IncidentTable {
+            names: Vec::new(),
+            cause: Cause::Network,
+            holder: None,
+            guesses: Vec::new(),
+            assumptions: Vec::new(),
+            place,
+        };
         f.table("incident", |f| {
             f.field("names", List(TEXT), &mut table.names)?;
             f.need("cause", OneOf(&Cause::NAMES), &mut table.cause)?;
+            f.field("guesses", List(TEXT), &mut table.guesses)?;
+            f.field("assumptions", List(TEXT), &mut table.assumptions)?;
+            f.each("slow", |f| {
+                slow_link(f, plan.members.len()).map(|link| plan.network.slow_links.push(link))
+            })?;
             f.table("holder", |f| table.holder.insert(Holder::default()).fields(f, plan.members.len()))
         })?;
         if let Some(ttl_s) = variation.ttl_s {
@@ -121,6 +136,29 @@ impl IncidentTable {
         Ok(Some(table))
     }
 
+    /// A sentence for each fault in the plan that never ends. The timelines had no end of it, so this is the worst
+    /// case.
+    pub fn endless_faults(&self, plan: &Plan) -> Vec<&'static str> {
+        let has =
+            |is_wanted: &dyn Fn(&Action) -> bool| plan.script.iter().any(|step| is_wanted(&step.action));
+        let is_healed = |name: &Option<String>| {
+            has(&|action| matches!(action, Action::Heal(healed) if healed.is_none() || healed == name))
+        };
+        let mut cuts = plan.script.iter().filter(|step| matches!(step.action, Action::Cut { .. }));
+        let stays_down = has(&|action| matches!(action, Action::Crash { down: Down::UntilStarted, .. }))
+            && !has(&|action| matches!(action, Action::Start(_)));
+        let all = [
+            (
+                self.holder.as_ref().is_some_and(|holder| holder.stops && holder.resumes_at_ns.is_none()),
+                "The holder never returns. A client that was only paused may send no renewal after its lease has \
+                 ended, so no member knows. To replay a pause, add `resumes_at` to `holder`.",
+            ),
+            (stays_down, "The member that is down never starts again."),
+            (cuts.any(|step| !is_healed(&step.name)), "The network is never repaired."),
+        ];
+        all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text).collect()
+    }
+
     fn error(&self, what: impl Into<String>) -> FileError {
         FileError::new(self.place, what)
     }
@@ -138,6 +176,10 @@ impl IncidentTable {
             };
             last_ns = last_ns.max(at_ns.saturating_add(lasts_ns(&step.action)));
             timed.push((at_ns, step));
+        }
+        for link in &plan.network.slow_links {
+            last_ns =
+                last_ns.max(link.from_ns.saturating_add(link.lasts_ns).saturating_add(link.round_trip_ns));
         }
         if last_ns > TIME_S_MAX * SECOND {
             return Err(self.error(format!("an incident may last for at most {TIME_S_MAX} seconds")));
@@ -163,6 +205,7 @@ impl IncidentTable {
         plan.script.extend(
             timed.into_iter().map(|(at_ns, it)| ScenarioStep { when: When::At(zero_ns + at_ns), ..it }),
         );
+        plan.network.slow_links.iter_mut().for_each(|link| link.from_ns += zero_ns);
         plan.duration.lead_in_ns = zero_ns;
         plan.duration.fault_phase_ns = zero_ns + end_ns;
         Ok(())
@@ -191,6 +234,16 @@ impl IncidentTable {
         }
         steps
     }
+}
+
+fn slow_link(f: &mut Fields<'_>, members: usize) -> Read<SlowLink> {
+    let mut link = SlowLink::default();
+    f.need("between", Number(0, members as u64 - 1), &mut link.ends[0])?;
+    f.need("and", Number(0, members as u64 - 1), &mut link.ends[1])?;
+    f.need("at", TIME, &mut link.from_ns)?;
+    f.need("lasts", TIME, &mut link.lasts_ns)?;
+    f.need("round_trip", TIME, &mut link.round_trip_ns)?;
+    Ok(link)
 }
 
 fn call(to: MemberRef, request: Request) -> Action {

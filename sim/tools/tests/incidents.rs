@@ -1,6 +1,8 @@
 //! The simulator knows which fault it has injected, so it can grade the answers of `why`, and the scenarios that are
 //! written from the timelines.
 
+mod missing_evidence;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -33,6 +35,11 @@ enum Fault {
     StalledDisk,
     HolderStops,
     HolderCutOff,
+    /// The links of one member, or all links, delay messages in both directions.
+    SlowMember,
+    SlowCluster,
+    /// The process is killed again and again, often before another member has heard it.
+    RestartLoop,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,13 +60,23 @@ fn cases() -> Vec<(Question, Fault)> {
     of_leader.chain(of_lease).collect()
 }
 
+/// Faults that are easily mistaken for others.
+const LOOKALIKES: [(Question, Fault); 5] = [
+    (Question::Leader, SlowMember),
+    (Question::Leader, SlowCluster),
+    (Question::Leader, RestartLoop),
+    (Question::Lease, SlowMember),
+    (Question::Lease, RestartLoop),
+];
+
 impl Fault {
     fn cause(self) -> Cause {
         match self {
             Partition => Cause::Partition,
             LostSends | LostReceipts => Cause::OneWayLoss,
             Pause => Cause::Paused,
-            Kill => Cause::Killed,
+            Kill | RestartLoop => Cause::Killed,
+            SlowMember | SlowCluster => Cause::SlowNetwork,
             Overload => Cause::Overload,
             StalledDisk => Cause::StalledDisk,
             HolderStops | HolderCutOff => Cause::SilentHolder,
@@ -67,10 +84,10 @@ impl Fault {
     }
 
     fn is_of_network(self) -> bool {
-        matches!(self, Partition | LostSends | LostReceipts)
+        matches!(self, Partition | LostSends | LostReceipts | SlowMember | SlowCluster)
     }
 
-    fn steps(self, m: u64, at_ms: u64, lasts_ms: u64) -> String {
+    fn steps(self, rng: &mut Rng, m: u64, at_ms: u64, lasts_ms: u64) -> String {
         let step = |action: String| format!("{{ at = \"{at_ms}ms\", {action} }},\n");
         let cut = |sides: String| {
             step(format!("cut = {{ {sides} }}, as = \"c{at_ms}\""))
@@ -92,8 +109,26 @@ impl Fault {
                     .repeat(lasts_ms.div_ceil(LARGE_MS) as usize);
                 puts + &format!("{{ at = \"{}ms\" }},\n", at_ms + lasts_ms + LARGE_MS)
             }
-            HolderStops => String::new(),
+            RestartLoop => {
+                let mut steps = String::new();
+                let mut kill_ms = at_ms;
+                while kill_ms < at_ms + lasts_ms {
+                    let down_ms = rng.between(300, 3000);
+                    steps += &Kill.steps(rng, m, kill_ms, down_ms);
+                    kill_ms += down_ms + rng.log_between(1, 300);
+                }
+                steps
+            }
+            HolderStops | SlowMember | SlowCluster => String::new(),
         }
+    }
+
+    /// The pairs of members whose links it slows down.
+    fn slow_links(self, m: u64, nodes: u64) -> impl Iterator<Item = (u64, u64)> {
+        let pairs = (0..nodes).flat_map(|one| (0..one).map(move |other| (one, other)));
+        pairs.filter(move |(one, other)| {
+            self == SlowCluster || self == SlowMember && [*one, *other].contains(&m)
+        })
     }
 }
 
@@ -109,6 +144,9 @@ fn is_true(faults: &[Fault], cause: Cause) -> bool {
             _ => false,
         }
 }
+
+/// A real connection does not survive a longer delay.
+const DELAY_MS_MAX: u64 = 4500;
 
 /// The key of puts of 2 MiB, which a member refuses after it has read them for this long.
 const LARGE: &str = "large";
@@ -137,13 +175,23 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
             .expect("it is a string");
     }
     let first_ms = 2 * every_ms + rng.between(1, every_ms);
+    let mut slow = String::new();
     for (fault, number) in faults.iter().zip(0..) {
         let ttl_ms = if question == Question::Lease { ttl_s * 1000 } else { 0 };
         let lasts_ms = ttl_ms + rng.between(3 * election_ms + 1000, 7 * election_ms + 1000);
         let m = if number == 0 { member } else { rng.below(nodes) };
-        text += &fault.steps(m, first_ms + number * rng.between(1, 2 * election_ms), lasts_ms);
+        let at_ms = first_ms + number * rng.between(1, 2 * election_ms);
+        text += &fault.steps(rng, m, at_ms, lasts_ms);
+        let delay_ms =
+            Rng::named(seed, "delay").between(election_ms / 2, (4 * election_ms).min(DELAY_MS_MAX));
+        for (one, other) in fault.slow_links(m, nodes) {
+            let times =
+                format!("at = \"{at_ms}ms\", lasts = \"{lasts_ms}ms\", round_trip = \"{}ms\"", 2 * delay_ms);
+            writeln!(slow, "{{ between = {one}, and = {other}, {times} }},").expect("it is a string");
+        }
     }
     text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n[incident]\ncause = \"network\"\n";
+    writeln!(text, "slow = [{slow}]").expect("it is a string");
     if question == Question::Lease {
         let stops = faults.contains(&HolderStops);
         let renews_ms = 2 * every_ms;
@@ -200,16 +248,24 @@ impl Grades {
 }
 
 /// Grades runs, in which `faults_of` returns the faults for a seed and its case.
-fn grade(runs: u64, faults_of: impl Fn(u64, Fault) -> Vec<Fault> + Sync) -> Grades {
-    let cases = cases();
+fn grade(
+    cases: &[(Question, Fault)],
+    runs: u64,
+    faults_of: impl Fn(u64, Fault) -> Vec<Fault> + Sync,
+) -> Grades {
     let results = map(processor_count(), 0..runs, |seed| {
         let (question, fault) = cases[seed as usize % cases.len()];
         let faults = faults_of(seed, fault);
-        run(seed, question, &faults).map(|(_, answer)| (seed, question, faults, answer))
+        let (incident, answer) = run(seed, question, &faults)?;
+        let from_less = (faults.len() == 1)
+            .then(|| missing_evidence::wrong_answers(seed, question, fault, &incident, &answer));
+        Some((seed, question, faults, answer, from_less.unwrap_or_default()))
     });
     let mut all = Grades::default();
     let mut counts: BTreeMap<(Question, Fault), u64> = BTreeMap::new();
-    for (seed, question, faults, answer) in results.iter().flatten() {
+    for (seed, question, faults, answer, wrong_from_less) in results.iter().flatten() {
+        wrong_from_less.iter().for_each(|text| println!("wrong: {text}"));
+        all.wrong += wrong_from_less.len() as u64;
         all.add(*seed, faults, answer);
         *counts.entry((*question, faults[0])).or_default() += 1;
     }
@@ -220,16 +276,24 @@ fn grade(runs: u64, faults_of: impl Fn(u64, Fault) -> Vec<Fault> + Sync) -> Grad
 
 #[test]
 fn one_hidden_fault_is_named_and_no_other() {
-    let Grades { right, unknown, wrong } = grade(2100, |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } = grade(&cases(), 2100, |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
     assert!(right + unknown >= 2000, "most faults have their effect");
     assert!(100 * right >= 95 * (right + unknown), "{right} right, {unknown} unknown");
 }
 
+/// A link is known to be slow only if two of its probes return, so some answers name only the network.
+#[test]
+fn slow_links_and_restart_loops_are_not_mistaken_for_losses() {
+    let Grades { right, unknown, wrong } = grade(&LOOKALIKES, 400, |_, fault| vec![fault]);
+    assert_eq!(wrong, 0);
+    assert!(100 * right >= 70 * (right + unknown), "{right} right, {unknown} unknown");
+}
+
 #[test]
 fn one_of_two_hidden_faults_is_usually_named() {
     let second = |seed| OF_MEMBERS[Rng::named(seed, "second").below(OF_MEMBERS.len() as u64) as usize];
-    let Grades { right, unknown, wrong } = grade(450, |seed, fault| vec![fault, second(seed)]);
+    let Grades { right, unknown, wrong } = grade(&cases(), 450, |seed, fault| vec![fault, second(seed)]);
     assert!(100 * right >= 85 * (right + unknown + wrong), "{right} right, {unknown} unknown, {wrong} wrong");
 }
 
@@ -240,7 +304,7 @@ fn scenario_of_an_incident_repeats_its_outcome() {
         let (question, fault) = cases[seed as usize % cases.len()];
         let (incident, answer) = run(seed, question, &[fault])?;
         let text = scenario::write(&incident, &answer).ok()?;
-        assert!(text.lines().count() <= 25, "{text}");
+        assert!(text.lines().count() <= 35, "{text}");
         let scenario = parse(text);
         let table = scenario.incident.as_ref().expect("the file has the table");
         let outcome = replay(scenario.plan(1), table).unwrap_or_else(|failure| panic!("{failure}"));
@@ -287,6 +351,58 @@ fn loss_in_one_direction_stays_the_cause_when_the_other_fails_later() {
             {holder}"#
         ));
     }
+}
+
+#[test]
+fn slow_links_are_replayed_as_slow_links() {
+    assert_named_and_repeated(
+        r#"about = "x"
+        [incident]
+        cause = "slow_network"
+        slow = [
+          { between = 0, and = 1, at = "2s", lasts = "8s", round_trip = "3s" },
+          { between = 0, and = 2, at = "2s", lasts = "8s", round_trip = "3s" },
+        ]"#,
+    );
+}
+
+/// The member of a holder is killed every four seconds, until long after the lease has expired.
+#[test]
+fn restart_loop_is_reported_and_replayed_to_its_end() {
+    let kills: String = (0..10)
+        .map(|number| Kill.steps(&mut Rng::named(0, "unused"), 1, 2000 + 4000 * number, 3990))
+        .collect();
+    let holder = r#"holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }"#;
+    let original =
+        parse(format!("about = \"x\"\nstep = [{kills}]\n[incident]\ncause = \"killed\"\n{holder}"));
+    let (_, output) = run_world(World::new(original.plan(1), false).with_timelines());
+    let incident = output.incident.expect("the faults have ended");
+    let answer = why::lease(&incident, LEASE.0);
+    assert_eq!(answer.causes, [Cause::Killed]);
+    assert!(answer.sentences.iter().any(|it| it.starts_with("m1 has restarted 10 times")), "{answer:?}");
+    let written = parse(scenario::write(&incident, &answer).expect("there is a fault"));
+    let longer = written.with(Variation { ttl_s: Some(30), ..Variation::default() }).expect("the TTL fits");
+    let outcome = replay(longer.plan(1), longer.incident.as_ref().expect("it has the table"));
+    assert!(outcome.expect("all checks pass").is_some(), "{}", longer.text());
+}
+
+#[test]
+fn scenario_names_what_the_timelines_do_not_show() {
+    let premises = |fault, is_read: bool| {
+        let (mut incident, _) = run(1, Question::Lease, &[fault]).expect("the lease expires");
+        if !is_read {
+            incident.timelines.retain(|timeline| {
+                timeline.entries.iter().all(|it| !matches!(it.event, Event::Paused { .. }))
+            });
+        }
+        let written =
+            parse(scenario::write(&incident, &why::lease(&incident, LEASE.0)).expect("there is a fault"));
+        let table = written.incident.as_ref().expect("it has the table");
+        [table.guesses.join(" "), table.endless_faults(&written.plan(1)).join(" ")].concat()
+    };
+    assert_eq!(premises(Pause, true), "");
+    assert!(premises(Pause, false).contains("It may have been paused or cut off."));
+    assert!(premises(HolderStops, true).starts_with("The holder never returns."));
 }
 
 /// The links of the replay are slower than these.

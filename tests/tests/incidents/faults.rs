@@ -17,6 +17,10 @@ use super::{ctl, hold, path_in, simulate, wait_until_deleted};
 /// The shortest fault. Members know the direction of a loss only after two of the election timeouts in `STEADY`.
 const FAULT: Duration = Duration::from_secs(9);
 
+/// A round trip then takes twice the election timeout in `HASTY`, but less than the timeout of a connection.
+const DELAY: Duration = Duration::from_millis(1000);
+const HASTY: &[&str] = &["--heartbeat-interval=100", "--election-timeout=1000"];
+
 /// A library for the members. While the file `FLAG.disk` exists, their writes wait. While `FLAG.cpu` does, their core
 /// loop computes.
 const LIBRARY: &str = r#"
@@ -93,9 +97,9 @@ fn build_library(scratch: &Path) -> PathBuf {
 }
 
 impl Site {
-    async fn start() -> Site {
+    async fn start(flags: &[&str]) -> Site {
         let parent = std::env::temp_dir();
-        let mut cluster = ProcessCluster::prepare(&parent, Program::holdfast(), Schemes::PLAIN, 3, STEADY);
+        let mut cluster = ProcessCluster::prepare(&parent, Program::holdfast(), Schemes::PLAIN, 3, flags);
         let library = build_library(cluster.scratch());
         let links = Links::between(&mut cluster.members).await;
         for member in &mut cluster.members {
@@ -169,7 +173,7 @@ async fn lose_leader(fault: Fault) {
     if !is_linux() {
         return;
     }
-    let mut site = Site::start().await;
+    let mut site = Site::start(STEADY).await;
     let leader = site.cluster.leader().await;
     let other = site.cluster.members[(leader + 1) % 3].endpoint();
     let leader_id = status(&other).await.expect("it runs").leader;
@@ -191,7 +195,7 @@ async fn lose_lease(fault: Fault) {
     if !is_linux() {
         return;
     }
-    let mut site = Site::start().await;
+    let mut site = Site::start(STEADY).await;
     let leader = site.cluster.leader().await;
     let m = (leader + 1) % 3;
     let member = &site.cluster.members[m];
@@ -205,6 +209,22 @@ async fn lose_lease(fault: Fault) {
     tokio::time::sleep(FAULT).await;
     wait_until_deleted(&site.cluster.members[leader], "lock");
     site.check(fault, m, &["lease", &lease]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn slow_links_are_measured_and_are_no_loss() {
+    if !is_linux() {
+        return;
+    }
+    let site = Site::start(HASTY).await;
+    site.links.set_all(LinkState::Delayed(DELAY));
+    let member = &site.cluster.members[0];
+    until("the delay is recorded", async || {
+        ctl(member, &["journal", "--timeline"]).contains("measures round trips of")
+    })
+    .await;
+    let text = ctl(member, &["why", "leader", "-w", "json"]);
+    assert!(!text.contains("one_way_loss"), "{text}");
 }
 
 macro_rules! cases {

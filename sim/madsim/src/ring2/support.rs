@@ -23,12 +23,13 @@ impl fmt::Display for Unsupported {
 }
 
 /// Keys and tables that a scenario for ring 2 must not contain, and why.
-const TABLES: [(&str, &str); 5] = [
+const TABLES: [(&str, &str); 6] = [
     ("from_etcd", "all members run this release"),
     ("workload", "ring 2 has its own random workload"),
     ("fault", "ring 2 has its own random faults"),
     ("auth", "ring 2 has no users and roles"),
     ("network", "ring 2 cannot delay single messages"),
+    ("slow", "ring 2 cannot slow down single links"),
 ];
 
 /// File with the list of `describe_all`, relative to the root of the workspace.

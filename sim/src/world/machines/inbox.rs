@@ -127,6 +127,7 @@ impl Machines {
     pub fn step_node(&mut self, env: &mut Environment, m: usize, mut inputs: Vec<Input>) -> Effects {
         let input_units = units_of_inputs(&inputs);
         let wall_ms = self[m].wall_ms(env);
+        self.probe(env, m);
         let Machine { process, timeline, .. } = &mut self[m];
         let process = process.as_mut().expect("it is running");
         let clock = process.clock.at(env.clock.now_ns);
@@ -135,7 +136,7 @@ impl Machines {
         env.trace.fold(inputs.len() as u64);
         env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe_inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
-        timeline.before_turn(&process.node, clock, wall_ms, &inputs);
+        timeline.before_turn(env, &process.node, clock, wall_ms, &inputs);
         process.node.step(clock, &mut inputs, &mut effects);
         process.node.assert_invariants();
         process.inbox.spare = inputs;

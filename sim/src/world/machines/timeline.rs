@@ -7,7 +7,7 @@ use holdfast_incident::{Incident, Missing, Observer};
 
 use super::Machines;
 use super::machine::Machine;
-use crate::plan::MS;
+use crate::plan::{MS, SECOND};
 use crate::world::boot::name;
 use crate::world::environment::Environment;
 
@@ -19,13 +19,35 @@ pub struct Timeline {
     /// How long that process has worked.
     busy_ns: u64,
     lines: String,
+    /// When that process sends its next probes, and those whose responses have not arrived.
+    probe_at_ns: u64,
+    probes: Vec<Probe>,
+}
+
+/// The measurement of a round trip, which the connections of a real member make every second.
+#[derive(Debug)]
+struct Probe {
+    member: u64,
+    sent_ns: u64,
+    took_ns: u64,
 }
 
 impl Timeline {
-    pub fn before_turn(&mut self, node: &Node, now: Instant, wall_ms: i64, inputs: &[Input]) {
+    pub fn before_turn(
+        &mut self,
+        env: &Environment,
+        node: &Node,
+        now: Instant,
+        wall_ms: i64,
+        inputs: &[Input],
+    ) {
         let Some(observer) = &mut self.observer else { return };
         if matches!(inputs.last(), Some(Input::Tick)) {
             observer.on_tick(node, now, wall_ms, self.busy_ns);
+            for probe in self.probes.extract_if(.., |probe| probe.sent_ns + probe.took_ns <= env.clock.now_ns)
+            {
+                observer.on_round_trip(probe.member, (probe.took_ns / MS).cast_signed());
+            }
         }
         observer.before_turn(node, now, inputs, |_| None);
     }
@@ -61,10 +83,35 @@ impl Machine {
         let now = process.clock.at(env.clock.now_ns);
         self.timeline.observer = Some(Observer::new(Run::of(config), now, wall_ms));
         self.timeline.busy_ns = 0;
+        self.timeline.probes.clear();
     }
 }
 
 impl Machines {
+    /// Sends the probes of a member if they are due. They are no messages, and only slow links delay them.
+    pub fn probe(&mut self, env: &Environment, m: usize) {
+        let (network, sent_ns) = (&env.plan.network, env.clock.now_ns);
+        if network.slow_links.is_empty()
+            || self[m].timeline.observer.is_none()
+            || sent_ns < self[m].timeline.probe_at_ns
+        {
+            return;
+        }
+        let others =
+            self.iter().enumerate().filter(|(other, machine)| *other != m && machine.process.is_some());
+        let probes = others.map(|(other, machine)| {
+            let there_ns = network.slowness_ns(m, other, sent_ns);
+            let arrival_ns = sent_ns + there_ns + network.slowness_ns(other, m, sent_ns + there_ns);
+            // A connection keeps the order of its probes.
+            let earlier = self[m].timeline.probes.iter().filter(|probe| probe.member == machine.id.0);
+            let arrival_ns = earlier.map(|probe| probe.sent_ns + probe.took_ns).fold(arrival_ns, u64::max);
+            Probe { member: machine.id.0, sent_ns, took_ns: arrival_ns - sent_ns }
+        });
+        let probes: Vec<Probe> = probes.collect();
+        self[m].timeline.probes.extend(probes);
+        self[m].timeline.probe_at_ns = sent_ns + SECOND;
+    }
+
     /// The timelines that `holdfastctl why` would receive now.
     pub fn incident(&self, env: &Environment) -> Incident {
         let mut timelines = Vec::new();

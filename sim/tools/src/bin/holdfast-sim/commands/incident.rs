@@ -64,33 +64,62 @@ impl IncidentArgs {
             }
         };
         println!("In the cluster: {}\n", printable(&scenario.about));
-        if variation == Variation::default() {
-            return self.print_comparison(table, &outcomes);
-        }
         let count = outcomes.iter().flatten().count();
-        println!("With {}, {} in {count} of {} seeds.", self.changes(), subject(table), self.seeds);
-        print_first(&outcomes, |_| true);
-        ExitCode::SUCCESS
-    }
-
-    fn print_comparison(&self, table: &IncidentTable, outcomes: &[Option<Answer>]) -> ExitCode {
-        let is_same = |answer: &Answer| is_repeated(table.cause, answer);
-        let count = outcomes.iter().flatten().count();
-        let same_count = outcomes.iter().flatten().filter(|answer| is_same(answer)).count();
+        // What does not happen with an endless fault does not happen with a shorter one either.
+        let endless = table.endless_faults(&scenario.plan(1)).into_iter().filter(|_| count > 0);
+        let guesses: Vec<&str> = endless.chain(table.guesses.iter().map(String::as_str)).collect();
+        let is_varied = variation != Variation::default();
+        let is_repeated = |answer: &Answer| is_repeated(table.cause, answer);
+        let same_count = outcomes.iter().flatten().filter(|answer| is_repeated(answer)).count();
+        let is_same = !is_varied && 2 * same_count > outcomes.len();
         let (subject, seeds) = (subject(table), self.seeds);
-        if 2 * same_count > outcomes.len() {
+        if is_same {
             println!(
                 "The same thing happens: {subject} for the same reason in {same_count} of {seeds} seeds."
             );
-            print_first(outcomes, is_same);
-            return ExitCode::SUCCESS;
+        } else if !is_varied {
+            println!(
+                "The replay differs: {subject} in {count} of {seeds} seeds, and for the same reason in {same_count}.\n\
+                 The scenario lacks something that has mattered, such as the load, or the real outcome was unlikely."
+            );
+        } else if guesses.is_empty() {
+            println!("With {}, {subject} in {count} of {seeds} seeds.", self.changes());
+        } else {
+            println!(
+                "With {}, the outcome is unknown, because the timelines do not show enough.\n\
+                 If the guesses below are right, {subject} in {count} of {seeds} seeds.",
+                self.changes()
+            );
         }
-        println!(
-            "The replay differs: {subject} in {count} of {seeds} seeds, and for the same reason in {same_count}.\n\
-             The scenario lacks something that has mattered, such as the load, or the real outcome was unlikely."
-        );
-        print_first(outcomes, |_| true);
-        ExitCode::FAILURE
+        print_list("The replay guesses:", &guesses);
+        print_list("The replay assumes:", &self.assumptions(table));
+        print_first(&outcomes, |answer| !is_same || is_repeated(answer));
+        if is_same || is_varied { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    fn assumptions<'a>(&self, table: &'a IncidentTable) -> Vec<&'a str> {
+        let all = [
+            (
+                true,
+                "Apart from the faults in the file, links and disks are fast, and the members have no load.",
+            ),
+            (
+                table.holder.is_some(),
+                "The holder renews at fixed times through one member, and does not retry in between.",
+            ),
+            (
+                self.ttl.is_some(),
+                "The holder renews after the same part of its TTL, and the fault begins as soon after a renewal as it \
+                 did. Just before a renewal, the same fault needs a longer TTL.",
+            ),
+            (
+                self.election_timeout.is_some(),
+                "The heartbeat interval and the length of each fault stay the same.",
+            ),
+            (self.members.is_some(), "The faults hit the same members, and no others."),
+        ];
+        let general = all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text);
+        general.chain(table.assumptions.iter().map(String::as_str)).collect()
     }
 
     fn changes(&self) -> String {
@@ -105,6 +134,13 @@ impl IncidentArgs {
 
 fn subject(table: &IncidentTable) -> &'static str {
     if table.holder.is_some() { "the lease expires" } else { "the leader is lost" }
+}
+
+fn print_list(heading: &str, sentences: &[&str]) {
+    if !sentences.is_empty() {
+        println!("\n{heading}");
+        sentences.iter().for_each(|sentence| println!("- {}", printable(sentence)));
+    }
 }
 
 /// Prints the answer of the first seed that has a suitable one.

@@ -1,0 +1,114 @@
+//! What an operator can do about a cause. No remedy asks to remove data, or to stop a member that a majority needs.
+
+use super::Answer;
+use super::gaps::former_members;
+use crate::event::{Event, Id};
+use crate::incident::Incident;
+use crate::trouble::{Cause, Trouble};
+use crate::words::time;
+
+/// Follows each remedy that needs a restart.
+pub const ONE_AT_A_TIME: &str =
+    "To change a setting, restart one member at a time, and only while all others are healthy.";
+
+/// So many restarts, within this time before or after an incident, are a loop. Kubernetes waits for up to five minutes
+/// before each.
+const LOOP_RESTARTS_MIN: usize = 3;
+const LOOP_MS: i64 = 900_000;
+
+/// What to check after the troubles with this main cause. `None`: it was intended, or nothing can be done.
+pub fn remedy(incident: &Incident, cause: Cause, blamed: &[Trouble]) -> Option<String> {
+    let text = match cause {
+        Cause::Partition | Cause::Network => {
+            "Check the network between these members at that time. A delay of some seconds can look like a loss."
+        }
+        Cause::OneWayLoss => "Check firewalls, routes and congestion in that direction.",
+        Cause::SlowNetwork => "Check the network between these members for congestion at that time.",
+        Cause::StalledDisk => {
+            "Check whether the disk was full, failing or busy with other programs. \
+             Delete nothing in the data directory."
+        }
+        Cause::Paused => {
+            "Check whether the machine was frozen, migrated or swapping, \
+             or whether a CPU limit or SIGSTOP held the process."
+        }
+        Cause::Overload => {
+            "Find the requests with `holdfastctl journal` and `holdfastctl top`, \
+             and check whether the member has enough CPU."
+        }
+        Cause::Killed => {
+            "Check the system's log for the out-of-memory killer, a failed liveness probe or a restart of the machine."
+        }
+        Cause::Failed => "The log of the member has the error and its remedy.",
+        Cause::Forced => {
+            "Let clients use only one of the two clusters. Save a snapshot of each before you stop a member, since \
+             each may have writes that the other lacks."
+        }
+        Cause::Unreachable => return for_missing_timeline(incident, blamed).map(str::to_owned),
+        Cause::Shutdown | Cause::Transfer | Cause::Removed | Cause::SilentHolder | Cause::Revoked => {
+            return None;
+        }
+    };
+    Some(text.to_owned())
+}
+
+fn for_missing_timeline(incident: &Incident, blamed: &[Trouble]) -> Option<&'static str> {
+    let silent = || blamed.iter().filter(|it| it.cause == Cause::Unreachable);
+    if silent().any(|it| former_members(incident, it.from_ms).contains(&it.member)) {
+        // After a forced start, the former members could form a second cluster.
+        return Some(
+            "Keep the directory of the former member, but do not start it next to this cluster. `holdfastutl incident \
+             save` reads its timeline.",
+        );
+    }
+    let may_have_timeline = |member: Id| {
+        incident.missing.iter().any(|it| {
+            it.member == member && (it.why.starts_with("does not respond") || it.why == "was not read")
+        })
+    };
+    Some(if silent().any(|it| may_have_timeline(it.member)) {
+        "Ask again when the member responds. If it is down, `holdfastutl incident save` reads its directory; do not \
+         stop a member for that."
+    } else {
+        "Check the log of the silent member at that time."
+    })
+}
+
+impl Answer {
+    /// Adds a sentence to the remedy.
+    pub(super) fn advise(&mut self, sentence: &str) {
+        self.remedy =
+            Some(self.remedy.take().map_or(sentence.to_owned(), |first| format!("{first} {sentence}")));
+    }
+
+    /// Reports those of these members that have restarted again and again around a time.
+    pub(super) fn report_restart_loops(
+        &mut self,
+        incident: &Incident,
+        members: impl Iterator<Item = Id> + Clone,
+        at_ms: i64,
+    ) {
+        let mut has_loop = false;
+        for timeline in
+            incident.timelines.iter().filter(|it| members.clone().any(|member| member == it.member))
+        {
+            let starts = timeline.entries.iter().filter(|entry| matches!(entry.event, Event::Started(_)));
+            let restarts: Vec<i64> =
+                starts.skip(1).map(|it| it.at_ms).filter(|it| (it - at_ms).abs() <= LOOP_MS).collect();
+            if let [first_ms, .., last_ms] = restarts[..]
+                && restarts.len() >= LOOP_RESTARTS_MIN
+            {
+                let name = incident.names().of(timeline.member);
+                let span = format!("from {} to {}", time(first_ms), time(last_ms));
+                self.sentences.push(format!("{name} has restarted {} times {span}.", restarts.len()));
+                has_loop = true;
+            }
+        }
+        if has_loop {
+            self.advise(
+                "If the restarts were not intended, find their cause in the logs of the member and of its \
+                 supervisor. Keep its data directory.",
+            );
+        }
+    }
+}
