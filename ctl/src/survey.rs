@@ -96,6 +96,15 @@ impl Survey<'_> {
                 Err(why) => missing.push(Missing::new(member.id, member.name.clone(), why)),
             }
         }
+        for (endpoint, contact) in &contacts {
+            if contact
+                .as_ref()
+                .is_ok_and(|it| self.members.iter().all(|member| member.id != it.header.member_id))
+            {
+                let why = "responds, but is not a member of the cluster that was read".to_owned();
+                missing.push(Missing::new(0, (*endpoint).clone(), why));
+            }
+        }
         Ok((replies, missing))
     }
 

@@ -1,6 +1,8 @@
 //! `why`, `incident` and recordings with real processes: each fault is named, and the simulator repeats its outcome.
 
+mod breaks;
 mod faults;
+mod keys;
 mod recordings;
 mod recurring;
 mod split_brain;

@@ -1,24 +1,27 @@
 //! `why`: explains a lost leader, an ended lease or a missing key from the timelines of all members. Only Holdfast
 //! supports it.
 
+mod key;
+mod lock;
+
+use std::time::Duration;
+
 use chrono::Utc;
-use holdfast_core::boundary::EventKind;
-use holdfast_incident::event::shortened;
 use holdfast_incident::why::{self, Answer};
-use holdfast_incident::{Event, Incident, words};
+use holdfast_incident::{Incident, words};
 use holdfast_net::go::number::parse_int;
-use holdfast_net::go::quote::quoted;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::proto::holdfast::v1::TimelineRequest;
+use tokio::time::Instant;
 
-use super::history;
 use super::journal::parse_time;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
+use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::survey::Survey;
+pub(crate) use key::explain_key;
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");
@@ -44,7 +47,10 @@ static LEADER: Spec =
 static LEASE: Spec =
     Spec::leaf("lease <leaseID>", "Explains why a lease has ended", |parsed| Box::pin(lease(parsed)));
 
-static KEY: Spec = Spec::leaf("key <key>", "Explains why a key is gone", |parsed| Box::pin(key(parsed)));
+static KEY: Spec =
+    Spec::leaf("key <key>", "Explains why a key was deleted, or a lock with this name was lost", |parsed| {
+        Box::pin(key(parsed))
+    });
 
 async fn leader(parsed: &ParsedArgs) -> CommandResult {
     if !parsed.texts().is_empty() {
@@ -80,129 +86,54 @@ pub(crate) async fn explain_lease(client: &Client, timeouts: Timeouts, id: i64) 
     let survey = Survey::new(client, timeouts).await?;
     let incident =
         survey.incident(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() }).await?;
-    let answer = why::lease(&incident, id);
-    if answer.happened_at_ms().is_none()
-        && let Some(ttl_s) = time_to_live(client, id).await
-    {
-        let name = words::lease(id);
-        let sentence = match ttl_s {
-            0.. => format!("Lease {name} has not ended; {ttl_s} s remain."),
-            _ => format!("Lease {name} has run out, and the leader is about to revoke it. Ask again then."),
-        };
-        return Ok((Answer::plain(sentence), None));
+    let mut answer = why::lease(&incident, id);
+    let name = words::lease(id);
+    match (time_to_live(client, timeouts, id).await, answer.happened_at_ms()) {
+        (Ok(Some(ttl_s @ 0..)), None) => {
+            return Ok((Answer::plain(format!("Lease {name} has not ended; {ttl_s} s remain.")), None));
+        }
+        (Ok(Some(_)), None) => {
+            let sentence =
+                format!("Lease {name} has run out, and the leader is about to revoke it. Ask again then.");
+            return Ok((Answer::plain(sentence), None));
+        }
+        (Ok(Some(_)), Some(_)) => {
+            answer.sentences.push("A lease with this ID has been granted again, and exists.".to_owned())
+        }
+        (Err(_), None) => {
+            answer.sentences = vec![format!(
+                "It is unknown what became of lease {name}. The timelines do not have its end, and no leader has \
+                 answered whether it still exists."
+            )];
+        }
+        (Ok(None), _) | (Err(_), Some(_)) => {}
     }
     Ok((answer, Some(incident)))
 }
 
-/// The remaining seconds of a lease; `None` if it does not exist, or the cluster has no leader to ask.
-async fn time_to_live(client: &Client, id: i64) -> Option<i64> {
-    let response = client.lease_time_to_live(pb::LeaseTimeToLiveRequest { id, keys: false }).await;
-    response.ok().filter(|response| response.granted_ttl > 0).map(|response| response.ttl)
+/// The remaining seconds of a lease; `None` if it does not exist. Errors: no leader has answered.
+async fn time_to_live(client: &Client, timeouts: Timeouts, id: i64) -> Result<Option<i64>, CallError> {
+    let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+    let response = with_leader(client, timeouts).await?.lease_time_to_live(request).await?;
+    Ok((response.granted_ttl > 0).then_some(response.ttl))
+}
+
+/// A client for one request that needs a leader. Errors: the member knows none, so the request would only wait.
+async fn with_leader(client: &Client, timeouts: Timeouts) -> Result<Client, CallError> {
+    let client = within(client, timeouts.dial);
+    match client.status(pb::StatusRequest {}).await {
+        Ok(status) if status.leader == 0 => Err(CallError::Own("no leader".to_owned())),
+        _ => Ok(client),
+    }
+}
+
+/// A client with a timeout of its own, so that a member that does not respond cannot use up the time of later requests.
+fn within(client: &Client, timeout: Duration) -> Client {
+    client.clone().until(Instant::now() + timeout)
 }
 
 async fn key(parsed: &ParsedArgs) -> CommandResult {
     let [key] = &parsed.words()[..] else { return Err(Exit::arguments("why key command needs 1 argument")) };
     let (client, printer) = parsed.connect_bounded().await?;
     printer.print(&explain_key(&client, Timeouts::of(parsed), key).await?.0)
-}
-
-pub(crate) async fn explain_key(
-    client: &Client,
-    timeouts: Timeouts,
-    key: &[u8],
-) -> Result<Explanation, Exit> {
-    // A serializable read needs no leader.
-    let range =
-        pb::RangeRequest { key: key.to_vec().into(), serializable: true, ..pb::RangeRequest::default() };
-    let history = client.bounded(history::read_latest(client, range, 2)).await??;
-    let name = quoted(key);
-    let (last, earlier) = match history.events.split_last() {
-        Some((last, earlier)) => (Some(last), earlier),
-        None => (None, &[][..]),
-    };
-    if let Some(put) = last.filter(|last| last.kind == EventKind::Put) {
-        let sentence =
-            format!("The key {name} exists. It was last written at revision {}.", put.kv.mod_revision);
-        return Ok((Answer::plain(sentence), None));
-    }
-    let revision = last.map(|delete| delete.kv.mod_revision);
-    let lease = earlier.last().map(|put| put.kv.lease.0);
-    let request = TimelineRequest {
-        leases: lease.into_iter().collect(),
-        key: key.to_vec().into(),
-        ..Default::default()
-    };
-    let incident = Survey::new(client, timeouts).await?.incident(&request).await?;
-    let answer = match (ended_lease(&incident, key, revision), revision) {
-        (Some(id), _) => {
-            let mut answer = why::lease(&incident, id);
-            answer.sentences.insert(
-                0,
-                match revision {
-                    Some(_) => format!("The key {name} was deleted because its lease has ended."),
-                    None => format!(
-                        "The history of the key {name} is compacted. It was once deleted with a lease."
-                    ),
-                },
-            );
-            answer
-        }
-        (None, Some(revision)) => deleted_without_lease(client, &incident, &name, revision, lease).await,
-        (None, None) if history.compact_revision == 0 => {
-            Answer::plain(format!("The key {name} has never existed."))
-        }
-        (None, None) => Answer::plain(format!(
-            "It is unknown whether the key {name} has existed: it has not since revision {}, and what came before is \
-             compacted.",
-            history.compact_revision
-        )),
-    };
-    Ok((answer, Some(incident)))
-}
-
-/// The lease whose end has deleted a key at `revision`. If that is unknown, the latest lease that had the key at its end.
-fn ended_lease(incident: &Incident, key: &[u8], revision: Option<i64>) -> Option<i64> {
-    let key = shortened(key);
-    let ends = incident.entries().filter_map(|(_, entry)| match &entry.event {
-        Event::LeaseEnded(end) => Some(end),
-        _ => None,
-    });
-    let matching =
-        ends.filter(|end| revision.map_or_else(|| end.keys.contains(&key), |it| it == end.revision));
-    matching.max_by_key(|end| end.revision).map(|end| end.lease)
-}
-
-/// The answer for a deletion that no timeline attributes to a lease. `lease`: that of the key before it, if it is known.
-async fn deleted_without_lease(
-    client: &Client,
-    incident: &Incident,
-    name: &str,
-    revision: i64,
-    lease: Option<i64>,
-) -> Answer {
-    let times =
-        client.timeline(&TimelineRequest { revisions: vec![revision], ..TimelineRequest::default() }).await;
-    let at_ms =
-        times.ok().and_then(|times| times.revision_unix_ms.first().copied()).filter(|at_ms| *at_ms > 0);
-    let at = at_ms.map_or(String::new(), |at_ms| format!(", by {}", words::date_and_time(at_ms)));
-    let deleted = format!("The key {name} was deleted at revision {revision}{at}.");
-    let has_outlived = match lease {
-        Some(0) => true,
-        Some(id) => ended_later(incident, id, revision) || time_to_live(client, id).await.is_some(),
-        None => false,
-    };
-    if has_outlived {
-        return Answer::plain(format!("{deleted} A client has requested that; no lease has caused it."));
-    }
-    let mut answer = Answer::plain(format!(
-        "{deleted} It is unknown whether a client or the end of a lease has caused that."
-    ));
-    answer.gaps = why::gaps(incident, at_ms.unwrap_or(0), true);
-    answer
-}
-
-/// Whether the timelines show that a lease has not ended at `revision`.
-fn ended_later(incident: &Incident, id: i64, revision: i64) -> bool {
-    let is_other_end = |event: &Event| matches!(event, Event::LeaseEnded(end) if end.lease == id && end.revision != revision);
-    incident.entries().any(|(_, entry)| is_other_end(&entry.event))
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_incident::event::shortened;
+use holdfast_incident::event::{lock_suffix, shortened};
 use holdfast_incident::{Entry, Event};
 use holdfast_net::proto::holdfast::v1::TimelineRequest;
 use sled::{Db, IVec, Tree};
@@ -154,8 +154,12 @@ impl Timeline {
         if span.is_empty() && key.is_none() {
             return Ok(selected);
         }
+        let is_of_lock = |line: &str, name: &str| {
+            line.contains(name.strip_suffix('"').unwrap_or(name))
+                && lease_of(line).is_some_and(|lease| line.contains(&(lock_suffix(lease) + "\"")))
+        };
         let is_selected = |line: &&str| {
-            key.as_ref().is_some_and(|key| line.contains(key))
+            key.as_ref().is_some_and(|key| line.contains(key) || is_of_lock(line, key))
                 || time_of(line).is_some_and(|at_ms| span.contains(&at_ms))
                     && line.contains("\"has_expired\":true")
         };
@@ -204,6 +208,17 @@ mod tests {
         assert_eq!(read(&timeline, &TimelineRequest { key: "a\"b".into(), ..none() }), all[2..]);
         let span = TimelineRequest { expired_since_unix_ms: 2, expired_until_unix_ms: 31, ..none() };
         assert_eq!(read(&timeline, &span), all[1..]);
+    }
+
+    #[test]
+    fn name_of_a_lock_selects_the_leases_of_its_clients() {
+        let mut timeline = open();
+        let all = [expiry(26, "job/1a"), expiry(27, "job/1a"), expiry(28, "other/1c")];
+        timeline.add(&all).expect("the database is not damaged");
+        assert_eq!(
+            read(&timeline, &TimelineRequest { key: "job".into(), ..TimelineRequest::default() }),
+            all[..1]
+        );
     }
 
     #[test]

@@ -1,0 +1,248 @@
+//! Explains the latest deletion of a key, also if the key has come back since.
+
+use holdfast_core::boundary::{Event as Change, EventKind};
+use holdfast_incident::event::{LeaseEnd, shortened};
+use holdfast_incident::why::{self, Answer};
+use holdfast_incident::{Incident, words};
+use holdfast_net::go::quote::quoted;
+use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_net::proto::holdfast::v1::TimelineRequest;
+
+use super::lock::Lock;
+use super::{Explanation, time_to_live, with_leader, within};
+use crate::cli::globals::Timeouts;
+use crate::client::{CallError, Client};
+use crate::command::history;
+use crate::exit::Exit;
+use crate::output::History;
+use crate::survey::Survey;
+
+pub(crate) async fn explain_key(
+    client: &Client,
+    timeouts: Timeouts,
+    key: &[u8],
+) -> Result<Explanation, Exit> {
+    let inquiry = Inquiry { client, timeouts, key };
+    let confirmed = inquiry.confirmed_revision().await;
+    let history = inquiry.changes(inquiry.range(0), 2).await?;
+    let lock = Lock::read(&inquiry).await;
+    let (mut answer, incident) = match history.events.last() {
+        Some(last) if last.kind == EventKind::Put => {
+            inquiry.explain_existing(last, history.compact_revision).await
+        }
+        _ => inquiry.explain_missing(&history, &lock).await?,
+    };
+    if !history.events.is_empty() && lock.has_clients() {
+        let name = quoted(&lock.prefix);
+        answer
+            .sentences
+            .push(format!("A lock or an election has the same name; `why key {name}` explains it."));
+    }
+    let revision = history.header.map_or(0, |header| header.revision);
+    if confirmed.is_none_or(|confirmed| confirmed > revision) {
+        let doubt = format!(
+            "No leader has confirmed that revision {revision} is the latest, so later changes are unknown."
+        );
+        answer.sentences.insert(0, doubt);
+    }
+    Ok((answer, incident))
+}
+
+/// The question about a key, and the cluster that is asked.
+pub struct Inquiry<'a> {
+    client: &'a Client,
+    timeouts: Timeouts,
+    pub key: &'a [u8],
+}
+
+/// A deletion in the history of a key.
+#[derive(Clone, Debug)]
+pub struct Deletion {
+    pub key: Vec<u8>,
+    pub revision: i64,
+    /// The lease that the key had, or 0. `None`: its put is not in the history.
+    pub lease: Option<i64>,
+}
+
+impl Deletion {
+    /// The deletion with which the changes of one key end.
+    fn last_of(changes: &[Change]) -> Option<Deletion> {
+        let (last, earlier) = changes.split_last().filter(|(last, _)| last.kind == EventKind::Delete)?;
+        let lease = earlier.last().map(|put| put.kv.lease.0);
+        Some(Deletion { key: last.kv.key.to_vec(), revision: last.kv.mod_revision, lease })
+    }
+}
+
+impl Inquiry<'_> {
+    /// A client for one request.
+    pub fn client(&self) -> Client {
+        within(self.client, self.timeouts.call)
+    }
+
+    fn range(&self, revision: i64) -> pb::RangeRequest {
+        pb::RangeRequest { key: self.key.to_vec().into(), revision, ..pb::RangeRequest::default() }
+    }
+
+    /// The latest revision of the cluster. `None`: no leader has confirmed one.
+    async fn confirmed_revision(&self) -> Option<i64> {
+        let count = pb::RangeRequest { count_only: true, ..self.range(0) };
+        Some(with_leader(self.client, self.timeouts).await.ok()?.range(count).await.ok()?.header?.revision)
+    }
+
+    /// The latest changes of a range. They are read without a leader.
+    pub async fn changes(&self, range: pb::RangeRequest, count_max: usize) -> Result<History, CallError> {
+        let client = self.client();
+        let range = pb::RangeRequest { serializable: true, keys_only: true, ..range };
+        client.bounded(history::read_latest(&client, range, count_max)).await?
+    }
+
+    /// The timelines, with the entries about these leases, and about those that had the key or its lock at their end.
+    async fn incident(&self, leases: impl Iterator<Item = i64>) -> Result<Incident, Exit> {
+        let request =
+            TimelineRequest { leases: leases.collect(), key: self.key.to_vec().into(), ..Default::default() };
+        Survey::new(&self.client(), self.timeouts).await?.incident(&request).await
+    }
+
+    /// A key that exists needs no timelines, so an answer is given without them too.
+    async fn explain_existing(&self, put: &Change, compact_revision: i64) -> Explanation {
+        let created = put.kv.create_revision;
+        let exists = format!(
+            "The key {} exists. It was last written at revision {}.",
+            quoted(self.key),
+            put.kv.mod_revision
+        );
+        let earlier = if created > compact_revision {
+            self.changes(self.range(created - 1), 2).await.ok()
+        } else {
+            None
+        };
+        let deletion = earlier.as_ref().and_then(|earlier| Deletion::last_of(&earlier.events));
+        if deletion.is_none() && earlier.is_some_and(|earlier| earlier.compact_revision == 0) {
+            return (Answer::plain(exists), None);
+        }
+        let incident = self.incident(deletion.iter().filter_map(|deletion| deletion.lease)).await.ok();
+        let before = match (&deletion, &incident) {
+            (Some(deletion), Some(incident)) => Some(self.explain_deletion(incident, deletion).await),
+            (Some(Deletion { revision, .. }), None) => Some(Answer::plain(format!(
+                "It was deleted at revision {revision}. The cause is unknown, because no timeline could be read."
+            ))),
+            (None, Some(incident)) => self.explain_compacted(incident, created),
+            (None, None) => None,
+        };
+        let Some(mut answer) = before else {
+            let mut answer = Answer::plain(exists);
+            answer.gaps.push(format!(
+                "It was created at revision {created}. Whether it was deleted before is unknown."
+            ));
+            return (answer, None);
+        };
+        answer
+            .sentences
+            .insert(0, format!("{exists} It was created again at revision {created}, after this deletion:"));
+        (answer, incident)
+    }
+
+    async fn explain_missing(&self, history: &History, lock: &Lock) -> Result<Explanation, Exit> {
+        let incident;
+        let answer = if let Some(deletion) = Deletion::last_of(&history.events) {
+            incident = self.incident(deletion.lease.into_iter()).await?;
+            self.explain_deletion(&incident, &deletion).await
+        } else {
+            incident = self.incident(lock.leases()).await?;
+            let of_lock = lock.explain(self, &incident).await;
+            (of_lock.or_else(|| self.explain_compacted(&incident, i64::MAX)))
+                .unwrap_or_else(|| self.explain_absence(&incident, history.compact_revision))
+        };
+        Ok((answer, Some(incident)))
+    }
+
+    /// The answer from the latest lease that had the key at its end, before a revision.
+    fn explain_compacted(&self, incident: &Incident, before_revision: i64) -> Option<Answer> {
+        let key = shortened(self.key);
+        let end = why::ended_leases(incident)
+            .into_iter()
+            .rfind(|end| end.keys.contains(&key) && end.revision < before_revision)?;
+        let mut answer = why::lease_end(incident, end.lease, end.index);
+        let name = quoted(self.key);
+        answer.sentences.insert(
+            0,
+            format!("The history of the key {name} is compacted. It was once deleted with a lease."),
+        );
+        answer.gaps.push(format!(
+            "A client may have put and deleted the key again after revision {}.",
+            end.revision
+        ));
+        Some(answer)
+    }
+
+    fn explain_absence(&self, incident: &Incident, compact_revision: i64) -> Answer {
+        let name = quoted(self.key);
+        let breaks = why::breaks(incident, 0);
+        let (sentence, gaps) = match compact_revision {
+            0 if breaks.is_empty() => (format!("The key {name} has never existed."), breaks),
+            0 => (
+                format!(
+                    "It is unknown whether the key {name} has existed: it is not in the history, \
+                     but that may have lost writes."
+                ),
+                breaks,
+            ),
+            _ => (
+                format!(
+                    "It is unknown whether the key {name} has existed: it has not since revision \
+                     {compact_revision}, and what came before is compacted."
+                ),
+                why::gaps(incident, 0, true),
+            ),
+        };
+        let mut answer = Answer::plain(sentence);
+        answer.gaps = gaps;
+        // A cluster that has lost all its data starts as a new one.
+        if let Some(at_ms) = why::founded_ms(incident).filter(|_| compact_revision == 0) {
+            answer
+                .sentences
+                .push(format!("This cluster began without data at {}.", words::date_and_time(at_ms)));
+        }
+        answer
+    }
+
+    pub async fn explain_deletion(&self, incident: &Incident, deletion: &Deletion) -> Answer {
+        let Deletion { revision, lease, .. } = *deletion;
+        let name = quoted(&deletion.key);
+        let ends = why::ended_leases(incident);
+        let is_of_key = |end: &&LeaseEnd| lease.is_none_or(|id| id == end.lease);
+        if let Some(end) = ends.iter().filter(is_of_key).find(|end| end.revision == revision) {
+            let mut answer = why::lease_end(incident, end.lease, end.index);
+            answer.sentences.insert(0, format!("The key {name} was deleted because its lease has ended."));
+            return answer;
+        }
+        let request = TimelineRequest { revisions: vec![revision], ..TimelineRequest::default() };
+        let times = self.client().timeline(&request).await;
+        let at_ms =
+            times.ok().and_then(|times| times.revision_unix_ms.first().copied()).filter(|at_ms| *at_ms > 0);
+        let at = at_ms.map_or(String::new(), |at_ms| format!(", by {}", words::date_and_time(at_ms)));
+        let deleted = format!("The key {name} was deleted at revision {revision}{at}.");
+        let gaps = why::gaps(incident, at_ms.unwrap_or(0), true);
+        let has_outlived = match lease {
+            Some(0) => true,
+            // The end of a lease without keys has no revision.
+            Some(id) => {
+                ends.iter().filter(is_of_key).any(|end| end.revision > revision || end.revision == 0)
+                    || matches!(time_to_live(self.client, self.timeouts, id).await, Ok(Some(_)))
+            }
+            None => false,
+        };
+        if has_outlived {
+            return Answer::plain(format!("{deleted} A client has requested that; no lease has caused it."));
+        }
+        let mut answer = Answer::plain(if gaps.is_empty() && at_ms.is_some() {
+            format!(
+                "{deleted} No member has recorded that a lease has ended then, so a client has probably requested it."
+            )
+        } else {
+            format!("{deleted} It is unknown whether a client or the end of a lease has caused that.")
+        });
+        answer.gaps = gaps;
+        answer
+    }
+}
