@@ -23,7 +23,7 @@ pub mod help;
 mod hint;
 mod listen;
 mod logs;
-pub(crate) mod machine;
+mod machine;
 mod memory;
 mod misspelt_keys;
 mod monitoring;
@@ -54,6 +54,8 @@ pub use holdfast_core::url::{self, Url};
 pub use listen::ListenUrls;
 pub use logs::{LogFormat, LogLevel, LogOutput, LogSettings, Rotation};
 pub use machine::Machine;
+#[doc(hidden)]
+pub use machine::default_host;
 pub use memory::MemorySettings;
 pub use monitoring::Monitoring;
 pub use raft::RaftSettings;

@@ -53,7 +53,6 @@ pub mod top {
 
 pub mod config {
     pub use crate::command::table as command_table;
-    pub use crate::config::machine::default_host;
     pub use crate::config::{ReadContext as Surroundings, StartAction as Outcome};
 
     pub mod dry_run {
