@@ -183,6 +183,10 @@ marks! {
     UncommittedEntriesConverted,
     /// Holdfast took over a cluster in which a member still ran etcd.
     TakeoverBesideEtcd,
+    /// etcd logged a login while a member ran Holdfast.
+    LoginBesideEtcd,
+    /// A member converted a database of etcd with enabled authentication, and with leases.
+    UsersAndLeasesConverted,
     /// A member was downgraded to the previous release, and continued.
     MemberDowngraded,
     /// A member with the previous release stopped at an entry that only later releases support.

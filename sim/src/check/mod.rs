@@ -152,6 +152,7 @@ impl AppliedLog {
         for entry in &history.log {
             let is_repeat = seen.is_repeat(entry);
             let command = if is_repeat { &ModelCommand::Nothing } else { &entry.command };
+            model.follows_etcd = entry.is_from_etcd();
             expected.push(model.apply_by(entry.term, &entry.by, command));
             repeats.push(is_repeat);
         }

@@ -256,7 +256,7 @@ fn position_of_refused(
             Err(actual) if actual == status => Ok(NO_POSITION),
             // A client without permission gets that refusal instead of the one for a TTL that is too large.
             Err(actual) if status == Status::LeaseTtlTooLarge && auth::is_refusal(actual) => {
-                position_of_refusal(applied_log, op, response, floor)
+                position_of_refusal(history, applied_log, op, response, floor)
             }
             // The quota is checked before the request is validated.
             Err(Status::NoSpace) if may_be_unknown(history, op, Status::NoSpace) => Ok(NO_POSITION),
@@ -272,7 +272,7 @@ fn position_of_refused(
     }
     if auth::is_refusal(*status) {
         checked.refusals += 1;
-        return Some(position_of_refusal(applied_log, op, response, floor));
+        return Some(position_of_refusal(history, applied_log, op, response, floor));
     }
     None
 }
@@ -291,6 +291,7 @@ fn has_permission(model: &Model, position: usize, op: &Op, own_floor: usize) -> 
 /// Finds a log position for a refusal for missing permission, between what the member must have seen and what it can
 /// have seen.
 fn position_of_refusal(
+    history: &History,
     applied_log: &AppliedLog,
     op: &Op,
     response: &RecordedResponse,
@@ -301,7 +302,10 @@ fn position_of_refusal(
     let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
     // For requests that it does not propose, and for all tokens, a member checks its own state.
     let is_own = (goes_through_log(&op.request) && !is_login) || *status == Status::InvalidAuthToken;
-    let low = if is_own { floor.own } else { floor.all };
+    // etcd's leader does not learn the user of these, so its followers check their own state too.
+    let is_for_lease = matches!(op.request, Request::LeaseKeepAlive { .. } | Request::LeaseTimeToLive { .. });
+    let is_for_etcd = is_for_lease && history.follows_etcd_at(floor.own);
+    let low = if is_own || is_for_etcd { floor.own } else { floor.all };
     let high = if needs_leader(&op.request) {
         model.position().min(response.committed as usize)
     } else {

@@ -325,6 +325,16 @@ impl Accounts {
         needs.iter().find_map(|need| self.meets(by, need, keys_of).err())
     }
 
+    /// The status that refuses the revocation of a lease in etcd's log, which needs no user if the lease has no keys.
+    pub fn revocation_refusal(
+        &self,
+        by: &EntryUser,
+        id: LeaseId,
+        keys_of: &dyn Fn(LeaseId) -> Vec<Bytes>,
+    ) -> Option<Status> {
+        self.meets(by, &Need::Lease { right: Right::Write, id }, keys_of).err()
+    }
+
     /// The status that refuses a membership change when its entry is applied.
     pub fn member_refusal(&self, by: &EntryUser) -> Option<Status> {
         self.meets(by, &Need::RootIfNamed, &|_| Vec::new()).err()

@@ -80,6 +80,8 @@ pub struct Model {
     member_tables: Vec<(usize, MemberTable)>,
     /// The alarms, after each position at which they changed.
     alarms: Vec<(usize, Alarms)>,
+    /// Whether etcd has logged the next entry, whose rules for users differ.
+    pub follows_etcd: bool,
 }
 
 /// Raised alarms, with the member that each belongs to.
@@ -96,6 +98,7 @@ impl Default for Model {
             tokens: Vec::new(),
             member_tables: vec![(0, MemberTable::default())],
             alarms: vec![(0, Alarms::default())],
+            follows_etcd: false,
         }
     }
 }
@@ -179,7 +182,7 @@ impl Model {
         if is_full && needs_space(request) {
             return Expected::refusal(Status::NoSpace);
         }
-        if let Some(status) = self.at(position - 1).refusal(by, request) {
+        if let Some(status) = self.entry_refusal(by, request) {
             return Expected::refusal(status);
         }
         let header = Header::default();
@@ -229,6 +232,21 @@ impl Model {
         Expected { result, pools: Vec::new() }
     }
 
+    /// The status that refuses the next entry for lack of permissions. For some requests, etcd checks the user only
+    /// before it proposes them.
+    fn entry_refusal(&self, by: &EntryUser, request: &Request) -> Option<Status> {
+        let view = self.now();
+        match request {
+            Request::Compact(_) | Request::AlarmSet { .. } | Request::LeaseGrant(_) if self.follows_etcd => {
+                None
+            }
+            Request::LeaseRevoke { id } if self.follows_etcd => {
+                view.accounts().revocation_refusal(by, *id, &|id| view.keys_of_lease(id))
+            }
+            _ => view.refusal(by, request),
+        }
+    }
+
     fn apply_txn(&mut self, request: &TxnRequest, position: usize) -> Expected {
         let path = txn::Path::choose(&self.store, self.store.revision(), request);
         let checked = {
@@ -267,7 +285,9 @@ impl Model {
         if let Some(status) = self.accounts_at(position).token_refusal(user, by.auth_revision) {
             return Expected::refusal(status);
         }
-        let token = Secret([&token_prefix.0[..], format!(".{position}").as_bytes()].concat().into());
+        // A token of etcd names the entry before its own.
+        let index = position - usize::from(self.follows_etcd);
+        let token = Secret([&token_prefix.0[..], format!(".{index}").as_bytes()].concat().into());
         let period =
             TokenPeriod { token: token.clone(), user: user.to_owned(), from: position, until: usize::MAX };
         self.tokens.push(period);

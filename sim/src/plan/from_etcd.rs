@@ -2,7 +2,7 @@
 
 use holdfast_core::state::STATE_VERSION;
 
-use super::{MembershipPlan, Plan, Profile, ReleasePlan, SECOND, WipePlan};
+use super::{AuthPlan, MembershipPlan, Plan, Profile, ReleasePlan, SECOND, WipePlan};
 use crate::rng::Rng;
 
 /// The profile whose faults accompany the move.
@@ -34,7 +34,9 @@ impl Plan {
 
     pub(super) fn move_from_etcd(&mut self, rng: &mut Rng) {
         self.begin_with_etcd();
-        self.auth = None;
+        // Refused requests hide other bugs, so half of the moves have no users.
+        let users = &mut Rng::named(self.seed, "users of the move");
+        self.auth = users.chance(0.5).then(|| AuthPlan { share: *users.pick(&[0.15, 0.3]) });
         self.membership = MembershipPlan::none();
         self.wipes = WipePlan::none();
         self.releases = ReleasePlan { every_ns: rng.log_between(SECOND, 10 * SECOND), downgrade: 0.0 };

@@ -30,15 +30,28 @@ pub struct AuthWorkload {
     tokens: Vec<Secret>,
     /// Highest auth revision in a response.
     revision: u64,
+    /// Whether the run is about tokens. Faults lose requests of the setup, so it is then repeated until a login succeeds.
+    needs_tokens: bool,
 }
 
 impl AuthWorkload {
     pub fn new(seed: u64, plan: AuthPlan, keys: Vec<Bytes>) -> AuthWorkload {
         let rng = Rng::named(seed, "guests");
-        let mut workload =
-            AuthWorkload { plan, rng, keys, setup: VecDeque::new(), tokens: Vec::new(), revision: 1 };
+        let mut workload = AuthWorkload {
+            plan,
+            rng,
+            keys,
+            setup: VecDeque::new(),
+            tokens: Vec::new(),
+            revision: 1,
+            needs_tokens: false,
+        };
         workload.setup = workload.draw_setup();
         workload
+    }
+
+    pub fn with_tokens(self, needs_tokens: bool) -> AuthWorkload {
+        AuthWorkload { needs_tokens, ..self }
     }
 
     fn draw_setup(&mut self) -> VecDeque<AuthRequest> {
@@ -87,6 +100,9 @@ impl AuthWorkload {
         if !is_due {
             return None;
         }
+        if self.needs_tokens && self.tokens.is_empty() && self.setup.is_empty() && self.rng.chance(0.3) {
+            self.setup = self.draw_setup();
+        }
         if let Some(next) = self.setup.pop_front() {
             return Some((Request::Auth(next), root()));
         }
@@ -126,6 +142,9 @@ impl AuthWorkload {
 
     /// Draws the credentials of the next request.
     pub fn credentials(&mut self) -> Credentials {
+        if let Some(newest) = self.tokens.last().filter(|_| self.needs_tokens && self.rng.chance(0.2)) {
+            return Credentials::Token(newest.clone());
+        }
         match self.rng.weighted(&[14, 8, 3, 5, 1, 1, 1]) {
             0 => root(),
             1 => Credentials::Certificate(USERS[0].to_owned()),

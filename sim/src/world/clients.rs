@@ -76,7 +76,10 @@ impl Clients {
         Clients {
             list: vec![Client::default(); plan.clients.count as usize],
             slots: vec![Slot::default(); plan.streams.count as usize],
-            auth_workload: plan.auth.map(|auth| AuthWorkload::new(seed, auth, workload.keys().to_vec())),
+            auth_workload: plan.auth.map(|auth| {
+                AuthWorkload::new(seed, auth, workload.keys().to_vec())
+                    .with_tokens(plan.settings.begins_with_etcd)
+            }),
             workload,
             admin: Admin::new(seed),
             maintenance: Maintenance::new(seed),

@@ -95,6 +95,8 @@ impl World {
             Mark::UncommittedEntriesConverted,
             tail.last().is_some_and(|last| last.index > hard.commit),
         );
+        let has_leases = database.leases.iter(None).next().is_some();
+        self.env.marks.hit_if(Mark::UsersAndLeasesConverted, database.auth.is_enabled() && has_leases);
         self.env.log(Some(m), Class::Disk, || {
             format!("m{m} converts the database of etcd at entry {}", database.applied)
         });

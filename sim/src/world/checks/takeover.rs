@@ -44,6 +44,9 @@ impl Takeover {
             env.fail("takeover", format!("etcd commits entry {index} after the takeover"));
         }
         self.ids.insert(id);
+        let is_login = matches!(entry.command, ModelCommand::Login { .. });
+        let is_mixed = env.plan.all_members().any(|member| !member.runs_etcd);
+        env.marks.hit_if(Mark::LoginBesideEtcd, is_login && is_mixed);
         if let ModelCommand::Request(Request::LeaseGrant(grant)) = &entry.command {
             self.grants.entry(grant.id).or_insert(index);
         }
