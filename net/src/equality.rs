@@ -16,6 +16,8 @@ pub enum Equality {
         writes: u64,
     },
     Different,
+    /// Only etcd's leader could hash the data, and there is so much that it would pause writes.
+    Deferred,
 }
 
 impl Equality {
@@ -24,7 +26,11 @@ impl Equality {
             let (seconds, writes) = text.strip_prefix("equal ")?.split_once(' ')?;
             Some(Equality::Equal { seconds: seconds.parse().ok()?, writes: writes.parse().ok()? })
         };
-        if text == "different" { Equality::Different } else { equal().unwrap_or(Equality::Unknown) }
+        match text {
+            "deferred" => Equality::Deferred,
+            "different" => Equality::Different,
+            _ => equal().unwrap_or(Equality::Unknown),
+        }
     }
 }
 
@@ -32,6 +38,7 @@ impl fmt::Display for Equality {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Equality::Unknown => f.write_str("unknown"),
+            Equality::Deferred => f.write_str("deferred"),
             Equality::Equal { seconds, writes } => write!(f, "equal {seconds} {writes}"),
             Equality::Different => f.write_str("different"),
         }

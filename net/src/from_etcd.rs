@@ -6,8 +6,10 @@
 //!
 //! Source: etcd 3.7.4 server/etcdserver/bootstrap.go, server/storage/backend.go (RecoverSnapshotBackend).
 
+mod check;
 mod entry;
 mod log;
+mod membership;
 mod messages;
 mod peers;
 mod proposal;
@@ -15,14 +17,13 @@ mod tail;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::{LogIndex, MemberId, Term};
-use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::cluster_version::{ClusterVersion, Versions};
 use holdfast_core::conf::{ConfChangeKind, ConfCommand};
 use holdfast_core::raft::BOOTSTRAP_TERM;
 use holdfast_core::state::State;
@@ -31,11 +32,15 @@ use prost::Message;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::backup::{ClusterRecords, ContentError, Snapshot};
+use crate::backup::{ClusterRecords, ContentError, Scope, Snapshot};
 use crate::go::system::error_text;
+#[doc(hidden)]
+pub use check::Checked;
 pub use entry::{Rules, UnknownEntry};
 pub use log::is_segment;
 pub use peers::{Client, EtcdPeers, Hash, RequestError, is_etcd};
+#[doc(hidden)]
+pub use peers::{Leadership, Users};
 use tail::{Summary, Tail};
 
 /// The database in the member directory.
@@ -78,10 +83,7 @@ pub enum Unusable {
         "it contains keys of the v2 API, which Holdfast does not have; move the other keys with a backup"
     )]
     V2Keys,
-    #[error(
-        "its database lists other members than its Raft has, which early releases of etcd 3.5 could cause; move the data \
-         with a backup"
-    )]
+    #[error("its database lists other voters or learners than its Raft has; move the data with a backup")]
     OtherMembers,
     #[error("member {0:x} has been removed from its cluster")]
     Removed(MemberId),
@@ -111,43 +113,49 @@ impl EtcdMember {
         rules: Rules,
         on_revision: &mut dyn FnMut(i64, i64),
     ) -> Result<EtcdMember, Unusable> {
-        let summary = Summary::read(wal)?;
-        check_no_v2_keys(member, &summary)?;
-        let mut path = member.join(DATABASE);
-        let file = File::open(&path).map_err(Unusable::read(&path))?;
-        let mut database = Snapshot::read(&file).map_err(Unusable::database(&path))?;
-        // etcd has received the state from a leader, and has ended before it replaced its database with that.
-        let received;
-        if database.backup().index < summary.snapshot.index {
-            path.set_file_name(format!("{:016x}.snap.db", summary.snapshot.index.0));
-            received = File::open(&path).map_err(Unusable::read(&path))?;
-            database = Snapshot::read(&received).map_err(Unusable::database(&path))?;
-        }
-        let records = database.cluster();
-        let mut backup = Backup { removed: records.removed.clone(), ..database.backup().clone() };
-        let version = cluster_version(records, &database.contents().version)?;
-        if backup.index == LogIndex(0) {
-            backup = with_initial_members(backup, wal, &summary, rules)?;
-        } else {
-            check_members(&backup, records, &summary)?;
-        }
-        let Tail { term, hard, entries } = Tail::read(wal, &summary, &backup, rules)?;
-        let state = load(&database, Backup { term, ..backup }, version, on_revision);
-        Ok(EtcdMember {
-            identity: summary.identity,
-            state: state.map_err(Unusable::database(&path))?,
-            hard,
-            entries,
-        })
+        let load =
+            |database: &Snapshot<'_, File>, backup, versions| load(database, backup, versions, on_revision);
+        let (identity, state, Tail { hard, entries, .. }) =
+            read_files(member, wal, rules, Scope::WithoutCount, load)?;
+        Ok(EtcdMember { identity, state, hard, entries })
     }
 
     /// Whether a member has keys of the v2 API. Its etcd may be running.
     pub fn has_v2_keys(member: &Path, wal: &Path) -> bool {
-        matches!(
-            Summary::read(wal).and_then(|summary| check_no_v2_keys(member, &summary)),
-            Err(Unusable::V2Keys)
-        )
+        matches!(read_summary(member, wal), Err(Unusable::V2Keys))
     }
+}
+
+/// Reads and checks the files of a member, and returns what `load` makes of its database.
+fn read_files<T>(
+    member: &Path,
+    wal: &Path,
+    rules: Rules,
+    scope: Scope,
+    load: impl FnOnce(&Snapshot<'_, File>, Backup, Versions) -> Result<T, ContentError>,
+) -> Result<(Identity, T, Tail), Unusable> {
+    let summary = read_summary(member, wal)?;
+    let mut path = member.join(DATABASE);
+    let file = File::open(&path).map_err(Unusable::read(&path))?;
+    let mut database = Snapshot::read_within(&file, scope).map_err(Unusable::database(&path))?;
+    // etcd has received the state from a leader, and has ended before it replaced its database with that.
+    let received;
+    if database.backup().index < summary.snapshot.index {
+        path.set_file_name(format!("{:016x}.snap.db", summary.snapshot.index.0));
+        received = File::open(&path).map_err(Unusable::read(&path))?;
+        database = Snapshot::read_within(&received, scope).map_err(Unusable::database(&path))?;
+    }
+    let records = database.cluster();
+    let mut backup = Backup { removed: records.removed.clone(), ..database.backup().clone() };
+    let versions = versions(&database)?;
+    if backup.index == LogIndex(0) {
+        backup = with_initial_members(backup, wal, &summary, rules)?;
+    } else {
+        membership::check(&backup, records, &summary)?;
+    }
+    let tail = Tail::read(wal, &summary, &backup, rules)?;
+    let loaded = load(&database, Backup { term: tail.term, ..backup }, versions);
+    Ok((summary.identity, loaded.map_err(Unusable::database(&path))?, tail))
 }
 
 /// Reads the database that a leader has sent, with the other parts of its snapshot.
@@ -157,7 +165,7 @@ fn read_received(
     v2_store: &[u8],
 ) -> Result<State, Unusable> {
     let name = Path::new("its database");
-    let database = Snapshot::read(file).map_err(Unusable::database(name))?;
+    let database = Snapshot::read_within(file, Scope::WithoutCount).map_err(Unusable::database(name))?;
     let records = database.cluster();
     let index = LogIndex(metadata.index);
     let backup = Backup {
@@ -172,24 +180,34 @@ fn read_received(
     if has_keys(v2_store) {
         return Err(Unusable::V2Keys);
     }
-    check_same_members(&backup, metadata.conf.clone().map(|conf| (conf.voters, conf.learners)))?;
-    let version = cluster_version(records, &database.contents().version)?;
-    load(&database, backup, version, &mut |_, _| {}).map_err(Unusable::database(name))
+    membership::check_received(&backup, metadata.conf.as_ref())?;
+    load(&database, backup, versions(&database)?, &mut |_, _| {}).map_err(Unusable::database(name))
 }
 
 fn load(
     database: &Snapshot<'_, File>,
     backup: Backup,
-    version: ClusterVersion,
+    versions: Versions,
     on_revision: &mut dyn FnMut(i64, i64),
 ) -> Result<State, ContentError> {
     let last = backup.revision;
-    let mut restore = Restore::from_etcd(backup, version)?;
+    let mut restore = Restore::from_etcd(backup, versions.cluster)?;
     database.for_each_stored_record::<ContentError>(&mut |record| {
         on_revision(record.main, last);
         Ok(restore.record_of_etcd(record)?)
     })?;
-    Ok(restore.finish())
+    Ok(State { versions, ..restore.finish() })
+}
+
+fn versions(database: &Snapshot<'_, File>) -> Result<Versions, Unusable> {
+    let records = database.cluster();
+    let record: Value =
+        records.downgrade.as_ref().and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default();
+    let target = record["target-version"].as_str().filter(|_| record["enabled"] == true);
+    Ok(Versions {
+        cluster: cluster_version(records, &database.contents().version)?,
+        downgrade: target.and_then(supported_version),
+    })
 }
 
 fn supported_version(text: &str) -> Option<ClusterVersion> {
@@ -230,46 +248,25 @@ fn with_initial_members(
     Ok(Backup { index: LogIndex(members.len() as u64), term: BOOTSTRAP_TERM, members, ..empty })
 }
 
-fn check_members(backup: &Backup, records: &ClusterRecords, summary: &Summary) -> Result<(), Unusable> {
-    if backup.removed.contains(&summary.identity.member_id) {
-        return Err(Unusable::Removed(summary.identity.member_id));
-    }
-    // The database has Raft's configuration if that has changed since the upgrade to 3.5.
-    let of_raft = match &records.conf_state {
-        Some(json) => serde_json::from_slice(json).ok().and_then(|conf: Value| voters_and_learners(&conf)),
-        None => summary.snapshot.conf.clone().map(|conf| (conf.voters, conf.learners)),
-    };
-    check_same_members(backup, of_raft)
-}
-
-fn check_same_members(backup: &Backup, of_raft: Option<(Vec<u64>, Vec<u64>)>) -> Result<(), Unusable> {
-    let listed: BTreeSet<(u64, bool)> = backup.members.iter().map(|it| (it.id.0, it.is_learner)).collect();
-    let agrees = of_raft.is_some_and(|(voters, learners)| {
-        let voters = voters.into_iter().map(|id| (id, false));
-        listed == voters.chain(learners.into_iter().map(|id| (id, true))).collect()
-    });
-    if agrees { Ok(()) } else { Err(Unusable::OtherMembers) }
-}
-
-fn voters_and_learners(conf: &Value) -> Option<(Vec<u64>, Vec<u64>)> {
-    let ids =
-        |name: &str| conf[name].as_array().into_iter().flatten().map(Value::as_u64).collect::<Option<_>>();
-    Some((ids("voters")?, ids("learners")?))
-}
-
-/// Checks the store of the v2 API, which etcd 3.5 keeps in the file of its last snapshot and in the entries after it.
+/// Reads the log, and the file of its last snapshot.
+/// Errors: there are keys of the v2 API, which etcd 3.5 keeps in that file and in the entries after it.
 /// Source: etcd 3.5.36 server/etcdserver/api/snap/snapshotter.go, v2store/store.go (Save).
-fn check_no_v2_keys(member: &Path, summary: &Summary) -> Result<(), Unusable> {
-    let path =
-        member.join(format!("snap/{:016x}-{:016x}.snap", summary.snapshot.term.0, summary.snapshot.index.0));
+fn read_summary(member: &Path, wal: &Path) -> Result<Summary, Unusable> {
+    let mut summary = Summary::read(wal)?;
+    let mark = &mut summary.snapshot;
+    let path = member.join(format!("snap/{:016x}-{:016x}.snap", mark.term.0, mark.index.0));
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read.map_err(Unusable::read(&path))?,
     };
-    let snapshot = messages::SnapshotFile::decode(&bytes[..]).ok().and_then(|file| file.snapshot);
-    let is_used =
-        snapshot.is_some_and(|it| has_keys(&it.data)) || summary.last_v2_write > summary.snapshot.index;
-    if is_used { Err(Unusable::V2Keys) } else { Ok(()) }
+    let snapshot =
+        messages::SnapshotFile::decode(&bytes[..]).ok().and_then(|file| file.snapshot).unwrap_or_default();
+    if has_keys(&snapshot.data) || summary.last_v2_write > mark.index {
+        return Err(Unusable::V2Keys);
+    }
+    // Before 3.5, only the file has Raft's configuration.
+    mark.conf = mark.conf.take().or_else(|| snapshot.metadata?.conf);
+    Ok(summary)
 }
 
 fn has_keys(v2_store: &[u8]) -> bool {

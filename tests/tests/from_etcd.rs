@@ -1,8 +1,10 @@
 //! `--from-etcd` with the directories of real releases of etcd, and the hashes that show that their data is equal.
 
+mod comparison;
 mod crashes;
 mod history;
 mod mixed;
+mod pasts;
 mod rolling;
 
 use std::collections::BTreeMap;
@@ -15,7 +17,7 @@ use holdfast_report::or_skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{FailoverClient, ProcessCluster, STEADY, status};
 use holdfast_tests::etcd::{EARLIER_VERSIONS, VERSION, server_of};
-use holdfast_tests::process::{Program, Server};
+use holdfast_tests::process::{Program, Server, built};
 use holdfast_tests::wait::until;
 
 /// The supported releases of etcd that are available, with their minor versions.
@@ -51,9 +53,27 @@ async fn assert_equal_hashes(cluster: &ProcessCluster, token: Option<String>) {
         })
         .await;
         hashes.push(hash(&mut client, revision.expect("it was just set")).await.expect("served"));
-        assert!(!member.log().contains("differs from that of etcd"), "{}", member.log_tail());
+        let alarms = ["differs from that of etcd", "users or roles differ", "lacks a lease"];
+        assert!(!alarms.iter().any(|alarm| member.log().contains(alarm)), "{}", member.log_tail());
     }
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+}
+
+/// Whether `check-config` accepts the directory of a member, and its problems and warnings.
+fn check_config(member: &Server, flags: &[&str]) -> (bool, String) {
+    let mut command = Command::new(built("holdfast"));
+    command.args(["check-config", "--from-etcd", "--initial-advertise-peer-urls", &member.peer_url()]);
+    let output = command.args(flags).arg("--data-dir").arg(member.directory()).output().expect("it is built");
+    (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// Checks that `check-config` and a start refuse the directory for this reason.
+fn assert_refused(server: &mut Server, reason: &str) {
+    let before = contents(server.directory());
+    let (is_valid, problems) = check_config(server, &[]);
+    assert!(!is_valid && problems.contains(reason), "{problems}");
+    assert!(contents(server.directory()) == before, "the directory was changed");
+    assert!(refusal(server, &["--from-etcd"]).contains(reason), "{}", server.log_tail());
 }
 
 /// Starts Holdfast, which must refuse to. Returns its last line.
@@ -214,12 +234,10 @@ async fn damaged_and_foreign_files_are_refused() {
     let mut changed = bytes.clone();
     changed[value_at] = b'b';
     std::fs::write(&segment, changed).expect("it is writable");
-    assert!(refusal(&mut server, &["--from-etcd"]).contains("0000000000000000.wal is damaged at byte"));
+    assert_refused(&mut server, "0000000000000000.wal is damaged at byte");
     std::fs::remove_file(&segment).expect("it exists");
-    assert!(
-        refusal(&mut server, &["--from-etcd"]).contains("if etcd has run with --wal-dir, pass that flag")
-    );
+    assert_refused(&mut server, "if etcd has run with --wal-dir, pass that flag");
     std::fs::write(&segment, bytes).expect("it is writable");
     std::fs::write(member.join("snap/db"), [7; 20_000]).expect("it is writable");
-    assert!(refusal(&mut server, &["--from-etcd"]).contains("snap/db: invalid database"));
+    assert_refused(&mut server, "snap/db: invalid database");
 }

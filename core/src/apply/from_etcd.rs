@@ -20,7 +20,10 @@ pub fn prepare(state: &mut State, command: &mut Command) {
     // A member that receives the log from its beginning must reach the state of one that has converted a database.
     state.version = state.version.max(ETCD_SINCE);
     let CommandHeader { id, user, auth_revision } = &mut command.header;
+    // A downgrade lowers the cluster's version while the members still run the later release, and ends when none does.
+    let runs_3_7 = state.versions.downgrade.is_some_and(|target| CHECKS_RANGES.is_followed_by(target));
     if let Action::Txn(txn) = &mut command.action
+        && !runs_3_7
         && check_ranges(state, Principal { user, auth_revision: *auth_revision }, txn).is_err()
     {
         for branch in [&mut txn.success, &mut txn.failure] {
@@ -63,6 +66,7 @@ pub fn check_permission(state: &State, header: &CommandHeader, action: &Action) 
     let principal = Principal { user: &header.user, auth_revision: header.auth_revision };
     match action {
         Action::Compact { .. } | Action::Alarm { .. } | Action::LeaseGrant { .. } => Ok(()),
+        Action::DowngradeSet { .. } => Ok(()),
         Action::LeaseRevoke { id } => (auth.check_admin(&header.user))
             .or_else(|_| permit::check_lease_keys(auth, leases, principal, *id, Right::Write)),
         // Only a login that Holdfast has proposed names the auth revision of its password.
@@ -120,9 +124,10 @@ mod tests {
         let range =
             RequestOp::Range(RangeRequest { key: "k".into(), revision: 99, ..RangeRequest::default() });
         let txn = TxnRequest { success: vec![range, RequestOp::Put(put())], ..TxnRequest::default() };
-        for (minor, revision) in [(6, 2), (7, 1)] {
+        for (minor, is_downgrading, revision) in [(5, true, 2), (6, false, 2), (6, true, 1), (7, false, 1)] {
             let mut state = State::new();
             state.versions.cluster = ClusterVersion { major: 3, minor };
+            state.versions.downgrade = is_downgrading.then_some(state.versions.cluster);
             apply(&mut state, Action::Txn(txn.clone()));
             assert_eq!(state.kv.revision(), revision);
         }

@@ -41,7 +41,7 @@ pub use stream::{SnapshotStream, Snapshots};
 #[cfg(not(madsim))]
 pub use write::write;
 #[cfg(not(madsim))]
-pub(crate) use {read::ClusterRecords, records::read_member};
+pub(crate) use {read::ClusterRecords, read::Scope, records::read_member};
 
 /// Length of the SHA-256 hash that follows the database in a snapshot.
 #[cfg(not(madsim))]
@@ -70,6 +70,7 @@ mod name {
     pub const CLUSTER_VERSION: &str = "clusterVersion";
     pub const CONF_STATE: &str = "confState";
     pub const CONSISTENT_INDEX: &str = "consistent_index";
+    pub const DOWNGRADE: &str = "downgrade";
     pub const FINISHED_COMPACT_REVISION: &str = "finishedCompactRev";
     pub const SCHEDULED_COMPACT_REVISION: &str = "scheduledCompactRev";
     pub const STORAGE_VERSION: &str = "storageVersion";

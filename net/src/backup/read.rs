@@ -30,9 +30,22 @@ pub struct Contents {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterRecords {
     pub version: Option<String>,
+    /// The state of a downgrade, as JSON.
+    pub downgrade: Option<Vec<u8>>,
     /// Raft's configuration, as JSON.
     pub conf_state: Option<Vec<u8>>,
     pub removed: Vec<MemberId>,
+}
+
+/// How much of a database is read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Scope {
+    #[default]
+    All,
+    /// The keys are not counted, which takes memory for each.
+    WithoutCount,
+    /// The revision is then that of the last compaction.
+    WithoutHistory,
 }
 
 /// Why a snapshot cannot be read.
@@ -61,11 +74,16 @@ pub struct Snapshot<'a, S: ?Sized> {
 impl<'a, S: Source + ?Sized> Snapshot<'a, S> {
     /// Reads the whole file once. The history is checked, but not kept in memory.
     pub fn read(source: &'a S) -> Result<Snapshot<'a, S>, ReadError> {
+        Snapshot::read_within(source, Scope::All)
+    }
+
+    pub(crate) fn read_within(source: &'a S, scope: Scope) -> Result<Snapshot<'a, S>, ReadError> {
         let db = Db::open(source)?;
-        let mut reader = SnapshotReader::default();
+        let skipped = (scope == Scope::WithoutHistory).then_some(bucket::KEY.as_bytes());
+        let mut reader = SnapshotReader { scope, ..SnapshotReader::default() };
         let mut bucket = String::new();
         let mut has_history = false;
-        db.for_each::<ReadError>(&mut |item| match item {
+        db.for_each_except::<ReadError>(skipped, &mut |item| match item {
             Item::Bucket(name) => {
                 reader.hash(name);
                 bucket = String::from_utf8_lossy(name).into_owned();
@@ -161,6 +179,7 @@ pub(super) fn record_error(bucket: &str, key: &[u8]) -> ReadError {
 /// Collects the records of a snapshot while it is read.
 #[derive(Default)]
 struct SnapshotReader {
+    scope: Scope,
     contents: Contents,
     backup: Backup,
     auth: AuthBackup,
@@ -191,6 +210,9 @@ impl SnapshotReader {
             bucket::CLUSTER if key == name::CLUSTER_VERSION.as_bytes() => {
                 self.cluster.version = Some(String::from_utf8_lossy(value).into_owned());
             }
+            bucket::CLUSTER if key == name::DOWNGRADE.as_bytes() => {
+                self.cluster.downgrade = Some(value.to_vec())
+            }
             bucket::KEY => self.take_history(key, value)?,
             bucket::LEASE => backup.leases.push(records::read_lease(value)?),
             bucket::MEMBERS => backup.members.push(records::read_member(value)?),
@@ -216,6 +238,9 @@ impl SnapshotReader {
         let key = RevisionKey::read(key)?;
         let record = records::read_history(key, value)?;
         self.contents.revision = key.main;
+        if self.scope != Scope::All {
+            return Some(());
+        }
         match key.is_tombstone {
             true => self.live_keys.remove(&record.key[..]),
             false => self.live_keys.insert((&record.key[..]).into()),

@@ -19,6 +19,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use read::last_transaction;
 pub use read::{BoltError, Db, Item, Source, stated_bytes};
 pub use write::Writer;
 

@@ -106,6 +106,15 @@ impl<'a, S: Source + ?Sized> Db<'a, S> {
         &self,
         visit: &mut dyn FnMut(Item<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
+        self.for_each_except(None, visit)
+    }
+
+    /// Like `for_each`, but does not read the pairs of the bucket `skipped`.
+    pub(crate) fn for_each_except<E: From<BoltError>>(
+        &self,
+        skipped: Option<&[u8]>,
+        visit: &mut dyn FnMut(Item<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut left = self.pages;
         let mut names = Order::default();
         self.for_each_leaf(self.root, &mut left, &mut |page, bytes, left| {
@@ -118,6 +127,9 @@ impl<'a, S: Source + ?Sized> Db<'a, S> {
                     );
                 }
                 visit(Item::Bucket(name))?;
+                if skipped == Some(name) {
+                    continue;
+                }
                 let mut keys = Order::default();
                 let mut pairs = |page, bytes: &[u8], _: &mut u64| -> Result<(), E> {
                     for element in Leaf::read(page, bytes)? {
@@ -191,6 +203,11 @@ impl<'a, S: Source + ?Sized> Db<'a, S> {
 /// The length that the database has according to its meta, also if the file is shorter. `None`: neither meta is valid.
 pub fn stated_bytes<S: Source + ?Sized>(source: &S) -> Result<Option<u64>, BoltError> {
     Ok(newest_meta(source)?.map(|meta| meta.pages.saturating_mul(meta.page_bytes)))
+}
+
+/// The number of the last transaction. While it stays the same, no writer changes a page that the database uses.
+pub(crate) fn last_transaction<S: Source + ?Sized>(source: &S) -> Option<u64> {
+    Some(newest_meta(source).ok()??.transaction)
 }
 
 fn newest_meta<S: Source + ?Sized>(source: &S) -> Result<Option<Meta>, BoltError> {

@@ -91,6 +91,14 @@ pub fn translate_or_name(entry: messages::Entry, rules: Rules) -> Result<Entry, 
     translate(entry, rules).map_err(|why| Unusable::Entry { index, why })
 }
 
+/// The member that an entry tries to add, change or remove.
+pub fn changed_member(entry: &messages::Entry) -> Option<u64> {
+    if entry.kind != CONF_CHANGE {
+        return None;
+    }
+    Some(ConfChange::decode(entry.data.clone()).ok()?.member_id)
+}
+
 pub fn writes_v2_key(entry: &messages::Entry) -> bool {
     let request = v2_request(&entry.data).filter(|_| entry.kind == NORMAL);
     request.is_some_and(|request| v2_action(&request) == Err(UnknownEntry::V2))
@@ -163,8 +171,11 @@ fn action(body: Body, rules: Rules) -> Result<Option<Action>, UnknownEntry> {
             let messages::Attributes { name, client_urls } = publication.attributes.unwrap_or_default();
             Action::Publish { member: MemberId(publication.member_id), name, client_urls }
         }
-        // The members convert their databases at different entries, so neither of these is taken from there.
-        Body::LeaseCheckpoint(_) | Body::Downgrade(_) => return Ok(None),
+        Body::Downgrade(it) => {
+            Action::DowngradeSet { target: super::supported_version(&it.target).filter(|_| it.is_enabled) }
+        }
+        // `Restore::from_etcd` drops the remaining times in the database too.
+        Body::LeaseCheckpoint(_) => return Ok(None),
         Body::Range(_)
         | Body::AuthStatus(_)
         | Body::UserGet(_)

@@ -250,7 +250,15 @@ pub enum Body {
     #[prost(message, tag = "1301")]
     Publish(Publication),
     #[prost(message, tag = "1302")]
-    Downgrade(Unread),
+    Downgrade(Downgrade),
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Downgrade {
+    #[prost(bool, tag = "1")]
+    pub is_enabled: bool,
+    #[prost(string, tag = "2")]
+    pub target: String,
 }
 
 /// A message whose fields do not matter.

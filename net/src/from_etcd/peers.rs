@@ -7,6 +7,7 @@
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
 
 mod client;
+mod comparison;
 mod dial;
 mod frames;
 mod leases;
@@ -31,6 +32,8 @@ use super::messages::RaftMessage;
 use super::{Rules, Unusable};
 use crate::peer::{PeerEvent, Shared};
 pub use client::{Client, Hash, RequestError, is_etcd};
+use comparison::Comparisons;
+pub use comparison::{Leadership, Users};
 use snapshot::Snapshots;
 use translation::Translation;
 
@@ -43,6 +46,7 @@ pub struct EtcdPeers {
     shared: Shared,
     translation: Translation,
     snapshots: Snapshots,
+    comparisons: Comparisons,
     /// The commit index at the start of this member.
     replay_end: LogIndex,
     stage: watch::Sender<Stage>,
@@ -76,6 +80,7 @@ impl EtcdPeers {
         Arc::new(EtcdPeers {
             translation: Translation::new(shared.identity.member_id, rules),
             snapshots: Snapshots::new(directory),
+            comparisons: Comparisons::new(),
             replay_end: LogIndex(node.gauges().committed),
             stage: watch::Sender::new(Stage::Unknown),
             connected: Mutex::default(),
@@ -144,8 +149,10 @@ impl EtcdPeers {
     /// Translates a message of etcd, and passes it to the node.
     async fn receive(&self, from: MemberId, message: RaftMessage) {
         match self.translation.incoming(message) {
-            Ok(Some(message)) => self.deliver(from, message).await,
-            Ok(None) => {}
+            Ok(Some(message)) if !self.comparisons.take_response(from, &message) => {
+                self.deliver(from, message).await
+            }
+            Ok(_) => {}
             Err(why) => self.give_up(from, &why),
         }
     }

@@ -1,5 +1,6 @@
 //! Finds Raft's state in etcd's log, and the entries that its database lacks.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use holdfast_core::backup::Backup;
@@ -18,6 +19,8 @@ pub struct Summary {
     pub snapshot: Mark,
     /// The last entry that writes a key of the v2 API; 0 if there is none.
     pub last_v2_write: LogIndex,
+    /// The entries that try to change the membership, each with its member.
+    pub changes: BTreeMap<LogIndex, u64>,
 }
 
 /// A snapshot that the member has taken or received.
@@ -34,6 +37,7 @@ impl Summary {
         let mut hard = HardState::default();
         let mut marks = Vec::new();
         let mut last_v2_write = LogIndex(0);
+        let mut changes = BTreeMap::new();
         log::for_each(wal, &mut |record| {
             match record {
                 Record::Metadata(ids) => {
@@ -50,15 +54,23 @@ impl Summary {
                 Record::Snapshot(it) => {
                     marks.push(Mark { index: LogIndex(it.index), term: Term(it.term), conf: it.conf })
                 }
-                Record::Entry(it) if entry::writes_v2_key(&it) => last_v2_write = LogIndex(it.index),
-                Record::Entry(_) => {}
+                Record::Entry(it) => {
+                    let index = LogIndex(it.index);
+                    if entry::writes_v2_key(&it) {
+                        last_v2_write = index;
+                    }
+                    match entry::changed_member(&it) {
+                        Some(member) => changes.insert(index, member),
+                        None => changes.remove(&index),
+                    };
+                }
             }
             Ok(())
         })?;
         let identity = identity.ok_or_else(|| Unusable::NoLog(wal.to_owned()))?;
         let committed = marks.into_iter().filter(|mark| mark.index <= hard.commit);
         let snapshot = committed.max_by_key(|mark| mark.index).unwrap_or_default();
-        Ok(Summary { identity, hard, snapshot, last_v2_write })
+        Ok(Summary { identity, hard, snapshot, last_v2_write, changes })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::base::Term;
+use holdfast_core::request::Member;
 use tempfile::TempDir;
 
 use super::log::kind;
@@ -135,4 +136,29 @@ fn only_versions_from_3_5_to_3_7_are_accepted() {
         [5, 6, 6].map(Some)
     );
     assert_eq!([version("3.4.0", ""), version("3.8.0", "3.7.0"), version("3.7.0", "3.8.0")], [None; 3]);
+}
+
+/// The log has a snapshot of the voters 7 and 8 at entry 5, and then tries to add a learner 9.
+#[test]
+fn members_of_the_database_must_be_those_of_raft() {
+    let conf = Some(messages::ConfState { voters: vec![7, 8], learners: Vec::new() });
+    let mark = vec![(kind::SNAPSHOT, SnapshotMark { index: 5, term: 2, conf }.encode_to_vec())];
+    let change = messages::ConfChange { member_id: 9, ..Default::default() }.encode_to_vec();
+    let add = messages::Entry { kind: 1, term: 2, index: 6, data: change.into() };
+    let dir = directory(&segment(&[mark, vec![(kind::ENTRY, add.encode_to_vec())], hard(2, 6)]));
+    let summary = Summary::read(dir.path()).expect("it is valid");
+    let is_accepted = |listed: &[u64], recorded: Option<&str>| {
+        let member = |id: &u64| Member { id: MemberId(*id), is_learner: *id == 9, ..Member::default() };
+        let database =
+            Backup { index: LogIndex(6), members: listed.iter().map(member).collect(), ..Backup::default() };
+        let records = ClusterRecords { conf_state: recorded.map(Vec::from), ..ClusterRecords::default() };
+        membership::check(&database, &records, &summary).is_ok()
+    };
+    let with_learner = Some(r#"{"voters":[7,8],"learners":[9]}"#);
+    assert!(is_accepted(&[7, 8, 9], with_learner));
+    assert!(!is_accepted(&[7, 8], with_learner), "the list has missed the change");
+    for of_a_backup in [None, Some(r#"{"voters":[1,2]}"#), Some(r#"{"voters":[7]}"#)] {
+        assert!(is_accepted(&[7, 8], of_a_backup), "the change was refused");
+        assert!(!is_accepted(&[3, 7, 8], of_a_backup), "the list has a member that Raft does not have");
+    }
 }

@@ -3,22 +3,30 @@
 use std::fs;
 
 use holdfast_ctl::go::humanize;
-use holdfast_net::from_etcd::{Client, DATABASE, EtcdMember, RequestError, Unusable};
+use holdfast_net::from_etcd::{Checked, Client, DATABASE, EtcdMember, RequestError};
 
 use crate::config::ServerConfig;
 use crate::config::report::Report;
 use crate::disk::data_dir::{MEMBER, log_directory};
-use crate::disk::from_etcd::check_no_links;
+use crate::disk::from_etcd::{NotConverted, check_exchange, check_no_links, rules};
 use crate::host::memory;
 use crate::tls::ports::Secured;
 
 pub fn check(config: &ServerConfig, report: &mut Report) {
     let directory = &config.storage.data_dir;
     let member = directory.join(MEMBER);
-    report.take(check_no_links(&member), ());
+    report.take(check_no_links(&member).and_then(|()| check_exchange(directory)), ());
     let wal = config.storage.wal_dir.clone().unwrap_or_else(|| log_directory(directory));
-    if EtcdMember::has_v2_keys(&member, &wal) {
-        report.refuse(format!("--data-dir: {}", Unusable::V2Keys));
+    let mut warn = |what: &str| {
+        report
+            .warnings
+            .push(format!("{what} not checked for damage, because etcd changes its database too fast"));
+    };
+    match EtcdMember::check(&member, &wal, rules(config)) {
+        Ok(Checked::All) => {}
+        Ok(Checked::WithoutHistory) => warn("the keys are"),
+        Ok(_) => warn("the data directory is"),
+        Err(why) => report.refuse(NotConverted::Unusable { dir: directory.clone(), why }),
     }
     check_sizes(config, fs::metadata(member.join(DATABASE)).map_or(0, |file| file.len()), report);
     check_version(config, report);
@@ -34,7 +42,7 @@ fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) 
     {
         report.refuse(format!(
             "the database of etcd has {size}, but the memory of this member is enough for only {}, because Holdfast \
-             keeps all data there; add memory, or compact and defragment the database",
+             keeps all data there; add memory, or compact the history and defragment one member at a time",
             humanize::bytes(fitting_bytes)
         ));
     }

@@ -9,6 +9,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,9 @@ const STAGING: &str = "from-etcd.tmp";
 
 /// The name of the directory with etcd's files, in the data directory and in a `--wal-dir`.
 pub(super) const ASIDE: &str = "before-holdfast";
+
+/// The file in the member directory that records how the keys have compared with those of etcd.
+pub(crate) const VERDICT_FILE: &str = "etcd-comparison";
 
 /// A file in the place where etcd needs a directory. Until its segments have left a `--wal-dir`, etcd could otherwise
 /// rebuild its database from them, and acknowledge writes that this member would never see.
@@ -102,10 +106,10 @@ impl EtcdDirectory {
         );
         let (staged, current) = (self.dir.join(STAGING).join(MEMBER), self.dir.join(MEMBER));
         self.clean_up()?;
-        let exchanged = self.write(&staged, member, progress).await.and_then(|()| {
-            let exchanged = renameat_with(CWD, &staged, CWD, &current, RenameFlags::EXCHANGE);
-            exchanged.map_err(|errno| Refusal::io("atomically exchange", &current)(errno.into()))
-        });
+        let exchanged = self
+            .write(&staged, member, progress)
+            .await
+            .and_then(|()| exchange(&staged, &current).map_err(Refusal::io("atomically exchange", &current)));
         if exchanged.is_err() {
             // The operator needs to see the first error, and a full disk needs its space back.
             self.clean_up().ok();
@@ -156,6 +160,22 @@ impl EtcdDirectory {
 pub fn check_no_links(member: &Path) -> Result<(), NotConverted> {
     let link = [member.to_owned(), member.join(wal::segment::DIR)].into_iter().find(|path| path.is_symlink());
     link.map_or(Ok(()), |link| Err(NotConverted::Link(link)))
+}
+
+fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+    Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+}
+
+/// Tries the exchange with two empty directories, which are removed again. It is not tried if they cannot be created.
+pub(crate) fn check_exchange(dir: &Path) -> Result<(), NotConverted> {
+    let member = dir.join(MEMBER);
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    let exchanged = match (tempfile::tempdir_in(dir), tempfile::tempdir_in(dir)) {
+        _ if device(dir) != device(&member) => Err(rustix::io::Errno::XDEV.into()),
+        (Ok(one), Ok(other)) => exchange(one.path(), other.path()),
+        _ => Ok(()),
+    };
+    Ok(exchanged.map_err(Refusal::io("atomically exchange", &member))?)
 }
 
 /// The rules by which an etcd with these flags applies entries.

@@ -32,6 +32,9 @@ pub struct PendingRequest {
 impl PendingRequest {
     pub fn new(request: &Request, at: Instant, origin: Origin, credentials: Credentials) -> PendingRequest {
         let (name, is_operator_action) = name_of(request);
+        // A member that follows etcd reads its own users and leases in this way.
+        let is_operator_action =
+            is_operator_action && (origin, request) != (Origin::Member, &Request::Backup);
         PendingRequest {
             name,
             is_operator_action,

@@ -130,7 +130,7 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     worker::start("checkpoint", move || checkpoints.run()).map_err(StartError::Thread)?;
     #[cfg(not(madsim))]
     let published =
-        etcd_comparison::start(links.service.shared(), &core_handle, &events, &metrics, published)
+        etcd_comparison::start(config, links.service.shared(), &core_handle, &events, &metrics, published)
             .map_err(StartError::Thread)?;
     let reconciler = config.cluster.members_file.clone().map(|file| Reconciler {
         file,

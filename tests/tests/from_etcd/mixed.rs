@@ -15,12 +15,12 @@ use holdfast_tests::send_auth::Callers;
 use holdfast_tests::wait::{until, until_logged};
 
 use super::history::{is_suitable, log_in_as_root, view};
-use super::{assert_equal_hashes, become_holdfast, ids, releases};
+use super::{assert_equal_hashes, become_holdfast, check_config, ids, releases};
 
-const FLAGS: [&str; 3] = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false"];
+pub const FLAGS: [&str; 3] = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false"];
 
 /// Adds a learner of Holdfast, and returns it before its first start.
-async fn add_learner(cluster: &mut ProcessCluster) -> Server {
+pub async fn add_learner(cluster: &mut ProcessCluster) -> Server {
     let mut learner = cluster.new_member();
     cluster.add(&learner, true).await;
     let all = format!("{},{}={}", cluster.initial_cluster(), learner.name(), learner.peer_url());
@@ -29,24 +29,24 @@ async fn add_learner(cluster: &mut ProcessCluster) -> Server {
     learner
 }
 
-fn start(server: &mut Server) {
+pub fn start(server: &mut Server) {
     server.spawn();
     server.wait_ready();
 }
 
-fn swap(server: &mut Server) {
+pub fn swap(server: &mut Server) {
     server.kill();
     become_holdfast(server);
     start(server);
 }
 
-fn metric(server: &Server, name: &str) -> u64 {
+pub fn metric(server: &Server, name: &str) -> u64 {
     let page = http_get(server.client_port, "/metrics").expect("it serves metrics");
     page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect("it has the metric")
 }
 
 /// Puts keys from several clients, and returns the last revision.
-async fn fill(server: &Server, count: usize, value_bytes: usize) -> i64 {
+pub async fn fill(server: &Server, count: usize, value_bytes: usize) -> i64 {
     use futures_util::{StreamExt, stream};
     let client = Client::new(&server.endpoint());
     let put = async |number| client.clone().put(format!("k{}", number % 500), vec![b'v'; value_bytes]).await;
@@ -348,16 +348,7 @@ async fn check_before_the_move_names_too_little_memory() {
     let cluster = ProcessCluster::start(etcd, 1, &FLAGS);
     let member = &cluster.members[0];
     fill(member, 40, 1_000_000).await;
-    let check = |limit: &str| {
-        let mut command = Command::new(built("holdfast"));
-        command.args(["check-config", "--from-etcd", "--memory-limit-bytes", limit]);
-        command
-            .args(["--initial-advertise-peer-urls", &member.peer_url()])
-            .arg("--data-dir")
-            .arg(member.directory());
-        let output = command.output().expect("it is built");
-        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
-    };
+    let check = |limit: &str| check_config(member, &["--memory-limit-bytes", limit]);
     until("etcd has written its database", async || check("30000000").1.contains("is enough for only 20 MB"))
         .await;
     let (is_valid, warnings) = check("1000000000");

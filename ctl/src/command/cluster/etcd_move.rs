@@ -45,9 +45,13 @@ impl EtcdMove<'_> {
                     format!("has been equal to that of etcd for {time} and {writes} writes")
                 }
                 Equality::Different => "differs from that of etcd".to_owned(),
+                Equality::Deferred => {
+                    "has not been compared, because that would pause etcd's leader".to_owned()
+                }
                 _ => "has not been compared with that of etcd yet".to_owned(),
             };
-            format!("{} runs Holdfast. Its data {data}.", self.name(view))
+            let users = if self.holdfast.len() == 1 { " Users and roles are not compared yet." } else { "" };
+            format!("{} runs Holdfast. Its data {data}.{users}", self.name(view))
         });
         of_etcd.chain(of_holdfast).collect()
     }
@@ -85,7 +89,8 @@ impl EtcdMove<'_> {
         };
         if let Some(name) = with(Equality::Different) {
             return format!(
-                "Do not continue. Save a backup of {name} and of an etcd. When all other members run, remove {name}."
+                "Do not continue, and keep all members running. The log of {name} says what differs. Either side may \
+                 be wrong, so save a backup of each member before you replace one."
             );
         }
         let is_urgent = |kind| !["quota", "certificate", "clocks"].contains(&kind);
@@ -108,7 +113,13 @@ impl EtcdMove<'_> {
         {
             None => "Wait for the takeover.".to_owned(),
             Some(leader) if leader.member.id == self.overview.leader => {
-                format!("Save a backup, {}. Holdfast then takes over, and etcd cannot return.", swap(leader))
+                let comparison = with(Equality::Deferred).map_or("", |_| {
+                    " To compare the data before that, run `endpoint hashkv --cluster`, which pauses writes."
+                });
+                format!(
+                    "Save a backup, {}. Holdfast then takes over, and etcd cannot return.{comparison}",
+                    swap(leader)
+                )
             }
             Some(follower) if holdfast == 0 => {
                 format!("When you trust the trial, save a backup, {}.", swap(follower))

@@ -207,6 +207,7 @@ fn moving_cluster_shows_its_tolerance_and_the_next_step() {
         ("EHH", (1, 1), "Save a backup, stop m1"),
         ("EH-", (0, 0), "Repair"),
         ("EH?", (1, 1), "Wait until m3"),
+        ("E~", (0, 0), "Save a backup, stop m1"),
         ("EE!", (0, 1), "Do not continue"),
         ("EEEEH", (1, 2), "Now stop m2"),
         ("EHHEE", (0, 2), "Now stop m4"),
@@ -218,6 +219,7 @@ fn moving_cluster_shows_its_tolerance_and_the_next_step() {
                 '-' => return probe(id, Err("down".to_owned())),
                 'E' => None,
                 'H' => Some(Equality::Equal { seconds: 60, writes: 7 }),
+                '~' => Some(Equality::Deferred),
                 '!' => Some(Equality::Different),
                 _ => Some(Equality::Unknown),
             };

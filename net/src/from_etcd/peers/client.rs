@@ -28,7 +28,7 @@ pub const CLUSTER_HEADER: &str = "x-etcd-cluster-id";
 
 /// Time limit for a connection or a request. For a hash, etcd may have to read its whole database.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
-const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+pub const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much of the text of a refusal is kept.
 const REASON_CHARS_MAX: usize = 200;
@@ -40,12 +40,26 @@ pub struct Client {
     host: String,
 }
 
-/// A hash of the keys at a revision. Two can be compared if their compact revisions are equal.
+/// A hash of the keys at a revision. Two can be compared if their revisions and their compact revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Hash {
     pub hash: u32,
     pub compact_revision: i64,
+    #[doc(hidden)]
+    pub revision: i64,
+}
+
+impl Hash {
+    /// Reads the response to a request for a revision, where 0 means the current one.
+    pub(super) fn read(fields: &Value, requested: i64) -> Result<Hash, RequestError> {
+        let number = |field: &Value| field.as_i64().unwrap_or(0);
+        Ok(Hash {
+            hash: number(&fields["hash"]).try_into().map_err(|_| RequestError::Invalid)?,
+            compact_revision: number(&fields["compact_revision"]),
+            revision: if requested == 0 { number(&fields["header"]["revision"]) } else { requested },
+        })
+    }
 }
 
 /// Why a request to or from etcd has failed.
@@ -123,9 +137,17 @@ impl Client {
     pub async fn hash(&mut self, revision: i64) -> Result<Hash, RequestError> {
         let body = json!({ "revision": revision }).to_string();
         let fields = json_of(&self.call(Request::get("/members/hashkv"), body.into(), HASH_TIMEOUT).await?)?;
-        let number = |name: &str| fields[name].as_i64().unwrap_or(0);
-        let hash = number("hash").try_into().map_err(|_| RequestError::Invalid)?;
-        Ok(Hash { hash, compact_revision: number("compact_revision") })
+        Hash::read(&fields, revision)
+    }
+
+    /// Sends a request that only Holdfast serves.
+    pub(super) async fn ask_holdfast(&mut self, request: Builder) -> Result<Value, RequestError> {
+        let (head, body) = self.send(request, Bytes::new()).await?.into_parts();
+        let body = collect(body).await?;
+        if head.status != StatusCode::OK {
+            return Err(RequestError::Refused { status: head.status, reason: shortened(&body) });
+        }
+        json_of(&Response::new(body))
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -152,10 +174,7 @@ impl Client {
         request: Builder,
         body: Bytes,
     ) -> Result<Response<Incoming>, RequestError> {
-        let request =
-            request.header(http::header::HOST, &self.host).body(Full::new(body)).map_err(io::Error::other)?;
-        self.sender.ready().await?;
-        let response = self.sender.send_request(request).await?;
+        let response = self.send(request, body).await?;
         match response.status() {
             _ if response.headers().contains_key(PROTOCOL_HEADER) => Err(RequestError::Holdfast),
             StatusCode::OK => Ok(response),
@@ -164,6 +183,13 @@ impl Client {
                 reason: shortened(&collect(response.into_body()).await?),
             }),
         }
+    }
+
+    async fn send(&mut self, request: Builder, body: Bytes) -> Result<Response<Incoming>, RequestError> {
+        let request =
+            request.header(http::header::HOST, &self.host).body(Full::new(body)).map_err(io::Error::other)?;
+        self.sender.ready().await?;
+        Ok(self.sender.send_request(request).await?)
     }
 }
 

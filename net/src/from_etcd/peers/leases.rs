@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_core::base::MemberId;
+use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse};
 use http::Request;
 use prost::Message;
@@ -92,16 +92,24 @@ async fn call(peers: Arc<EtcdPeers>, to: MemberId, idle: Option<Client>, request
             PeerResponse::KeepAlive { ttl: renewed.map_or(0, |renewed| renewed.ttl) }
         }
         PeerRequest::TimeToLive { id, keys, .. } => {
-            let request =
-                LeaseInternalRequest { request: Some(pb::LeaseTimeToLiveRequest { id: id.0, keys }) };
-            let found: Option<LeaseInternalResponse> = post(&mut client, "/leases/internal", request).await?;
             let missing = pb::LeaseTimeToLiveResponse { ttl: -1, ..Default::default() };
-            let lease = found.and_then(|found| found.response).unwrap_or(missing);
+            let lease = look_up(&mut client, id, keys).await?.unwrap_or(missing);
             PeerResponse::TimeToLive { ttl: lease.ttl, granted_ttl: lease.granted_ttl, keys: lease.keys }
         }
         other => unreachable!("{other:?} is not about a lease"),
     };
     Ok((client, response))
+}
+
+/// etcd responds when it has applied all entries that it knows to be committed. `None`: there is no such lease.
+pub async fn look_up(
+    client: &mut Client,
+    id: LeaseId,
+    keys: bool,
+) -> Result<Option<pb::LeaseTimeToLiveResponse>, RequestError> {
+    let request = LeaseInternalRequest { request: Some(pb::LeaseTimeToLiveRequest { id: id.0, keys }) };
+    let found: Option<LeaseInternalResponse> = post(client, "/leases/internal", request).await?;
+    Ok(found.and_then(|found| found.response))
 }
 
 /// `None`: there is no such lease.

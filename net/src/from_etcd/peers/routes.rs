@@ -23,7 +23,7 @@ use tonic::body::Body;
 use super::client::{CLUSTER_HEADER, collect};
 use super::frames::FrameReader;
 use super::send::SendingStream;
-use super::{EtcdPeers, RequestError, Stage};
+use super::{EtcdPeers, RequestError, Stage, comparison};
 use crate::from_etcd::messages::RaftMessage;
 use crate::from_etcd::supported_version;
 use crate::listen::{PROTOCOL_HEADER, whole_body};
@@ -41,6 +41,8 @@ pub enum Route {
     EntryStream,
     Message,
     Snapshot,
+    /// The request of another member of Holdfast that compares its data.
+    Comparison,
 }
 
 impl EtcdPeers {
@@ -53,6 +55,7 @@ impl EtcdPeers {
             (&Method::GET, path) if path.starts_with("/raft/stream/msgapp/") => Some(Route::EntryStream),
             (&Method::POST, "/raft") => Some(Route::Message),
             (&Method::POST, "/raft/snapshot") => Some(Route::Snapshot),
+            (&Method::GET, path) if path.starts_with(comparison::PATH) => Some(Route::Comparison),
             _ => None,
         }
     }
@@ -62,6 +65,18 @@ impl EtcdPeers {
             Route::Version => self.versions(),
             Route::Probe => {
                 text(StatusCode::OK, json!({ "OK": true, "Now": chrono::Utc::now().to_rfc3339() }))
+            }
+            Route::Comparison => {
+                let path = request.uri().path().to_owned();
+                let cluster_id = u64::from_str_radix(header(&request, CLUSTER_HEADER), 16).ok();
+                if cluster_id == Some(self.shared.identity.cluster_id.0) {
+                    match self.comparisons.respond(&path).await {
+                        Ok(fields) => text(StatusCode::OK, fields),
+                        Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, why),
+                    }
+                } else {
+                    text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch")
+                }
             }
             _ => match self.sender(route, &request) {
                 Err((status, why)) => text(status, why),

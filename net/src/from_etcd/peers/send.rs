@@ -37,6 +37,7 @@ impl SendingStream {
         let sent_bytes = shared.metrics.sent_bytes.with_label_values(&[&format!("{:x}", self.to)]);
         let mut leases = LeaseRequests::new(Arc::clone(&self.peers), self.to);
         let mut heartbeats = interval(HEARTBEAT_EVERY);
+        let mut questions = self.peers.comparisons.questions();
         while !outbox.is_closed() {
             let mut messages = Vec::new();
             tokio::select! {
@@ -44,6 +45,9 @@ impl SendingStream {
                 () = self.body.closed() => break,
                 _ = heartbeats.tick() => {
                     messages.push(RaftMessage { kind: MessageType::MsgHeartbeat as i32, ..RaftMessage::default() });
+                }
+                Ok(()) = questions.changed() => {
+                    messages.extend(questions.borrow_and_update().message(&self.peers.translation, self.to));
                 }
                 response = leases.next_response() => self.peers.deliver(self.to, response).await,
                 () = outbox.filled_for_accepted(connection) => {
