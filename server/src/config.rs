@@ -218,11 +218,8 @@ pub(crate) fn with_process_context<T>(reader: impl FnOnce(Vec<String>, &ReadCont
         .map(|(name, text)| (name.to_string_lossy().into_owned(), text.to_string_lossy().into_owned()))
         .collect();
     let read_file = |path: &str| text_file::read(path.as_ref());
-    let context = ReadContext {
-        environment: &environment,
-        read_file: &read_file,
-        default_host: &default_host,
-    };
+    let context =
+        ReadContext { environment: &environment, read_file: &read_file, default_host: &default_host };
     reader(arguments, &context)
 }
 

@@ -18,9 +18,10 @@ use crate::output::screen::plain;
 
 /// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.
 pub const BYTES_MAX: i64 = 100 << 20;
-/// The limit where the check is repeated often: in the console, and during a move. etcd applies no writes while it
-/// hashes.
+/// The limit in the console, which repeats the check often.
 pub const OFTEN_BYTES_MAX: i64 = 16 << 20;
+/// The limit during a move, because etcd's leader applies no writes while it hashes.
+const MOVING_BYTES_MAX: i64 = 4 << 20;
 
 const ROUNDS_MAX: usize = 4;
 
@@ -42,7 +43,7 @@ pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findi
     let mut findings = Findings::default();
     let witnesses = compared(shown);
     let is_moving = shown.witnesses.iter().any(|it| it.probe.equality.is_some());
-    let bytes_max = if is_moving { bytes_max.min(OFTEN_BYTES_MAX) } else { bytes_max };
+    let bytes_max = if is_moving { MOVING_BYTES_MAX } else { bytes_max };
     if shown.witnesses.iter().any(|it| it.probe.equality == Some(Equality::Unknown)) {
         findings.unchecked.push("A member has not compared its data with that of etcd yet.".to_owned());
     }
@@ -50,7 +51,8 @@ pub async fn compare(overview: &Overview, shown: &Side, bytes_max: i64) -> Findi
         return findings;
     }
     if witnesses.iter().any(|it| it.status.db_size_in_use > bytes_max) {
-        if witnesses.iter().any(|it| it.id() != witnesses[0].id()) {
+        // During a move, the members compare their data themselves.
+        if !is_moving && witnesses.iter().any(|it| it.id() != witnesses[0].id()) {
             findings.unchecked.push(format!(
                 "The data of the members was not compared, because it is larger than {} MiB. `endpoint hashkv \
                  --cluster` does that.",
