@@ -52,9 +52,15 @@ impl Journal {
 
     /// Sends a query, and returns its response. `None`: there is no journal.
     pub async fn request<T>(&self, query: impl FnOnce(oneshot::Sender<T>) -> JournalRequest) -> Option<T> {
-        let (reply, response) = oneshot::channel();
-        self.requests.as_ref()?.send(query(reply)).await.ok()?;
-        response.await.ok()
+        let (reply, mut response) = oneshot::channel();
+        let requests = self.requests.as_ref()?;
+        requests.send(query(reply)).await.ok()?;
+        // A query that enters the channel while the journal ends stays there, so its `reply` is never dropped.
+        tokio::select! {
+            biased;
+            response = &mut response => response.ok(),
+            () = requests.closed() => response.try_recv().ok(),
+        }
     }
 }
 
