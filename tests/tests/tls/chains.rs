@@ -35,6 +35,9 @@ type Offer = (&'static SupportedProtocolVersion, NamedGroup);
 
 const USUAL: &[Offer] = &[(&TLS13, NamedGroup::X25519)];
 
+/// A server logs only the first 100 refusals in ten seconds.
+const CASES_PER_SERVER: usize = 90;
+
 #[derive(Default)]
 struct Table {
     /// The roots of all rows, in PEM.
@@ -75,34 +78,35 @@ impl Table {
         let flags =
             [&["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &ca], further_flags].concat();
         let mut wrong = Vec::new();
+        let cases: Vec<(Offer, &Row)> =
+            offers.iter().flat_map(|offer| self.rows.iter().map(|row| (*offer, row))).collect();
         for program in all_programs() {
-            let scratch = tempfile::tempdir().expect("a scratch directory");
-            let server = Server::start_as(program, CLIENTS, scratch.path(), &flags);
-            for offer in offers {
-                let prefix = format!("{}, {offer:?}", server.program().name());
-                wrong.extend(
-                    self.wrong_rows(&server, *offer).await.iter().map(|row| format!("{prefix}: {row}")),
-                );
+            for cases in cases.chunks(CASES_PER_SERVER) {
+                let scratch = tempfile::tempdir().expect("a scratch directory");
+                let server = Server::start_as(program.clone(), CLIENTS, scratch.path(), &flags);
+                let found = Table::wrong_rows(&server, cases).await;
+                wrong.extend(found.iter().map(|row| format!("{}, {row}", program.name())));
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 
     /// Presents each chain to a server. Describes those that get another verdict, or another reason from Holdfast.
-    async fn wrong_rows(&self, server: &Server, offer: Offer) -> Vec<String> {
+    async fn wrong_rows(server: &Server, cases: &[(Offer, &Row)]) -> Vec<String> {
         let logged_before = server.log().len();
         let mut wrong = Vec::new();
         let mut refused = Vec::new();
-        for row in &self.rows {
+        for &(offer, row) in cases {
+            let name = format!("{offer:?}: {}", row.name);
             let socket = TcpStream::connect(("127.0.0.1", server.client_port)).expect("the server listens");
             socket.set_nodelay(true).expect("the socket is open");
             let address = format!("\"{}\"", socket.local_addr().expect("the socket is open"));
             let response = row.request(socket, offer);
             match (row.verdict, response.contains("etcdserver")) {
                 (Ok(()), true) => {}
-                (Err(why), false) => refused.push((&row.name, address, why)),
-                (Ok(()), false) => wrong.push(format!("{}: refused: {response}", row.name)),
-                (Err(_), true) => wrong.push(format!("{}: accepted", row.name)),
+                (Err(why), false) => refused.push((name, address, why)),
+                (Ok(()), false) => wrong.push(format!("{name}: refused: {response}")),
+                (Err(_), true) => wrong.push(format!("{name}: accepted")),
             }
         }
         if matches!(server.program(), Program::Holdfast(_)) {
