@@ -135,6 +135,7 @@ impl Connection {
         self.bytes(length.into_iter().fold(0, |length, byte| length * 256 + usize::from(byte))).await
     }
 
+    #[cfg(target_os = "linux")]
     pub async fn until_readable(&mut self) {
         timeout(WITHIN, self.0.fill_buf()).await.expect("the server sends").expect("the connection is open");
     }
