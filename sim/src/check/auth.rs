@@ -231,8 +231,10 @@ pub fn check(
             }
             _ => {
                 let is_signed = matches!(op.credentials, Credentials::Signed { .. });
-                // A member logs the name in a certificate or a signed token even while auth is off.
-                let names_user = is_signed || matches!(op.credentials, Credentials::Certificate(_));
+                // Even while auth is off, a member logs the user of a signed token, and of a certificate if it exists.
+                let is_certified = matches!(op.credentials, Credentials::Certificate(_))
+                    && span.clone().any(|position| accounts(position).has_user(&entry.by.user));
+                let names_user = is_signed || is_certified;
                 let may_own_entry = may_be_known(model, &op.credentials, *own_floor)
                     && (names_user || span.clone().any(|position| accounts(position).is_enabled))
                     && (is_signed

@@ -132,30 +132,49 @@ fn match_unanswered(
     let open = ops.iter().map(|o| (*o, &history.ops[*o])).filter(|(_, op)| is_open(op));
     // A grant whose id the proposer chose fits any grant, so grants that name an id come first.
     let (without_id, with_id): (Vec<_>, Vec<_>) = open.partition(|(_, op)| has_generated_lease_id(op));
-    for (o, op) in with_id.into_iter().chain(without_id) {
-        let Some(arrived) = op.arrived else { continue };
-        let is_refused_login = |i: usize| {
-            let is_login = matches!(history.log[i].command, ModelCommand::Login { .. });
-            is_login && applied_log.expected[i].as_ref().is_some_and(|expected| expected.result.is_err())
-        };
-        // NOSPACE is a definite refusal: if the request has an entry, that entry changed nothing.
-        let is_refused = op.response.as_ref().is_some_and(|response| response.result == Err(Status::NoSpace));
-        let is_full = |i: usize| {
-            applied_log.expected[i].as_ref().is_some_and(|expected| expected.result == Err(Status::NoSpace))
-        };
-        let entry_index = own_entries.iter().copied().find(|i| {
-            !owned[*i]
-                && (!is_refused || is_full(*i))
-                // If users changed during a login, it is proposed again. Only its last entry counts.
-                && !is_refused_login(*i)
-                && history.log[*i].seen.seq >= arrived.seq
-                && matches_request(history, applied_log, op, &history.log[*i])
-        });
-        if let Some(i) = entry_index {
+    let open: Vec<(usize, &Op)> = with_id.into_iter().chain(without_id).collect();
+    for (o, op) in &open {
+        let is_free = |i: &usize| !owned[*i] && may_own_unanswered(history, applied_log, op, *i);
+        if let Some(i) = own_entries.iter().copied().find(is_free) {
             owned[i] = true;
-            positions[o] = Some(i + 1);
+            positions[*o] = Some(i + 1);
         }
     }
+    // Of several equal requests, only one may take effect. Each may have been given a refused entry of another one.
+    for &i in own_entries {
+        if owned[i] || is_refused(applied_log, i) {
+            continue;
+        }
+        let is_mistaken = |(o, op): &&(usize, &Op)| {
+            positions[*o].is_some_and(|position| is_refused(applied_log, position - 1))
+                && may_own_unanswered(history, applied_log, op, i)
+        };
+        if let Some((o, _)) = open.iter().find(is_mistaken) {
+            let before = positions[*o].replace(i + 1).expect("it had an entry");
+            owned[before - 1] = false;
+            owned[i] = true;
+        }
+    }
+}
+
+fn is_refused(applied_log: &AppliedLog, i: usize) -> bool {
+    applied_log.expected[i].as_ref().is_some_and(|expected| expected.result.is_err())
+}
+
+/// Whether the entry `i` can be that of a request without a definite response.
+fn may_own_unanswered(history: &History, applied_log: &AppliedLog, op: &Op, i: usize) -> bool {
+    let Some(arrived) = op.arrived else { return false };
+    let entry = &history.log[i];
+    // If users changed during a login, it is proposed again. Only its last entry counts.
+    let is_refused_login = matches!(entry.command, ModelCommand::Login { .. }) && is_refused(applied_log, i);
+    // NOSPACE is a definite refusal: if the request has an entry, that entry changed nothing.
+    let has_no_space = op.response.as_ref().is_some_and(|response| response.result == Err(Status::NoSpace));
+    let is_full =
+        applied_log.expected[i].as_ref().is_some_and(|expected| expected.result == Err(Status::NoSpace));
+    (!has_no_space || is_full)
+        && !is_refused_login
+        && entry.seen.seq >= arrived.seq
+        && matches_request(history, applied_log, op, entry)
 }
 
 /// Every entry belongs to a request, except for the expiry of leases, which the leader proposes.
@@ -166,20 +185,18 @@ fn check_owners(
 ) -> Result<Vec<usize>, Violation> {
     let mut expiries = Vec::new();
     let is_mixed = history.ops.iter().any(auth::may_be_proposed_late);
-    let is_refused =
-        |i: usize| applied_log.expected[i].as_ref().is_some_and(|expected| expected.result.is_err());
     for (i, entry) in history.log.iter().enumerate() {
         match &entry.command {
             _ if owned[i] || applied_log.repeats[i] => {}
             ModelCommand::Expire { term, .. } if *term == entry.term => expiries.push(i),
             // The entry changes nothing, and may have been assigned to another request with the same refusal.
-            ModelCommand::Request(_) if is_mixed && is_refused(i) => {}
+            ModelCommand::Request(_) if is_mixed && is_refused(applied_log, i) => {}
             ModelCommand::Request(request) => {
                 let what = format!("entry {} belongs to no request, or to a refused one: {request:?}", i + 1);
                 return Err(Violation { check: "write", what, at: entry.seen });
             }
             // If users change during a login, its entry is refused and the login is proposed again.
-            ModelCommand::Login { .. } if is_refused(i) => {}
+            ModelCommand::Login { .. } if is_refused(applied_log, i) => {}
             ModelCommand::Login { user, .. } => {
                 let what = format!("entry {} creates a token for {user} without a login request", i + 1);
                 return Err(Violation { check: "write", what, at: entry.seen });

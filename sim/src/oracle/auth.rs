@@ -241,6 +241,10 @@ impl Accounts {
         Ok(())
     }
 
+    pub fn has_user(&self, name: &str) -> bool {
+        self.users.iter().any(|user| user.name == name)
+    }
+
     /// Whether the user exists, may log in with a password, and this is the password.
     pub fn password_matches(&self, name: &str, password: &Secret) -> bool {
         self.user(name).is_some_and(|user| !user.no_password && user.password.as_ref() == Some(password))

@@ -357,7 +357,7 @@ fn without_users() -> Vec<Steps> {
         refused("permission", "a client without a name is refused although auth is off", |c| {
             c.answer(range("a"), Err(Status::UserEmpty));
         }),
-        refused("identity", "an entry names a user although auth is off", |c| {
+        refused("identity", "an entry names an unknown user although auth is off", |c| {
             c.credentials = certificate("ann");
             let op = c.send(put("a", "1"));
             let entry = put_by(c, "ann", 1);
