@@ -280,7 +280,7 @@ fn restarts(entries: &[Entry]) -> Option<String> {
     let cause = match last_failure {
         Some(failure) => format!("Its last error was: {}.", words::printable(failure)),
         None if crash_count == 0 => {
-            "It was told to shut down each time, perhaps after a failed health check.".to_owned()
+            "It received a signal to stop each time, perhaps after a failed health check.".to_owned()
         }
         None => format!(
             "{crash_count} of its runs ended without a shutdown, as after a kill or a power loss. Read its log, and \

@@ -45,7 +45,7 @@ pub struct Read {
     pub status: Option<pb::StatusResponse>,
 }
 
-/// A connection to one endpoint, with the user whom it accepts.
+/// A connection to one endpoint, with a client whose credentials it accepts.
 #[derive(Clone)]
 pub struct Connection {
     pub client: Client,
