@@ -201,5 +201,4 @@ pub fn history_piece(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk
 }
 
 #[cfg(test)]
-#[path = "backup_tests.rs"]
 mod tests;

@@ -150,5 +150,4 @@ impl Touched {
 }
 
 #[cfg(test)]
-#[path = "check_tests.rs"]
 mod tests;

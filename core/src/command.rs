@@ -521,5 +521,4 @@ fn decode_compare(d: &mut Decoder) -> Result<Compare, DecodeError> {
 }
 
 #[cfg(test)]
-#[path = "command_tests.rs"]
 mod tests;

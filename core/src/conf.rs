@@ -213,5 +213,4 @@ fn decode_without_header(mut d: Decoder) -> Result<ConfCommand, DecodeError> {
 }
 
 #[cfg(test)]
-#[path = "conf_tests.rs"]
 mod tests;

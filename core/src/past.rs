@@ -261,5 +261,4 @@ impl Moments for std::collections::BTreeMap<i64, Noted> {
 }
 
 #[cfg(test)]
-#[path = "past_tests.rs"]
 mod tests;

@@ -492,5 +492,4 @@ pub type SnapshotPiece = SnapshotChunk;
 pub use {PeerRequest as Question, PeerResponse as Answer};
 
 #[cfg(test)]
-#[path = "peer_tests.rs"]
 mod tests;

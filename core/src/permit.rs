@@ -116,5 +116,4 @@ pub fn check_lease_keys(
 }
 
 #[cfg(test)]
-#[path = "permit_tests.rs"]
 mod tests;

@@ -205,5 +205,4 @@ impl Projection {
 }
 
 #[cfg(test)]
-#[path = "range_tests.rs"]
 mod tests;

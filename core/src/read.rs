@@ -327,5 +327,4 @@ impl Reads {
 pub use {ReadContext as Here, ReadReply as Answer, ReadResult as Told};
 
 #[cfg(test)]
-#[path = "read_tests.rs"]
 mod tests;

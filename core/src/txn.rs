@@ -138,5 +138,4 @@ impl TxnRun {
 }
 
 #[cfg(test)]
-#[path = "txn_tests.rs"]
 mod tests;

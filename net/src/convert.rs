@@ -244,5 +244,4 @@ pub fn watch_response(identity: &ServerInfo, response: boundary::WatchResponse) 
 }
 
 #[cfg(test)]
-#[path = "convert_tests.rs"]
 mod tests;

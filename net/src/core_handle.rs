@@ -452,5 +452,4 @@ impl Drop for WatchHandle {
 }
 
 #[cfg(test)]
-#[path = "core_handle_tests.rs"]
 mod tests;

@@ -313,5 +313,4 @@ fn bool_len(flag: bool) -> usize {
 }
 
 #[cfg(test)]
-#[path = "wire_tests.rs"]
 mod tests;

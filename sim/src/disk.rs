@@ -572,5 +572,4 @@ fn zero_page() -> Page {
 }
 
 #[cfg(test)]
-#[path = "disk_tests.rs"]
 mod tests;

@@ -35,7 +35,7 @@ const NOT_PROVOKED: &[(&str, &str)] = &[
     ),
     (
         "etcdserver: watch canceled",
-        "net/src/service/watch_tests.rs; sent on streams that the client has closed",
+        "net/src/service/watch/tests.rs; sent on streams that the client has closed",
     ),
     (
         "etcdserver: cluster ID mismatch",

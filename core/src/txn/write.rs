@@ -165,5 +165,4 @@ impl RevokeRun {
 }
 
 #[cfg(test)]
-#[path = "write_tests.rs"]
 mod tests;

@@ -143,5 +143,4 @@ pub fn error_json(status: &Status) -> serde_json::Value {
 }
 
 #[cfg(test)]
-#[path = "json_tests.rs"]
 mod tests;

@@ -196,8 +196,7 @@ fn fragment(frames: &[u8], start: usize) -> Option<Fragment> {
 }
 
 #[cfg(test)]
-#[path = "authority_tests.rs"]
-mod property_tests;
+mod properties;
 
 #[cfg(test)]
 mod tests {

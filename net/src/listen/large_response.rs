@@ -371,5 +371,4 @@ impl EncodeInChunks for WatchResponse {
 }
 
 #[cfg(test)]
-#[path = "large_response_tests.rs"]
 mod tests;

@@ -210,5 +210,4 @@ impl Iterator for Fragments {
 }
 
 #[cfg(test)]
-#[path = "watch_tests.rs"]
 mod tests;

@@ -107,5 +107,4 @@ fn check_response(response: &Message) -> Result<(), String> {
 }
 
 #[cfg(test)]
-#[path = "srv_tests.rs"]
 mod tests;

@@ -201,5 +201,4 @@ fn clocks(overview: &Overview) -> Option<Problem> {
 }
 
 #[cfg(test)]
-#[path = "problem_tests.rs"]
 mod tests;

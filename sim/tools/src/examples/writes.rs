@@ -1,4 +1,4 @@
-//! Writes and their log entries: `check/matching.rs`, `check/entry_matcher.rs`, `check/mod.rs`.
+//! Writes and their log entries: `check/matching.rs`, `check/entry_matcher.rs`, `check.rs`.
 
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::{Credentials, Request, Response, Secret};

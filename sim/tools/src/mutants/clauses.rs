@@ -36,7 +36,7 @@ const FILES: [&str; 32] = [
     "sim/src/check/lease.rs",
     "sim/src/check/matching.rs",
     "sim/src/check/members.rs",
-    "sim/src/check/mod.rs",
+    "sim/src/check.rs",
     "sim/src/check/order.rs",
     "sim/src/check/tokens.rs",
     "sim/src/check/watch.rs",

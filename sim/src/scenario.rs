@@ -274,5 +274,4 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

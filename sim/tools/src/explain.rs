@@ -34,15 +34,15 @@ pub struct Page {
     pub of: usize,
 }
 
-const FRAME: &str = include_str!("page.html");
-const STYLE: &str = include_str!("page.css");
+const FRAME: &str = include_str!("explain/page.html");
+const STYLE: &str = include_str!("explain/page.css");
 /// In the order in which they depend on each other.
 const SCRIPTS: [&str; 5] = [
-    include_str!("run.js"),
-    include_str!("diagram.js"),
-    include_str!("draw.js"),
-    include_str!("panels.js"),
-    include_str!("page.js"),
+    include_str!("explain/run.js"),
+    include_str!("explain/diagram.js"),
+    include_str!("explain/draw.js"),
+    include_str!("explain/panels.js"),
+    include_str!("explain/page.js"),
 ];
 
 impl Subject<'_> {

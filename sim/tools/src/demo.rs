@@ -15,7 +15,7 @@ pub use transcript::transcript;
 
 /// The scenario that is shown. Its text is compiled in, so that the tool needs no file.
 pub const SCENARIO: &str = "scenarios/fast/split_brain.toml";
-const SCENARIO_TEXT: &str = include_str!("../../../../scenarios/fast/split_brain.toml");
+const SCENARIO_TEXT: &str = include_str!("../../../scenarios/fast/split_brain.toml");
 
 /// The planted bug: a follower's read uses the read index of an earlier one, as in etcd's issue #20418.
 pub const PLANTED: PlantedFault = PlantedFault::StaleReadIndex;
