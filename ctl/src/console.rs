@@ -23,13 +23,13 @@ mod users;
 use std::cell::Cell;
 use std::time::Duration;
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::prefix_range;
+use holdfast_client::{Client, Config};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::cli::globals::Timeouts;
-use crate::client::keys::prefix_range;
-use crate::client::{Client, Config};
 use crate::exit::Exit;
 
 /// Number of requests that one question has in flight.

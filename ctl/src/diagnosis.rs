@@ -7,9 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_api::proto::etcdserverpb::StatusRequest;
+use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_client::connect::Connector;
+use holdfast_client::endpoint::Security;
+use holdfast_client::{CallError, Endpoint, tls};
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb::StatusRequest;
-use holdfast_net::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
@@ -17,9 +20,6 @@ use tonic::{Code, Request};
 
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::client::connect::Connector;
-use crate::client::endpoint::Security;
-use crate::client::{CallError, Endpoint, tls};
 use crate::exit::Exit;
 
 /// Timeout of the request to each endpoint.

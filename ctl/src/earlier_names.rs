@@ -5,29 +5,23 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
-use tonic::Status;
-
 use crate::cli::parsed_args::{FlagValue, ParsedArgs};
 use crate::cli::spec::FlagSpec;
-use crate::client::connect::Connector;
-use crate::client::pool::Picked;
-use crate::client::queue::QueueEntry;
-use crate::client::{CallError, Client, LoginMethod};
 
 pub mod given {
     pub use crate::cli::parsed_args::ParsedArgs as Given;
 }
 
 pub mod duration {
-    pub use holdfast_net::go::duration::format;
+    pub use holdfast_api::go::duration::format;
 
     pub fn parse(text: &str) -> Result<std::time::Duration, String> {
-        holdfast_net::go::duration::parse(text).map_err(|error| error.to_string())
+        holdfast_api::go::duration::parse(text).map_err(|error| error.to_string())
     }
 }
 
 pub mod number {
-    use holdfast_net::go::number;
+    use holdfast_api::go::number;
 
     pub fn parse_bool(text: &str) -> Result<bool, String> {
         number::parse_bool(text).map_err(|error| error.to_string())
@@ -40,26 +34,6 @@ pub mod number {
     pub fn parse_uint(text: &str, base: u32) -> Result<u64, String> {
         number::parse_uint(text, base).map_err(|error| error.to_string())
     }
-}
-
-#[doc(hidden)]
-impl Client {
-    pub async fn take_place(&self, prefix: &[u8], lease: i64, value: &[u8]) -> Result<QueueEntry, CallError> {
-        self.join_queue(prefix, lease, value).await
-    }
-}
-
-#[doc(hidden)]
-impl Connector {
-    pub async fn greeted(&self) -> Result<(), String> {
-        self.wait_for_http2().await
-    }
-}
-
-#[doc(hidden)]
-impl LoginMethod {
-    #[expect(non_upper_case_globals, reason = "it stands for a variant")]
-    pub const Nobody: LoginMethod = LoginMethod::Anonymous;
 }
 
 #[doc(hidden)]
@@ -94,13 +68,6 @@ impl ParsedArgs {
 
     pub fn uint(&self, name: &str) -> u64 {
         FlagValue::read(self, flag_by_name(self, name))
-    }
-}
-
-#[doc(hidden)]
-impl Picked {
-    pub fn answered<T>(&self, response: Result<T, Status>) -> Result<T, CallError> {
-        self.with_endpoint(response)
     }
 }
 

@@ -1,11 +1,10 @@
-//! Go's formats for sizes and JSON, which users and scripts of etcdctl expect. `holdfast_net::go` has the others.
+//! Go's formats for sizes and JSON, which users and scripts of etcdctl expect. `holdfast_api::go` has the others.
 
 pub(crate) mod csv;
-pub mod humanize;
-pub mod json;
 
+pub use holdfast_api::go::{humanize, json};
 #[doc(hidden)]
 pub use {
     crate::earlier_names::{duration, number},
-    holdfast_net::go::{quote, system},
+    holdfast_api::go::{quote, system},
 };

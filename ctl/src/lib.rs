@@ -6,19 +6,21 @@
 //! runs.
 
 pub mod cli;
-pub mod client;
 pub mod command;
 pub mod console;
 mod diagnosis;
 mod earlier_names;
-pub mod exit;
 pub mod go;
-pub mod log;
 pub mod output;
 mod probe;
 pub mod signals;
 mod survey;
 pub mod terminal;
+
+/// The client of a cluster, from the crate `holdfast-client`.
+pub mod client {
+    pub use holdfast_client::*;
+}
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -28,6 +30,7 @@ use cli::parsed_args::ParsedArgs;
 use cli::spec::Spec;
 use cli::{find, parse, unknown, usage};
 use exit::{CommandResult, Exit};
+pub use holdfast_client::{exit, log};
 use output::{print, print_error_line};
 
 /// Runs the program with the commands in `root` and the command line of this process.

@@ -21,9 +21,9 @@ mod why;
 
 use std::io::{IsTerminal as _, Write as _};
 
-use holdfast_net::go::quote;
-use holdfast_net::go::system::error_text;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::quote;
+use holdfast_api::go::system::error_text;
+use holdfast_api::proto::etcdserverpb as pb;
 
 pub use self::auth::{HeaderOnly, PermissionRevoked, RoleGot, UserGot};
 pub use self::cluster::{MemberChange, MemberChanged};

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
-use holdfast_net::equality::{self, Equality};
-use holdfast_net::go::duration;
-use holdfast_net::proto::etcdserverpb::{
+use holdfast_api::equality::{self, Equality};
+use holdfast_api::go::duration;
+use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_net::service::VERSION_KEY;
-use holdfast_net::tls::certificate::Certificate;
+use holdfast_api::server_info::VERSION_KEY;
+use holdfast_api::tls::certificate::Certificate;
+use holdfast_client::page::{Visit, visit};
+use holdfast_client::{CallError, Client, tls};
 use tokio::join;
 use tokio::time::timeout;
 use tonic::Response;
 
-use crate::client::page::{Visit, visit};
-use crate::client::{CallError, Client, tls};
 use crate::diagnosis::why_silent;
 
 /// The result of the check of an endpoint.

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use chrono::Utc;
 use futures_util::future::join_all;
+use holdfast_api::go::duration;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
+use holdfast_client::{CallError, Client};
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::{Incident, Missing, Timeline};
-use holdfast_net::go::duration;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use prost::Message;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
-use crate::client::{CallError, Client};
 use crate::exit::Exit;
 
 pub const NO_TIMELINE: &str = "no member has returned a timeline";

@@ -5,26 +5,30 @@
 //! of calls in it, the transport limits the number of streams and so of callers, and the core refuses proposals above
 //! `Limits::proposals_max`.
 
+pub(crate) mod gate;
+pub(crate) mod lease_witness;
+
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
+use holdfast_api::equality::Equality;
+use holdfast_api::proto::holdfast::v1::ClientsResponse;
+pub use holdfast_api::server_info::ServerInfo;
 use holdfast_core::auth::ROOT;
-use holdfast_core::base::{ClusterId, MemberId, StreamId, WaiterId};
+use holdfast_core::base::{StreamId, WaiterId};
 use holdfast_core::boundary::{StreamOp, WatchResponse};
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use self::gate::Gate;
+use self::lease_witness::LeaseWitness;
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
-use crate::clock::WallClock;
-use crate::equality::Equality;
-use crate::proto::holdfast::v1::ClientsResponse;
 use crate::request_memory::RequestMemory;
-use crate::service::{Gate, LeaseWitness};
 use crate::tokens::SignedTokens;
 
 /// What services send to the core loop.
@@ -69,21 +73,6 @@ impl Origin {
 
 /// The receiver of the core loop's queue. When it is dropped, callers get `Status::Stopped`.
 pub type Inbox = mpsc::UnboundedReceiver<Inbound>;
-
-/// Ids and settings that do not change while a member runs.
-#[derive(Clone, Copy, Debug)]
-pub struct ServerInfo {
-    pub cluster_id: ClusterId,
-    pub member_id: MemberId,
-    /// `--max-request-bytes`: determines the chunks of RangeStream, the fragments of watch responses and the limit of
-    /// received messages.
-    pub request_bytes_max: u32,
-    /// `--election-timeout`. After three times this long without a leader, streams that require a leader end with
-    /// `etcdserver: no leader`.
-    pub election_timeout_ms: u64,
-    /// The clock whose time is part of the id of an added member.
-    pub wall: WallClock,
-}
 
 /// What services need to know about the state of the node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -253,12 +242,23 @@ impl CoreHandle {
 
     /// Sends a request without waiting for its response. If the request fails, the caller does not notice.
     pub fn call_detached(&self, credentials: Credentials, request: Request) {
+        // If the core loop is gone, the request is lost.
+        self.send(self.detached(credentials, request)).ok();
+    }
+
+    /// Like `call_detached`, for any number of requests, which the node receives in the same turn.
+    #[doc(hidden)]
+    pub fn call_all_detached(&self, credentials: &Credentials, requests: impl Iterator<Item = Request>) {
+        let calls = requests.map(|request| self.detached(credentials.clone(), request));
+        // If the core loop is gone, the requests are lost.
+        self.send(Inbound::Batch(calls.collect())).ok();
+    }
+
+    fn detached(&self, credentials: Credentials, request: Request) -> Inbound {
         let reply = Reply::new(oneshot::channel().0, None);
         let credentials = self.verify_token(credentials);
-        // If the core loop is gone, the request is lost.
         let waiter = WaiterId(self.next_id());
-        let origin = self.origin;
-        self.send(Inbound::Call { waiter, credentials, request, reply, origin }).ok();
+        Inbound::Call { waiter, credentials, request, reply, origin: self.origin }
     }
 
     /// Like `call`, for requests of the member itself. They have the permissions of root, even if there is no such

@@ -10,10 +10,9 @@ use tonic::Status;
 use crate::core_handle::CoreHandle;
 use crate::gateway::{Gateway, Method};
 use crate::journal::{Journal, JournalRequest};
-use crate::tls::Settings;
 
 pub mod answers {
-    pub use crate::core_response::{IntoCoreResponse as Answer, watch_response};
+    pub use holdfast_api::core_response::{IntoCoreResponse as Answer, watch_response};
 }
 
 pub mod gate {
@@ -55,12 +54,5 @@ impl Method {
 
     pub fn json_of(&self, reply: Bytes) -> Result<Vec<u8>, Status> {
         self.response_json(reply)
-    }
-}
-
-#[doc(hidden)]
-impl Settings {
-    pub fn asks_for_certificates(&self) -> bool {
-        self.requires_client_certificates()
     }
 }

@@ -1,275 +1,178 @@
-//! Reads the data directory of an etcd member, so that a member of Holdfast can continue with its id, term, vote and log.
+//! The connections to the members that still run etcd.
 //!
-//! etcd's database lags behind its log, and after a crash it lacks acknowledged writes. So the state comes from the
-//! database, and all later entries of the log are translated, also those that are not known to be committed. Raft decides
-//! about them, as it would in etcd. `peers` then connects the member to those that still run etcd.
+//! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So `dial`
+//! receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have requests of their
+//! own. The node sees only its usual messages, within the limits of `holdfast_core::etcd_peer`.
 //!
-//! Source: etcd 3.7.4 server/etcdserver/bootstrap.go, server/storage/backend.go (RecoverSnapshotBackend).
+//! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
 
-mod check;
-mod entry;
-mod log;
-mod membership;
-mod messages;
-mod peers;
+mod client;
+mod comparison;
+mod dial;
+mod frames;
+mod leases;
 mod proposal;
-mod tail;
-#[cfg(test)]
-mod tests;
+mod routes;
+mod send;
+mod snapshot;
+mod translation;
 
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
-use holdfast_core::backup::{Backup, Restore};
-use holdfast_core::base::{LogIndex, MemberId, Term};
-use holdfast_core::cluster_version::{ClusterVersion, Versions};
-use holdfast_core::conf::{ConfChangeKind, ConfCommand};
-use holdfast_core::raft::BOOTSTRAP_TERM;
-use holdfast_core::state::State;
-use holdfast_core::wal::{Entry, EntryKind, HardState, Identity};
-use prost::Message;
-use serde_json::Value;
-use thiserror::Error;
-
-use crate::backup::{ClusterRecords, ContentError, Scope, Snapshot};
-use crate::go::system::error_text;
+pub use client::{Client, Hash, RequestError, is_etcd};
+use comparison::Comparisons;
 #[doc(hidden)]
-pub use check::Checked;
-pub use entry::{Rules, UnknownEntry};
-pub use log::is_segment;
-pub use peers::{Client, EtcdPeers, Hash, RequestError, is_etcd};
+pub use comparison::{Leadership, Users};
+use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::etcd_peer::may_come_from_etcd;
+use holdfast_core::node::Node;
+use holdfast_core::peer::PeerMessage;
 #[doc(hidden)]
-pub use peers::{Leadership, Users};
-use tail::{Summary, Tail};
+pub use holdfast_etcd_files::directory::Checked;
+use holdfast_etcd_files::directory::messages::RaftMessage;
+pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
+use snapshot::Snapshots;
+use tokio::sync::watch;
+use translation::Translation;
 
-/// The database in the member directory.
-pub const DATABASE: &str = "snap/db";
+use crate::peer::{PeerEvent, Shared};
 
-/// The earliest release whose directory is supported.
-const EARLIEST: ClusterVersion = ClusterVersion { major: 3, minor: 5 };
+/// How long etcd's members may stay after the takeover. A leader that has handed over stops by itself meanwhile.
+const DISMISS_AFTER: Duration = Duration::from_secs(1);
 
-/// What an etcd member has stored.
-#[non_exhaustive]
-pub struct EtcdMember {
-    pub identity: Identity,
-    pub state: State,
-    pub hard: HardState,
-    /// The entries after the state.
-    pub entries: Vec<Entry>,
+/// What all connections to members of etcd share.
+#[derive(Debug)]
+pub struct EtcdPeers {
+    shared: Shared,
+    translation: Translation,
+    snapshots: Snapshots,
+    comparisons: Comparisons,
+    /// The commit index at the start of this member.
+    replay_end: LogIndex,
+    stage: watch::Sender<Stage>,
+    /// The members from which this one receives.
+    connected: Mutex<BTreeMap<MemberId, Connected>>,
 }
 
-/// Why a directory of etcd cannot be used.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum Unusable {
-    #[error("cannot read {}: {}", path.display(), error_text(error))]
-    Read { path: PathBuf, error: io::Error },
-    #[error("{}: {error}", path.display())]
-    Database { path: PathBuf, error: ContentError },
-    #[error("{} has no log of etcd; if etcd has run with --wal-dir, pass that flag", .0.display())]
-    NoLog(PathBuf),
-    #[error("{} is damaged at byte {offset}", path.display())]
-    DamagedLog { path: PathBuf, offset: u64 },
-    #[error("its log lacks entry {0}")]
-    MissingEntry(LogIndex),
-    #[error("entry {index} of its log is {why}")]
-    Entry { index: LogIndex, why: UnknownEntry },
-    #[error("its cluster has the version {0}, and only {EARLIEST} to {ours} are supported", ours = ClusterVersion::OURS)]
-    Version(String),
-    #[error("it has not applied any entry; run etcd with it until it serves clients")]
-    Empty,
-    #[error(
-        "it contains keys of the v2 API, which Holdfast does not have; move the other keys with a backup"
-    )]
-    V2Keys,
-    #[error("its database lists other voters or learners than its Raft has; move the data with a backup")]
-    OtherMembers,
-    #[error("member {0:x} has been removed from its cluster")]
-    Removed(MemberId),
-    #[error("its database is ahead of its snapshot, as for a moment after a restart")]
-    AheadOfSnapshot,
+/// How far the move has come, according to the state of this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The log is being replayed, or the data is from a backup. The member may have left etcd's cluster, which its messages
+    /// would then disturb.
+    Unknown,
+    Following {
+        cluster: ClusterVersion,
+    },
+    TakenOver {
+        at: Instant,
+    },
 }
 
-impl Unusable {
-    fn read(path: &Path) -> impl FnOnce(io::Error) -> Unusable + use<> {
-        let path = path.to_owned();
-        move |error| Unusable::Read { path, error }
+#[derive(Clone, Debug)]
+struct Connected {
+    url: String,
+    version: ClusterVersion,
+}
+
+impl EtcdPeers {
+    /// `node` has not taken a turn yet. `directory` is where snapshots are stored while they arrive.
+    pub fn new(shared: Shared, node: &Node, rules: Rules, directory: PathBuf) -> Arc<EtcdPeers> {
+        Arc::new(EtcdPeers {
+            translation: Translation::new(shared.identity.member_id, rules),
+            snapshots: Snapshots::new(directory),
+            comparisons: Comparisons::new(),
+            replay_end: LogIndex(node.gauges().committed),
+            stage: watch::Sender::new(Stage::Unknown),
+            connected: Mutex::default(),
+            shared,
+        })
     }
 
-    fn database<E: Into<ContentError>>(path: &Path) -> impl FnOnce(E) -> Unusable + use<E> {
-        let path = path.to_owned();
-        move |error| Unusable::Database { path, error: error.into() }
-    }
-}
-
-impl EtcdMember {
-    /// Reads the member directory `member` and the log in `wal`, and changes nothing. No etcd may use them meanwhile.
-    /// `on_revision` is called with the revision of each record that is loaded, and the last one.
-    /// Cost: reads each file twice. Memory for the state, and for the entries after it.
-    pub fn read(
-        member: &Path,
-        wal: &Path,
-        rules: Rules,
-        on_revision: &mut dyn FnMut(i64, i64),
-    ) -> Result<EtcdMember, Unusable> {
-        let load =
-            |database: &Snapshot<'_, File>, backup, versions| load(database, backup, versions, on_revision);
-        let (identity, state, Tail { hard, entries, .. }) =
-            read_files(member, wal, rules, Scope::WithoutCount, load)?;
-        Ok(EtcdMember { identity, state, hard, entries })
+    /// Follows the state of the node. Call it after the roster has been updated.
+    pub fn observe(&self, node: &Node) {
+        let state = node.state();
+        let is_joining = state.kv.revision() == 1;
+        let stage = match self.stage() {
+            Stage::TakenOver { .. } => return,
+            _ if state.applied < self.replay_end => return,
+            _ if !state.seen.is_empty() => Stage::TakenOver { at: Instant::now() },
+            _ if state.follows_etcd() || is_joining => Stage::Following { cluster: state.versions.cluster },
+            _ => return,
+        };
+        self.stage.send_if_modified(|known| std::mem::replace(known, stage) != stage);
     }
 
-    /// Whether a member has keys of the v2 API. Its etcd may be running.
-    pub fn has_v2_keys(member: &Path, wal: &Path) -> bool {
-        matches!(read_summary(member, wal), Err(Unusable::V2Keys))
+    /// Waits until no etcd can lead any more.
+    pub async fn takeover(&self) {
+        let mut stage = self.stage.subscribe();
+        stage
+            .wait_for(|stage| matches!(stage, Stage::TakenOver { .. }))
+            .await
+            .expect("`self` has the sender");
     }
-}
 
-/// Reads and checks the files of a member, and returns what `load` makes of its database.
-fn read_files<T>(
-    member: &Path,
-    wal: &Path,
-    rules: Rules,
-    scope: Scope,
-    load: impl FnOnce(&Snapshot<'_, File>, Backup, Versions) -> Result<T, ContentError>,
-) -> Result<(Identity, T, Tail), Unusable> {
-    let summary = read_summary(member, wal)?;
-    let mut path = member.join(DATABASE);
-    let file = File::open(&path).map_err(Unusable::read(&path))?;
-    let mut database = Snapshot::read_within(&file, scope).map_err(Unusable::database(&path))?;
-    // etcd has received the state from a leader, and has ended before it replaced its database with that.
-    let received;
-    if database.backup().index < summary.snapshot.index {
-        path.set_file_name(format!("{:016x}.snap.db", summary.snapshot.index.0));
-        received = File::open(&path).map_err(Unusable::read(&path))?;
-        database = Snapshot::read_within(&received, scope).map_err(Unusable::database(&path))?;
+    pub(crate) fn is_taken_over(&self) -> bool {
+        matches!(self.stage(), Stage::TakenOver { .. })
     }
-    let records = database.cluster();
-    let mut backup = Backup { removed: records.removed.clone(), ..database.backup().clone() };
-    let versions = versions(&database)?;
-    if backup.index == LogIndex(0) {
-        backup = with_initial_members(backup, wal, &summary, rules)?;
-    } else {
-        membership::check(&backup, records, &summary)?;
+
+    /// The members of etcd to which this one is connected.
+    pub fn members(&self) -> Vec<MemberId> {
+        self.connected().keys().copied().collect()
     }
-    let tail = Tail::read(wal, &summary, &backup, rules)?;
-    let loaded = load(&database, Backup { term: tail.term, ..backup }, versions);
-    Ok((summary.identity, loaded.map_err(Unusable::database(&path))?, tail))
-}
 
-/// Reads the database that a leader has sent, with the other parts of its snapshot.
-fn read_received(
-    file: &File,
-    metadata: &messages::SnapshotMetadata,
-    v2_store: &[u8],
-) -> Result<State, Unusable> {
-    let name = Path::new("its database");
-    let database = Snapshot::read_within(file, Scope::WithoutCount).map_err(Unusable::database(name))?;
-    let records = database.cluster();
-    let index = LogIndex(metadata.index);
-    let backup = Backup {
-        index,
-        term: Term(metadata.term),
-        removed: records.removed.clone(),
-        ..database.backup().clone()
-    };
-    if database.backup().index > index {
-        return Err(Unusable::AheadOfSnapshot);
+    /// Opens a further connection to one of `members`.
+    pub async fn client(&self, member: MemberId) -> Result<Client, RequestError> {
+        let url = self.connected().get(&member).ok_or(RequestError::NotConnected)?.url.clone();
+        Client::connect(&self.shared.transport, &url).await
     }
-    if has_keys(v2_store) {
-        return Err(Unusable::V2Keys);
+
+    fn stage(&self) -> Stage {
+        *self.stage.borrow()
     }
-    membership::check_received(&backup, metadata.conf.as_ref())?;
-    load(&database, backup, versions(&database)?, &mut |_, _| {}).map_err(Unusable::database(name))
-}
 
-fn load(
-    database: &Snapshot<'_, File>,
-    backup: Backup,
-    versions: Versions,
-    on_revision: &mut dyn FnMut(i64, i64),
-) -> Result<State, ContentError> {
-    let last = backup.revision;
-    let mut restore = Restore::from_etcd(backup, versions.cluster)?;
-    database.for_each_stored_record::<ContentError>(&mut |record| {
-        on_revision(record.main, last);
-        Ok(restore.record_of_etcd(record)?)
-    })?;
-    Ok(State { versions, ..restore.finish() })
-}
-
-fn versions(database: &Snapshot<'_, File>) -> Result<Versions, Unusable> {
-    let records = database.cluster();
-    let record: Value =
-        records.downgrade.as_ref().and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default();
-    let target = record["target-version"].as_str().filter(|_| record["enabled"] == true);
-    Ok(Versions {
-        cluster: cluster_version(records, &database.contents().version)?,
-        downgrade: target.and_then(supported_version),
-    })
-}
-
-fn supported_version(text: &str) -> Option<ClusterVersion> {
-    ClusterVersion::parse(text).filter(|version| (EARLIEST..=ClusterVersion::OURS).contains(version))
-}
-
-/// `storage`: the version of the database, which etcd records from 3.6 on.
-fn cluster_version(records: &ClusterRecords, storage: &str) -> Result<ClusterVersion, Unusable> {
-    let check = |text: &str| {
-        supported_version(text).ok_or_else(|| Unusable::Version(text.escape_debug().to_string()))
-    };
-    let storage = if storage.is_empty() { EARLIEST } else { check(storage)? };
-    // A new cluster has the version 3.0 until all its members have reported theirs.
-    match records.version.as_deref() {
-        None | Some("3.0.0") => Ok(storage),
-        Some(text) => check(text),
+    fn connected(&self) -> MutexGuard<'_, BTreeMap<MemberId, Connected>> {
+        self.connected.lock().expect("no thread panics while it holds the lock")
     }
-}
 
-/// Applies the first entries of the log to an empty database. A new etcd serves clients before it writes its database.
-fn with_initial_members(
-    empty: Backup,
-    wal: &Path,
-    summary: &Summary,
-    rules: Rules,
-) -> Result<Backup, Unusable> {
-    let added = |entry: Entry| match ConfCommand::decode(entry.data).ok()?.change {
-        ConfChangeKind::Add { member, .. } => Some(member),
-        _ => None,
-    };
-    let entries = Tail::read(wal, summary, &empty, rules)?.entries.into_iter();
-    let initial = entries.take_while(|entry| entry.kind == EntryKind::Conf && entry.term == BOOTSTRAP_TERM);
-    let mut members: Vec<_> = initial.map_while(added).collect();
-    if members.is_empty() || empty.revision > 1 {
-        return Err(Unusable::Empty);
+    /// Whether this member exchanges messages with that one, which runs etcd.
+    fn follows(&self, member: MemberId) -> bool {
+        matches!(self.stage(), Stage::Following { .. }) && !self.shared.is_removed(member)
     }
-    members.sort_by_key(|member| member.id);
-    Ok(Backup { index: LogIndex(members.len() as u64), term: BOOTSTRAP_TERM, members, ..empty })
-}
 
-/// Reads the log, and the file of its last snapshot.
-/// Errors: there are keys of the v2 API, which etcd 3.5 keeps in that file and in the entries after it.
-/// Source: etcd 3.5.36 server/etcdserver/api/snap/snapshotter.go, v2store/store.go (Save).
-fn read_summary(member: &Path, wal: &Path) -> Result<Summary, Unusable> {
-    let mut summary = Summary::read(wal)?;
-    let mark = &mut summary.snapshot;
-    let path = member.join(format!("snap/{:016x}-{:016x}.snap", mark.term.0, mark.index.0));
-    let bytes = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        read => read.map_err(Unusable::read(&path))?,
-    };
-    let snapshot =
-        messages::SnapshotFile::decode(&bytes[..]).ok().and_then(|file| file.snapshot).unwrap_or_default();
-    if has_keys(&snapshot.data) || summary.last_v2_write > mark.index {
-        return Err(Unusable::V2Keys);
+    /// Whether this etcd must stop, so that its clients use other members. A removed member is never told so: after
+    /// `--force-new-cluster` on a learner, the removed ones are a healthy cluster.
+    fn dismisses(&self, member: MemberId) -> bool {
+        matches!(self.stage(), Stage::TakenOver { at } if at.elapsed() >= DISMISS_AFTER)
+            && self.shared.roster.borrow().members.iter().any(|known| known.id == member)
     }
-    // Before 3.5, only the file has Raft's configuration.
-    mark.conf = mark.conf.take().or_else(|| snapshot.metadata?.conf);
-    Ok(summary)
-}
 
-fn has_keys(v2_store: &[u8]) -> bool {
-    let store: Value = serde_json::from_slice(v2_store).unwrap_or_default();
-    store["Root"]["Children"]["1"]["Children"].as_object().is_some_and(|keys| !keys.is_empty())
+    /// Translates a message of etcd, and passes it to the node.
+    async fn receive(&self, from: MemberId, message: RaftMessage) {
+        match self.translation.incoming(message) {
+            Ok(Some(message)) if !self.comparisons.take_response(from, &message) => {
+                self.deliver(from, message).await
+            }
+            Ok(_) => {}
+            Err(why) => self.give_up(from, &why),
+        }
+    }
+
+    async fn deliver(&self, from: MemberId, message: PeerMessage) {
+        if self.follows(from) && may_come_from_etcd(&message) {
+            let permit = self.shared.reserve_bytes(message.size_hint()).await;
+            self.shared.report(PeerEvent::Message { from, message, permit });
+        }
+    }
+
+    /// Stops this member, which must not skip anything that etcd sends.
+    fn give_up(&self, from: MemberId, why: &Unusable) {
+        if self.follows(from) {
+            let why = format!("cannot follow member {from:x}, which runs etcd: {why}");
+            self.shared.report(PeerEvent::Unsupported { why });
+        }
+    }
 }

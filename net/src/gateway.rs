@@ -25,9 +25,13 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
+pub use access::Access;
+use access::host_header_error;
 use bytes::{Bytes, BytesMut};
+use call::Caller;
 use futures_util::StreamExt;
 use futures_util::future::{self, TryFutureExt};
+use holdfast_api::tls::Remote;
 use holdfast_core::request::{AuthRequest, AuthResponse, Request, Response as CoreResponse};
 use http::header::{
     CONNECTION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
@@ -35,21 +39,16 @@ use http::header::{
 use http::{Method as Verb, StatusCode};
 use http_body_util::{BodyExt, Either};
 use hyper::body::{Body as HttpBody, Incoming};
+use json::error_json;
+pub use json::{Method, all_methods, first_value_bytes, methods};
+use path::{Target, set_path};
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::{Code, Status};
 
-pub use access::Access;
-use access::host_header_error;
-pub use json::{Method, all_methods, first_value_bytes, methods};
-
 use crate::core_handle::CoreHandle;
 use crate::listen::{LongTexts, discard_body, is_grpc, redirect, whole_body};
 use crate::service::OverTls;
-use crate::tls::Remote;
-use call::Caller;
-use json::error_json;
-use path::{Target, set_path};
 
 /// How many times longer than its message a JSON text may be, because of base64 and escaped characters.
 const JSON_BYTES_PER_BYTE: usize = 8;

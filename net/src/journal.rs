@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
+use holdfast_api::proto::holdfast::v1::{Event, Gap, TimelineRequest, TimelineResponse};
 use tokio::sync::{mpsc, oneshot};
-
-use crate::proto::holdfast::v1::{Event, Gap, TimelineRequest, TimelineResponse};
 
 /// The revision of the member's state at a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,48 +1,44 @@
-//! The network side of a member: converts between bytes on sockets and core types.
+//! The network side of a member: its ports, its services, and its connections to other members.
 //!
 //! `listen` receives a request, and generated code decodes it into `proto` types. `convert` turns these into a core
 //! request, which `core_handle` sends to the node. The response passes the same modules in reverse order.
 //! `service` implements each RPC in this way, for the real transport and for the simulated one.
+//!
+//! This crate also exports the modules of `holdfast-api` and `holdfast-etcd-files`, so a program needs neither.
 
 #[cfg(not(madsim))]
 pub mod background;
 pub mod backup;
 mod batcher;
-#[cfg(not(madsim))]
-pub mod bolt;
-pub mod clock;
-pub mod convert;
 pub mod core_handle;
-pub mod core_response;
 #[cfg(not(madsim))]
-pub mod dial;
-#[cfg(not(madsim))]
-pub mod encoded;
-pub mod equality;
+mod earlier_names;
 #[cfg(not(madsim))]
 pub mod from_etcd;
 #[cfg(not(madsim))]
 pub mod gateway;
-pub mod go;
 pub mod headers;
-#[cfg(not(madsim))]
-pub mod http_client;
 pub mod journal;
+#[cfg(not(madsim))]
 pub mod listen;
 pub mod peer;
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod private_file;
-pub mod proto;
 pub mod request_memory;
-pub mod request_message;
 pub mod service;
-pub mod tls;
 pub mod tokens;
-pub mod wire;
 
-#[cfg(not(madsim))]
-mod earlier_names;
+/// The ports of the simulated transport, which has no HTTP.
+#[cfg(madsim)]
+pub mod listen {
+    mod simulated;
+
+    pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_waiting_host};
+}
+
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use earlier_names::*;
+pub use holdfast_api::{clock, convert, core_response, equality, go, proto, request_message, tls, wire};
+#[cfg(not(madsim))]
+pub use holdfast_api::{dial, encoded, http_client, private_file};
+#[cfg(not(madsim))]
+pub use holdfast_etcd_files::bolt;

@@ -26,26 +26,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::base::{ClusterId, MemberId};
-use holdfast_core::peer::PeerMessage;
-use holdfast_core::request::Member;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-
 pub use accept::{PeerService, REMOVED, ResponseFrames, SENDER_REMOVED};
 pub use dial::{Dial, dial};
 use hello::Hello;
 pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
+use holdfast_api::proto::holdfast::PeerFrame;
+use holdfast_core::base::{ClusterId, MemberId};
+use holdfast_core::peer::PeerMessage;
+use holdfast_core::request::Member;
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
 pub use presence::{Presence, WaitingHost, probe};
 #[doc(hidden)]
 pub use round_trips::RoundTrips;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 #[cfg(madsim)]
 pub use transport::Block;
 pub use transport::PeerTransport;
-
-use crate::proto::holdfast::PeerFrame;
 
 /// Received bytes that the core has not processed yet, from all members. At the limit, connections stop reading.
 const RECEIVED_BYTES_MAX: usize = 64 << 20;

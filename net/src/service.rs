@@ -9,13 +9,11 @@ mod clients;
 mod cluster;
 mod credentials;
 mod election;
-mod gate;
 mod health;
 mod journal;
 mod keep_alive;
 mod kv;
 mod lease;
-mod lease_witness;
 mod lock;
 mod maintenance;
 mod range_stream;
@@ -24,35 +22,35 @@ mod session;
 mod watch;
 
 pub use auth::AuthService;
+use call_options::CallOptions;
 pub use call_options::timeout_of;
 pub use clients::ClientsService;
 pub use cluster::ClusterService;
-pub use election::ElectionService;
-pub use gate::Gate;
-pub use health::HealthService;
-pub use journal::JournalService;
-pub use kv::KvService;
-pub use lease::LeaseService;
-pub use lease_witness::{LeaseUse, LeaseWitness, RenewalStream};
-pub use lock::LockService;
-pub use maintenance::{MaintenanceService, VERSION_KEY};
-pub use refusal::all_refusals;
-#[cfg(not(madsim))]
-pub(crate) use refusal::with_grpc_go_text;
-pub use watch::WatchService;
-
-use holdfast_core::request as core;
-use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Status};
-
-use crate::convert;
-use crate::core_handle::{CoreHandle, HeldMemory, Origin};
-use crate::proto::etcdserverpb::ResponseHeader;
-use call_options::CallOptions;
 #[cfg(not(madsim))]
 pub(crate) use credentials::OverTls;
 use credentials::credentials;
+pub use election::ElectionService;
+pub use health::HealthService;
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb::ResponseHeader;
+pub use holdfast_api::server_info::VERSION_KEY;
+use holdfast_core::request as core;
+pub use journal::JournalService;
+pub use kv::KvService;
+pub use lease::LeaseService;
+pub use lock::LockService;
+pub use maintenance::MaintenanceService;
+pub use refusal::all_refusals;
 pub(crate) use refusal::refusal;
+#[cfg(not(madsim))]
+pub(crate) use refusal::with_grpc_go_text;
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Status};
+pub use watch::WatchService;
+
+pub use crate::core_handle::gate::Gate;
+pub use crate::core_handle::lease_witness::{LeaseUse, LeaseWitness, RenewalStream};
+use crate::core_handle::{CoreHandle, HeldMemory, Origin};
 
 /// A message may be longer than `--max-request-bytes` by this number of bytes.
 /// Source: etcd 3.7.4 server/config/config.go (grpcOverheadBytes).
@@ -132,9 +130,9 @@ async fn check_root(
 /// The sender of a request. The port adds its address as an extension.
 #[cfg(not(madsim))]
 fn origin(extensions: &Extensions) -> Origin {
-    match extensions.get::<crate::tls::Remote>() {
-        Some(crate::tls::Remote::Tcp(address)) => Origin::Tcp(*address),
-        Some(crate::tls::Remote::Unix) => Origin::Unix,
+    match extensions.get::<holdfast_api::tls::Remote>() {
+        Some(holdfast_api::tls::Remote::Tcp(address)) => Origin::Tcp(*address),
+        Some(holdfast_api::tls::Remote::Unix) => Origin::Unix,
         None => Origin::Member,
     }
 }

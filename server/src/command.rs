@@ -1,5 +1,6 @@
 //! Chooses what the `holdfast` program does: it runs a member, unless its first argument names another command.
 
+pub(crate) mod check_config;
 pub mod table;
 
 use std::process::ExitCode;
@@ -8,7 +9,7 @@ use holdfast_ctl::output::{print, print_error_line};
 
 use crate::config::{self, Exit, LogSettings, StartAction, help};
 use crate::host::{huge_pages, memory, open_files};
-use crate::{check_config, lab, logs, proxy, serve};
+use crate::{lab, logs, proxy, serve};
 
 /// Runs the program with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
@@ -46,4 +47,16 @@ fn refuse(Exit { code, problems }: Exit) -> ExitCode {
         }
     }
     ExitCode::from(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The member does not depend on the client, so it has a list of its own.
+    #[test]
+    fn server_recognizes_each_command_of_the_client() {
+        let commands = holdfast_ctl::cli::table::ROOT.commands.iter();
+        assert_eq!(commands.map(|command| command.name()).collect::<Vec<_>>(), config::CLIENT_COMMANDS);
+    }
 }

@@ -1,36 +1,30 @@
-//! The `holdfast` server: runs the core on real disks, sockets and clocks.
-//!
-//! The modules form floors, and each imports only from lower ones. ARCHITECTURE.md has the table.
+//! The `holdfast` program, and one place from which other programs import its parts: the member (`holdfast-member`),
+//! the lab (`holdfast-lab-server`) and the proxies (`holdfast-proxy`).
 
-#[cfg(not(madsim))]
-mod check_config;
-#[cfg(not(madsim))]
 pub mod command;
-pub mod config;
-pub mod disk;
-pub mod event;
-pub mod host;
-pub mod http;
-pub mod journal;
-#[cfg(not(madsim))]
-pub mod lab;
-pub mod logs;
-pub mod member;
-pub mod metrics;
-pub mod peers;
-#[cfg(not(madsim))]
-pub mod proxy;
-#[cfg(not(madsim))]
-pub mod relay;
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod serve;
-#[cfg(not(madsim))]
-pub mod tls;
-mod users;
-
-#[cfg(not(madsim))]
 mod earlier_names;
-#[cfg(not(madsim))]
+
 #[doc(hidden)]
 pub use earlier_names::top::*;
+pub use holdfast_lab_server::relay;
+#[doc(hidden)]
+pub use holdfast_member::serve;
+pub use holdfast_member::{disk, event, host, http, journal, logs, member, metrics, peers, tls};
+
+/// The server's settings: etcd's flags from the command line, the environment or a config file.
+pub mod config {
+    pub use holdfast_member::config::*;
+
+    #[doc(hidden)]
+    pub use crate::earlier_names::config::*;
+}
+
+/// `holdfast lab`: a cluster in one process, to test programs that use etcd.
+pub mod lab {
+    pub use holdfast_lab_server::{Lab, ROOT, start};
+}
+
+/// Programs between clients and a cluster: `holdfast gateway` and `holdfast grpc-proxy`.
+pub mod proxy {
+    pub use holdfast_proxy::*;
+}

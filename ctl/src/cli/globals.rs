@@ -2,14 +2,14 @@
 //!
 //! Source: etcd 3.7.4 etcdctl/ctlv3/command/global.go, pkg/flags/flag.go.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use std::sync::Arc;
+use holdfast_client::{Config, LoginMethod, discovery, tls};
 
 use super::find;
 use super::parsed_args::ParsedArgs;
 use super::spec::{Flag, FlagSpec};
-use crate::client::{Config, LoginMethod, discovery, tls};
 use crate::exit::{Code, Exit};
 use crate::{log, terminal};
 

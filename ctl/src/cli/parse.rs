@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use holdfast_net::go::{duration, number};
+use holdfast_api::go::{duration, number};
 
 use super::find::{self, Path};
 use super::spec::{FlagSpec, Kind};
@@ -92,7 +92,7 @@ fn refusal(error: &clap::Error, path: &Path, words: &[OsString]) -> String {
             let advice = if is_bare { format!("; write {value}s") } else { String::new() };
             format!(
                 "invalid argument {} for \"{name}\" flag: {why}{advice}",
-                holdfast_net::go::quote::quoted(value.as_bytes())
+                holdfast_api::go::quote::quoted(value.as_bytes())
             )
         }
         _ => {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use holdfast_net::go::{duration, number};
+use holdfast_api::go::{duration, number};
+use holdfast_client::{Client, Config};
 use tokio::time::Instant;
 
 use super::find::Path;
 use super::globals;
 use super::parse::{self, ARGUMENTS};
 use super::spec::{Flag, FlagSpec, Kind};
-use crate::client::{Client, Config};
 use crate::exit::{Code, Exit};
 use crate::go::csv;
 use crate::output::Printer;

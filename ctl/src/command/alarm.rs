@@ -1,11 +1,11 @@
 //! `alarm`: lists and disarms the alarms of members.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{CallError, Client};
 use pb::alarm_request::AlarmAction;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 
 pub static SPEC: Spec = Spec::holder("alarm <subcommand>", "Lists and clears alarms", &[&DISARM, &LIST])

@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
-use holdfast_net::go::quote::unquote_prefix;
+use holdfast_api::go::quote::unquote_prefix;
 
 use crate::exit::{Code, Exit};
 

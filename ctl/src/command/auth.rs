@@ -1,11 +1,11 @@
 //! `auth`: enables and disables authentication.
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{CallError, Client};
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 

@@ -7,13 +7,13 @@ pub mod report;
 
 use std::time::Duration;
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::prefix_range;
+use holdfast_client::{CallError, Client};
 use tokio::time::Instant;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::prefix_range;
-use crate::client::{CallError, Client};
 use crate::exit::{Code, CommandResult, Exit};
 use crate::output::print_line;
 

@@ -16,6 +16,7 @@ mod witness;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use holdfast_client::Client;
 use tokio::time::{Instant, sleep_until};
 
 pub use self::observer::Observer;
@@ -24,7 +25,6 @@ use self::problem::Problem;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
 use crate::diagnosis;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, Printer, print, print_error_line};

@@ -1,9 +1,10 @@
 //! `console`: shows the cluster in a browser. etcdctl has no such command, but any etcd supports it.
 
+use holdfast_client::Client;
+
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
 use crate::console::Console;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print_error_line, print_line};

@@ -1,14 +1,14 @@
 //! `defrag`: defragments the database of each endpoint.
 
-use holdfast_net::go::duration;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::duration;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
 use tokio::time::Instant;
 
 use super::endpoint::{CLUSTER, endpoints};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{print_error_line, print_line};
 

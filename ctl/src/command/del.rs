@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::{prefix_range, range_from};
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::{prefix_range, range_from};
 use crate::exit::{CommandResult, Exit};
 
 /// Time to cancel the deletion of a range, which the user may have meant as two keys.

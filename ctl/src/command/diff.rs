@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use holdfast_api::go::number::parse_int;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::{prefix_range, successor};
+use holdfast_client::{CallError, Client};
 use holdfast_core::base::KeyValue;
-use holdfast_net::go::number::parse_int;
-use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::{prefix_range, successor};
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Changed, Difference};
 

@@ -1,6 +1,6 @@
 //! `downgrade`: takes the cluster to the previous minor version.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
 use pb::downgrade_request::DowngradeAction;
 
 use crate::cli::parsed_args::ParsedArgs;

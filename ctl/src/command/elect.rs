@@ -1,18 +1,18 @@
 //! `elect`: takes part in an election, or watches the current leader.
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::wire::KeyValue;
+use holdfast_client::keys::prefix_end;
+use holdfast_client::lease::Session;
+use holdfast_client::queue::{QueueEntry, compare_created, op};
+use holdfast_client::watch::Watcher;
+use holdfast_client::{CallError, Client};
 use holdfast_core::base;
 use holdfast_core::boundary::EventKind;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::wire::KeyValue;
 use pb::request_op::Request as Op;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::prefix_end;
-use crate::client::lease::Session;
-use crate::client::queue::{QueueEntry, compare_created, op};
-use crate::client::watch::Watcher;
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::Printer;
 use crate::signals::Signals;

@@ -1,15 +1,15 @@
 //! `endpoint`: sends requests to each endpoint separately.
 
+use holdfast_api::go::duration;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{Client, Config};
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::go::duration;
-use holdfast_net::proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::{Client, Config};
 use crate::diagnosis;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Health, Located, print_error_line};

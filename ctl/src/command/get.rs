@@ -1,15 +1,14 @@
 //! `get`: reads keys.
 
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
-use pb::range_request::{SortOrder, SortTarget};
-
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::{prefix_range, range_from};
 use holdfast_core::status::Status as Refusal;
+use pb::range_request::{SortOrder, SortTarget};
 
 use super::journal::revision_at;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::{prefix_range, range_from};
 use crate::exit::{Code, CommandResult, Exit};
 use crate::output::Format;
 

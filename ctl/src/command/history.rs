@@ -7,15 +7,15 @@ mod deletions;
 
 use std::time::Duration;
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::prefix_range;
+use holdfast_client::watch::Watcher;
+use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event, EventKind};
-use holdfast_net::proto::etcdserverpb as pb;
 use tokio::time::timeout;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::prefix_range;
-use crate::client::watch::Watcher;
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{History, print_error_line};
 

@@ -6,10 +6,10 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use chrono::Utc;
+use holdfast_api::go::system::error_text;
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, file, page, scenario};
-use holdfast_net::go::system::error_text;
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
 
 use super::journal::parse_time;
 use super::why::lease_id;
@@ -139,7 +139,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
 }
 
 fn write(path: &Path, text: &str) -> CommandResult {
-    holdfast_net::private_file::write(path, text)
+    holdfast_api::private_file::write(path, text)
         .map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))
 }
 

@@ -1,17 +1,17 @@
 //! `journal`: shows what the members record in addition to their data. Only Holdfast supports it.
 
 use chrono::{DateTime, Utc};
-use holdfast_incident::{Missing, why, words};
-use holdfast_net::go::duration;
-use holdfast_net::proto::holdfast::v1::{
+use holdfast_api::go::duration;
+use holdfast_api::proto::holdfast::v1::{
     EventsRequest, RevisionAtRequest, RevisionAtResponse, TimelineRequest,
 };
+use holdfast_client::{CallError, Client};
+use holdfast_incident::{Missing, why, words};
 use tonic::Code;
 
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Journals, MemberJournal, print_error_line};
 use crate::survey::Survey;

@@ -1,7 +1,7 @@
 //! `lease`: creates, renews, shows and revokes leases.
 
-use holdfast_net::go::number::parse_int;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::number::parse_int;
+use holdfast_api::proto::etcdserverpb as pb;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};

@@ -2,13 +2,13 @@
 
 use std::process::Stdio;
 
-use holdfast_net::go::system::{signal_text, start_error};
+use holdfast_api::go::system::{signal_text, start_error};
+use holdfast_client::lease::Session;
+use holdfast_client::queue::QueueEntry;
+use holdfast_client::{CallError, Client};
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::lease::Session;
-use crate::client::queue::QueueEntry;
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::signals::Signals;
 

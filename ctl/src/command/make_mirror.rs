@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::prefix_range;
+use holdfast_client::queue::op;
+use holdfast_client::watch::Watcher;
+use holdfast_client::{CallError, Client, Config, tls};
 use holdfast_core::boundary::{Event, EventKind};
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::keys::prefix_range;
-use crate::client::queue::op;
-use crate::client::watch::Watcher;
-use crate::client::{CallError, Client, Config, tls};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 

@@ -1,13 +1,13 @@
 //! `member`: lists and changes the members of the cluster.
 
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
 
 use super::get::is_serializable;
 use super::member_arg::MemberArg;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Format, MemberChange, MemberChanged, print};
 

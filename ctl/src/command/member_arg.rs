@@ -1,11 +1,11 @@
 //! Members as arguments of commands: their ids in hexadecimal, as in etcdctl, or their names.
 
+use holdfast_api::go::number::{NumberError, parse_uint};
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::go::number::{NumberError, parse_uint};
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
 
-use crate::client::Client;
 use crate::exit::Exit;
 
 /// An argument that selects a member. If it can be read as an id, it is one, whatever the names of the members are.

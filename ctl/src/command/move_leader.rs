@@ -1,12 +1,12 @@
 //! `move-leader`: transfers leadership to another member.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
 
 use super::member_arg::MemberArg;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
 use crate::output::LeaderMoved;
 

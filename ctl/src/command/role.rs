@@ -1,10 +1,10 @@
 //! `role`: manages roles and their permissions.
 
-use holdfast_net::proto::{authpb, etcdserverpb as pb};
+use holdfast_api::proto::{authpb, etcdserverpb as pb};
+use holdfast_client::keys::prefix_end;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
-use crate::client::keys::prefix_end;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{HeaderOnly, PermissionRevoked, RoleGot};
 

@@ -16,7 +16,7 @@ use std::io::{IsTerminal as _, stdout};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdfast_net::go::system::error_text;
+use holdfast_api::go::system::error_text;
 use tokio::io::AsyncWriteExt as _;
 
 use self::download::Download;

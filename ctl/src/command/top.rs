@@ -8,7 +8,9 @@ mod sample;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
+use holdfast_client::keys::prefix_range;
 use tokio::time::Instant;
 
 use self::client_use::{ClientUse, MemberClients};
@@ -20,8 +22,6 @@ use super::cluster::overview::{Overview, is_unstarted};
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
-use crate::client::keys::prefix_range;
 use crate::exit::{CommandResult, Exit};
 
 const LIMIT: Flag<u64> = Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show");

@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, IsTerminal as _};
 
-use holdfast_net::go::number::parse_int;
-use holdfast_net::go::quote::{quoted, unquote_prefix};
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::number::parse_int;
+use holdfast_api::go::quote::{quoted, unquote_prefix};
+use holdfast_api::proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
 

@@ -2,7 +2,7 @@
 
 use std::io::BufRead as _;
 
-use holdfast_net::proto::{authpb, etcdserverpb as pb};
+use holdfast_api::proto::{authpb, etcdserverpb as pb};
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};

@@ -4,9 +4,12 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::process::Stdio;
 
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
+use holdfast_client::keys::prefix_range;
+use holdfast_client::watch::{WatchUpdate, Watcher};
 use holdfast_core::boundary::Event;
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::broadcast;
 
@@ -14,9 +17,6 @@ use super::argify::argify;
 use crate::cli::parse;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::Client;
-use crate::client::keys::prefix_range;
-use crate::client::watch::{WatchUpdate, Watcher};
 use crate::exit::{Code, CommandResult, Exit};
 use crate::output::{Printer, event_kind, print_error_line, print_line};
 
@@ -178,7 +178,7 @@ async fn run(command: &[OsString], update: &WatchUpdate, event: &Event) -> Comma
     let why = match status {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => status.to_string().replace("exit status: ", "exit status "),
-        Err(error) => holdfast_net::go::system::start_error(&command[0], &error),
+        Err(error) => holdfast_api::go::system::start_error(&command[0], &error),
     };
     let words: Vec<String> = command.iter().map(|word| quoted(word.as_encoded_bytes())).collect();
     print_error_line(&format!("command [{}] error ({why})", words.join(" ")));

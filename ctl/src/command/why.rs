@@ -7,21 +7,21 @@ mod lock;
 use std::time::Duration;
 
 use chrono::Utc;
+use holdfast_api::go::number::parse_int;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_client::{CallError, Client};
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, words};
-use holdfast_net::go::number::parse_int;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
+pub(crate) use key::explain_key;
 use tokio::time::Instant;
 
 use super::journal::parse_time;
 use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::client::{CallError, Client};
 use crate::exit::{CommandResult, Exit};
 use crate::survey::Survey;
-pub(crate) use key::explain_key;
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_client::Client;
+use holdfast_client::page::page;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::{Answer, Console};
 use crate::cli::globals::Timeouts;
-use crate::client::Client;
-use crate::client::page::page;
 use crate::command::cluster::Observer;
 use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::findings::Examination;

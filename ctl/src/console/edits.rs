@@ -1,7 +1,8 @@
 //! The writes of the console. Each succeeds only if its key is still as the user has seen it.
 
 use bytes::Bytes;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::queue::op;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
 use serde::Deserialize;
@@ -10,7 +11,6 @@ use serde_json::json;
 use super::failure::Failure;
 use super::text::Name;
 use super::{Answer, Console, keys};
-use crate::client::queue::op;
 
 /// A console that may write.
 pub struct Editor<'a>(&'a Console);

@@ -1,10 +1,10 @@
 //! Why a question has no answer, and what the user can do about it.
 
+use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::client::CallError;
 use crate::exit::Exit;
 
 /// An error in the words of the command line, with advice.

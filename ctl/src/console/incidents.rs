@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::Utc;
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_client::CallError;
 use holdfast_incident::{Event, Incident, page, why, words};
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::failure::Failure;
 use super::{Answer, Console};
-use crate::client::CallError;
 use crate::command::journal::parse_time;
 use crate::command::why::{explain_key, explain_lease, lease_id};
 use crate::exit::Exit;
@@ -20,7 +20,7 @@ use crate::survey::{NO_TIMELINE, Survey};
 /// Number of entries of the timelines, and of expired leases, that are listed.
 const ENTRIES_MAX: usize = 200;
 const EXPIRIES_MAX: usize = 20;
-/// Number of expired leases after which a member stops, as `SELECTED_MAX` in server/src/journal/timeline.rs.
+/// Number of expired leases after which a member stops, as `SELECTED_MAX` in server/member/src/journal/timeline.rs.
 const SELECTED_LEASES_MAX: usize = 10_000;
 
 /// The timelines with the leases that have expired since a time, and that time.

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::stream::{self, Stream, StreamExt as _};
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::{prefix_end, successor};
+use holdfast_client::watch::Watcher;
 use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{Event, EventKind};
 use holdfast_incident::words;
-use holdfast_net::proto::etcdserverpb as pb;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, kubernetes, leases};
-use crate::client::keys::{prefix_end, successor};
-use crate::client::watch::Watcher;
 use crate::exit::Exit;
 
 /// Number of entries on a page of a folder.

@@ -1,7 +1,7 @@
 //! Passes the faults that the user chooses to the control port of a lab, which refuses web pages.
 
 use bytes::Bytes;
-use holdfast_net::http_client;
+use holdfast_api::http_client;
 use http::request::Builder;
 use http::{Request, header};
 use serde_json::Value;

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
+use holdfast_client::queue::entry_key;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
-use holdfast_net::proto::etcdserverpb as pb;
 use pb::range_request::{SortOrder, SortTarget};
 use serde_json::{Value, json};
 
 use super::text::{escaped, excerpt};
 use super::{Answer, Console, REQUESTS_AT_ONCE, past};
-use crate::client::CallError;
-use crate::client::queue::entry_key;
 use crate::command::why::lease_id;
 
 /// Number of leases on a page.

@@ -1,15 +1,15 @@
 //! The history of a key and the difference between two moments, as `history` and `diff` find them.
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_client::CallError;
 use holdfast_core::base::KeyValue;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys};
-use crate::client::CallError;
 use crate::command::{diff, history, journal};
 use crate::exit::Exit;
 

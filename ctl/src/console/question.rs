@@ -1,5 +1,6 @@
 //! What the page can ask.
 
+use holdfast_client::LoginMethod;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -8,7 +9,6 @@ use super::past::Span;
 use super::restore::{Restore, plan};
 use super::text::Name;
 use super::{Answer, Console, cluster, incidents, keys, lab, leases, past, users};
-use crate::client::LoginMethod;
 
 /// In JSON, the name is the only field of an object: `{"key": {"key": "a", "revision": 0}}`.
 #[derive(Debug, Deserialize)]

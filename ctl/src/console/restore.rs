@@ -7,8 +7,10 @@ pub mod plan;
 
 use bytes::Bytes;
 use futures_util::stream::TryStreamExt as _;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
+use holdfast_client::queue::op;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use serde::Deserialize;
 use serde_json::json;
@@ -20,8 +22,6 @@ use super::failure::Failure;
 use super::past::{self, Span};
 use super::text::escaped;
 use super::{Answer, Console, REQUESTS_AT_ONCE};
-use crate::client::CallError;
-use crate::client::queue::op;
 use crate::command::diff;
 
 /// Number of transactions in each one that only contains others. `--max-txn-ops` limits the sum of these numbers on

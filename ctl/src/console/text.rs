@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::ops::Deref;
 
-use holdfast_net::go::quote::unquote_prefix;
+use holdfast_api::go::quote::unquote_prefix;
 use serde::Deserialize;
 
 use crate::output::screen::plain;

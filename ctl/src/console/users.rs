@@ -4,16 +4,16 @@
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
+use holdfast_client::keys::prefix_end;
 use holdfast_core::auth::{Auth, AuthBackup, Identity, Permission, PermissionKind, Right, UserBackup};
 use holdfast_core::base::KeyRange;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb as pb;
 use serde_json::{Value, json};
 
 use super::text::escaped;
 use super::{Answer, Console, REQUESTS_AT_ONCE};
-use crate::client::CallError;
-use crate::client::keys::prefix_end;
 
 /// Number of users, of roles, and of the permissions of a role, that are listed.
 const LISTED_MAX: usize = 200;

@@ -1,14 +1,14 @@
 //! Users, roles and permissions.
 
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::authpb;
-use holdfast_net::proto::authpb::permission::Type;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::authpb;
+use holdfast_api::proto::authpb::permission::Type;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::prefix_end;
 use prost::Message as _;
 
 use super::cluster::header_only;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
-use crate::client::keys::prefix_end;
 use crate::go::json::{self, Object};
 
 /// A response that only has a header, after a change of a user or role.

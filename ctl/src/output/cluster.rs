@@ -1,6 +1,6 @@
 //! Members of the cluster.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
 use prost::Message as _;
 
 use super::table::Table;

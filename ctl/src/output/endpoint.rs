@@ -1,6 +1,6 @@
 //! Responses of single endpoints.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
 
 use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};

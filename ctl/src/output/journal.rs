@@ -1,6 +1,6 @@
 //! The journals of members: slow requests and administrative changes, with their senders.
 
-use holdfast_net::proto::holdfast::v1::{Event, EventKind, EventsResponse, Gap};
+use holdfast_api::proto::holdfast::v1::{Event, EventKind, EventsResponse, Gap};
 
 use super::table::Table;
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields};
@@ -176,7 +176,7 @@ impl Printable for Journals {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_net::proto::etcdserverpb::ResponseHeader;
+    use holdfast_api::proto::etcdserverpb::ResponseHeader;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Responses with keys and values: get, put, del, txn.
 
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base;
-use holdfast_net::proto::etcdserverpb as pb;
 use pb::response_op::Response as Op;
 use prost::Message as _;
 

@@ -1,6 +1,6 @@
 //! Leases. Their JSON contains the fields of the header directly.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
 use prost::Message as _;
 
 use super::{Lines, Printable, Style, Unsupported, headed, header_fields, header_json, hex16, lease_field};

@@ -1,6 +1,6 @@
 //! Alarms, leadership, downgrades.
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
 use prost::Message as _;
 
 use super::cluster::header_only;

@@ -1,9 +1,9 @@
 //! Earlier states of keys: their changes, and differences between revisions.
 
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{Event, EventKind};
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
 
 use super::kv::{kv_fields, kv_json};
 use super::table::Table;

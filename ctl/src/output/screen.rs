@@ -1,6 +1,6 @@
 //! Text for a screen of 100 columns: tables without lines, and paragraphs.
 
-use holdfast_net::go::quote::quoted;
+use holdfast_api::go::quote::quoted;
 
 pub const WIDTH: usize = 100;
 

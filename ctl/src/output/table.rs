@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use holdfast_net::go::quote;
+use holdfast_api::go::quote;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {

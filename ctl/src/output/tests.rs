@@ -1,12 +1,12 @@
 //! The expected texts are the output of etcdctl 3.7.4 for the same responses.
 
-use holdfast_net::proto::authpb::{Permission, permission::Type};
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::holdfast::v1::{Event, EventsResponse};
+use holdfast_api::proto::authpb::{Permission, permission::Type};
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::{Event, EventsResponse};
+use holdfast_client::watch::WatchUpdate;
 use prost::Message as _;
 
 use super::*;
-use crate::client::watch::WatchUpdate;
 
 const HEADER: pb::ResponseHeader = pb::ResponseHeader {
     cluster_id: 6930805681439470907,

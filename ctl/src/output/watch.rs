@@ -1,12 +1,12 @@
 //! Watch responses.
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::watch::WatchUpdate;
 use holdfast_core::boundary::{Event, EventKind};
-use holdfast_net::proto::etcdserverpb as pb;
 use prost::Message as _;
 
 use super::kv::{kv_fields, kv_json, simple_kv};
 use super::{Lines, Printable, Style, Unsupported, header_fields, header_json};
-use crate::client::watch::WatchUpdate;
 use crate::go::json::{self, Object};
 
 /// The type of an event: `PUT` or `DELETE`.

@@ -1,10 +1,10 @@
 //! Replaces snapshots in the simulator, which has no files: every request for one is refused.
 
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::request::Credentials;
 use tonic::Status;
 
 use crate::core_handle::CoreHandle;
-use crate::proto::etcdserverpb as pb;
 
 /// The simulator's replacement for the type that creates snapshots.
 #[derive(Clone, Debug, Default)]

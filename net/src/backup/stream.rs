@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::backup::{Backup, HistoryRequest};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::mvcc::Record;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status;
+use holdfast_etcd_files::backup::write;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::write::write;
 use crate::background;
 use crate::core_handle::CoreHandle;
-use crate::proto::etcdserverpb as pb;
 use crate::service::{mismatched, refusal};
 
 /// Limit of the snapshots that are written or sent at the same time. Each needs disk space for all data.

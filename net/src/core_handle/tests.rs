@@ -1,3 +1,6 @@
+use holdfast_api::clock::WallClock;
+use holdfast_core::base::{ClusterId, MemberId};
+
 use super::*;
 
 fn identity() -> ServerInfo {

@@ -5,15 +5,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use holdfast_api::proto::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_api::proto::{authpb, etcdserverpb as pb};
+use holdfast_api::{convert, request_message};
 use holdfast_core::command::{Action, AuthChange, Command, CommandHeader};
-use prost::Message;
-
-use super::messages::{
+use holdfast_etcd_files::directory::messages::{
     Attributes, Body, InternalRequest, Login, Proposer, Publication, RequestHeader, Unread,
 };
-use crate::proto::etcdserverpb::alarm_request::AlarmAction;
-use crate::proto::{authpb, etcdserverpb as pb};
-use crate::{convert, request_message};
+use prost::Message;
 
 /// `etcd_id` must differ from the ids of the requests that etcd's members wait for.
 /// `None`: only a leader of Holdfast can log this command.

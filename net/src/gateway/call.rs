@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_api::tls::Remote;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TE};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
@@ -16,7 +17,6 @@ use super::json::Method;
 use super::metadata::metadata;
 use super::write::{JsonWriter, PART_BYTES, json_bytes};
 use crate::listen::{LongText, LongTexts, Previews, whole_body};
-use crate::tls::Remote;
 
 /// Length of the header of a gRPC frame: a flag and the length of the message.
 const FRAME_HEADER_BYTES: usize = 5;

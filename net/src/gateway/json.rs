@@ -19,8 +19,7 @@ use super::write::PART_BYTES;
 
 /// The messages and services of the API. A process with many members decodes them only once.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    let bytes = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-    DescriptorPool::decode(&bytes[..]).expect("the build has written valid descriptors")
+    DescriptorPool::decode(holdfast_api::proto::DESCRIPTORS).expect("the build has written valid descriptors")
 });
 
 /// A method that the gateway can call.

@@ -164,14 +164,14 @@ fn read_head(head: &[u8]) -> Result<(u32, usize, usize), String> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_api::proto::etcdserverpb::response_op::Response as Op;
+    use holdfast_api::proto::etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp, TxnResponse};
+    use holdfast_api::wire::KeyValue;
     use holdfast_core::base;
     use prost::Message;
 
     use super::*;
     use crate::gateway::json::methods;
-    use crate::proto::etcdserverpb::response_op::Response as Op;
-    use crate::proto::etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp, TxnResponse};
-    use crate::wire::KeyValue;
 
     fn range(value_lengths: &[usize]) -> ResponseOp {
         let kv = |bytes: &usize| {

@@ -14,6 +14,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
 use futures_util::future::{Either, ready};
 use futures_util::stream::{self, Empty};
+use holdfast_api::proto::etcdserverpb::response_op::Response as Op;
+use holdfast_api::proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
+use holdfast_api::wire::{self, Events, KeyValue, WatchResponse};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
@@ -25,10 +28,7 @@ use tonic::{Response, Status};
 
 use super::http_router;
 use crate::core_handle::HeldMemory;
-use crate::proto::etcdserverpb::response_op::Response as Op;
-use crate::proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
 use crate::service::respond_holding;
-use crate::wire::{self, Events, KeyValue, WatchResponse};
 
 /// Size of a chunk. A chunk can be longer, because a key and its value are always in the same one.
 const CHUNK_BYTES: usize = 64 << 10;

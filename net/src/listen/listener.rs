@@ -6,10 +6,9 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener as StdUnix;
 use std::time::Duration;
 
+use holdfast_api::tls::{Remote, Socket};
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, UnixListener};
-
-use crate::tls::{Remote, Socket};
 
 /// A listener that is bound and non-blocking, but does not belong to a runtime yet.
 #[derive(Debug)]

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, poll_immediate};
 use futures_util::{FutureExt, Stream, TryFutureExt, TryStreamExt};
+use holdfast_api::encoded::EncodedCodec;
 use holdfast_core::status::Status as Refusal;
 use http::{HeaderMap, HeaderValue};
 use http_body::Frame;
@@ -28,7 +29,6 @@ use tonic_prost::ProstCodec;
 
 use super::large_response::with_large_body;
 use super::small_call::{self, EncodedMessage};
-use crate::encoded::EncodedCodec;
 use crate::headers;
 use crate::request_memory::{HeldRequest, RequestMemory, SMALL_BYTES_MAX};
 use crate::service::{refusal, timeout_of, with_grpc_go_text};

@@ -6,6 +6,15 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use holdfast_api::proto::etcdserverpb::{
+    self as pb, auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
+    lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
+};
+use holdfast_api::proto::healthpb::health_server::HealthServer;
+use holdfast_api::proto::holdfast::peer_server::{Peer, PeerServer};
+use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
+use holdfast_api::proto::v3electionpb::election_server::ElectionServer;
+use holdfast_api::proto::v3lockpb::lock_server::LockServer;
 use tokio::time::sleep;
 use tonic::transport::{Error, Server};
 use tonic::{Request, Response, Status, Streaming};
@@ -13,15 +22,6 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::backup::Snapshots;
 use crate::core_handle::CoreHandle;
 use crate::peer::{PeerService, ResponseFrames, WaitingHost};
-use crate::proto::etcdserverpb::{
-    self as pb, auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
-    lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
-};
-use crate::proto::healthpb::health_server::HealthServer;
-use crate::proto::holdfast::peer_server::{Peer, PeerServer};
-use crate::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
-use crate::proto::v3electionpb::election_server::ElectionServer;
-use crate::proto::v3lockpb::lock_server::LockServer;
 use crate::service::{
     AuthService, ClusterService, ElectionService, HealthService, KvService, LeaseService, LockService,
     MaintenanceService, WatchService,

@@ -133,8 +133,9 @@ impl http_body::Body for MessageBody {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_api::proto::etcdserverpb::PutRequest;
+
     use super::*;
-    use crate::proto::etcdserverpb::PutRequest;
 
     /// A put of the key "k".
     const PUT: &[u8] = b"\0\0\0\0\x03\x0a\x01k";

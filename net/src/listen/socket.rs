@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, TryFutureExt};
+use holdfast_api::tls::{Acceptor, Remote, Socket, Stream};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -25,7 +26,6 @@ use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
 use super::services::Call;
 use crate::service::OverTls;
-use crate::tls::{Acceptor, Remote, Socket, Stream};
 
 /// Receive window of one HTTP/2 stream.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

@@ -4,6 +4,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::Stream;
+use holdfast_api::proto::holdfast::peer_server;
+use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
 use holdfast_core::base::MemberId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -14,8 +16,6 @@ use super::hello::{Hello, HelloError};
 use super::receive::{LastReceived, MessageReceiver};
 use super::sending_half::SendingHalf;
 use super::{PeerEvent, PeerNote, Shared, members};
-use crate::proto::holdfast::peer_server;
-use crate::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
 
 /// The error that a removed member receives, and with which its process then ends. The text is etcd's.
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/util.go (errMemberRemoved).

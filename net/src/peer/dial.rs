@@ -12,6 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
+use holdfast_api::proto::holdfast::peer_client::PeerClient;
+use holdfast_api::proto::holdfast::{PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use prometheus::IntCounter;
@@ -30,8 +32,6 @@ use super::{
 };
 #[cfg(not(madsim))]
 use crate::from_etcd::{EtcdPeers, RequestError, is_etcd};
-use crate::proto::holdfast::peer_client::PeerClient;
-use crate::proto::holdfast::{PeerFrame, Unreachable};
 
 /// Time limit for opening a connection and exchanging hellos. Begins when the member's addresses are known.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use holdfast_api::proto::holdfast::peer_client::PeerClient;
+use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse};
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::peer::{decode_member, encode_member};
@@ -13,8 +15,6 @@ use tokio::time::timeout;
 use super::transport::PeerTransport;
 #[cfg(not(madsim))]
 use crate::from_etcd::{Client, RequestError, is_etcd};
-use crate::proto::holdfast::peer_client::PeerClient;
-use crate::proto::holdfast::{MembersRequest, MembersResponse};
 
 /// The members of a cluster, as one of them reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]

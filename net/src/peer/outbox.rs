@@ -318,10 +318,11 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use bytes::Bytes;
     use holdfast_core::base::LogIndex;
     use holdfast_core::peer::{Proposal, SnapshotChunk};
+
+    use super::*;
 
     fn forward(len: usize) -> PeerMessage {
         PeerMessage::Forward { commands: vec![Proposal::Command(Bytes::from(vec![0; len]))] }

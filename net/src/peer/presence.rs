@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_api::proto::holdfast::MembersRequest;
+use holdfast_api::proto::holdfast::peer_client::PeerClient;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use super::{MemberList, PeerTransport, dial};
-use crate::proto::holdfast::MembersRequest;
-use crate::proto::holdfast::peer_client::PeerClient;
 
 /// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
 const EMPTY_KEY: &str = "holdfast-empty-host-bin";

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::proto::holdfast::{PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use prometheus::IntCounter;
@@ -21,7 +22,6 @@ use tonic::Status;
 use super::outbox::{Outbox, Outboxes};
 use super::receive::LastReceived;
 use super::{ConnectionKind, FRAME_BYTES_MAX, PeerEvent, REPORT_EVERY, Shared};
-use crate::proto::holdfast::{PeerFrame, Unreachable};
 
 /// Delay before a connection that another member opened may be used for messages. Usually this member can open one of
 /// its own within this time, and then the messages never change to another connection.

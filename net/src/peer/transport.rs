@@ -1,12 +1,11 @@
 //! The transport to a peer URL: TCP or a Unix socket, with TLS for `https` and `unixs`. Under madsim, the simulated
 //! network.
 
-use tonic::transport::Channel;
-
 #[cfg(not(madsim))]
 pub use real::{PeerTransport, Target};
 #[cfg(madsim)]
 pub use simulated::{Block, PeerTransport, Target};
+use tonic::transport::Channel;
 
 use super::dial::reason;
 
@@ -20,6 +19,8 @@ mod real {
     use std::task::{Context, Poll};
     use std::time::Duration;
 
+    use holdfast_api::dial;
+    use holdfast_api::tls::{Connector, Socket, Stream};
     use holdfast_core::url::{Scheme, Url};
     use http::Uri;
     use hyper_util::rt::TokioIo;
@@ -28,8 +29,6 @@ mod real {
     use tonic::transport::Endpoint;
 
     use super::{Channel, reason};
-    use crate::dial;
-    use crate::tls::{Connector, Socket, Stream};
 
     /// Time limit for the addresses of a member to accept a connection. It is shorter than the limit for the whole
     /// attempt (`CONNECT_TIMEOUT`), so that the error names the addresses that did not respond.

@@ -1,10 +1,10 @@
 //! Reports the clients of the member, for `holdfastctl top`.
 
+use holdfast_api::proto::holdfast::v1 as pb;
 use tonic::{Request, Response, Status};
 
 use super::{check_root, refusal};
 use crate::core_handle::CoreHandle;
-use crate::proto::holdfast::v1 as pb;
 
 /// Implements the gRPC service `holdfast.v1.Clients`.
 #[derive(Clone, Debug)]

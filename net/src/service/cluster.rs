@@ -1,13 +1,13 @@
 //! Requests about the members of the cluster.
 
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
 use super::{call_core, mismatched};
-use crate::convert;
 use crate::core_handle::CoreHandle;
-use crate::proto::etcdserverpb as pb;
 
 /// Implements the gRPC service `etcdserverpb.Cluster`.
 #[derive(Clone, Debug)]

@@ -11,6 +11,9 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use holdfast_api::convert;
+use holdfast_api::proto::v3electionpb as pb;
+use holdfast_api::wire;
 use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::boundary::EventKind;
 use holdfast_core::request as core;
@@ -18,10 +21,7 @@ use tonic::{Request, Response, Status};
 
 use super::call_options::{CallOptions, LimitedStream};
 use super::session::{Prefix, Session, SingleWatch, first_kv, get, is_created_at, put};
-use crate::convert;
 use crate::core_handle::CoreHandle;
-use crate::proto::v3electionpb as pb;
-use crate::wire;
 
 const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";

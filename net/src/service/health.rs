@@ -6,12 +6,12 @@ use std::pin::Pin;
 
 use futures_util::stream::{self, StreamExt};
 use futures_util::{Stream, future};
+use holdfast_api::proto::healthpb as pb;
+use pb::health_check_response::ServingStatus;
 use tonic::{Request, Response, Status};
 
 use super::call_options::{CallOptions, LimitedStream};
 use crate::core_handle::CoreHandle;
-use crate::proto::healthpb as pb;
-use pb::health_check_response::ServingStatus;
 
 /// Implements the gRPC service `grpc.health.v1.Health`.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! Queries of the member's journal.
 
+use holdfast_api::proto::holdfast::v1 as pb;
 use tonic::{Request, Response, Status};
 
 use super::{check_root, check_user};
 use crate::core_handle::CoreHandle;
 use crate::journal::{JournalOwner, JournalRequest};
-use crate::proto::holdfast::v1 as pb;
 
 /// Limit for the leases, and for the revisions, that a request for the timeline names.
 const SELECTED_MAX: usize = 1000;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::{FutureExt, Stream, StreamExt};
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::{LeaseId, WaiterId};
 use holdfast_core::lease::STREAM_RENEWALS_MAX;
 use holdfast_core::request::{Credentials, Request, Response};
@@ -17,9 +19,7 @@ use tonic::Status;
 use super::mismatched;
 use super::refusal::{refusal, with_grpc_go_text};
 use crate::batcher::Received;
-use crate::convert;
 use crate::core_handle::{CoreHandle, Origin};
-use crate::proto::etcdserverpb as pb;
 
 /// Renewals that any stream may have in progress.
 const OWN_RENEWALS: usize = 16;
@@ -111,10 +111,10 @@ impl<S> Drop for KeepAliveStream<S> {
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use futures_util::stream;
+    use holdfast_api::clock::WallClock;
     use holdfast_core::base::{ClusterId, MemberId};
 
     use super::*;
-    use crate::clock::WallClock;
     use crate::core_handle::{Inbound, Inbox, Reply, ServerInfo};
 
     /// A stream whose client has sent renewals of the leases 0 to `count - 1`, and the queue of its node.

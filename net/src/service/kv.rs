@@ -1,5 +1,7 @@
 //! Reads and writes of keys.
 
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
@@ -7,13 +9,11 @@ use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::range_stream::{self, RangeStream};
 use super::{call_core, call_core_holding, mismatched, origin};
-use crate::convert;
 use crate::core_handle::CoreHandle;
 #[cfg(madsim)]
 use crate::core_handle::HeldMemory;
 #[cfg(not(madsim))]
 use crate::listen::respond_in_chunks;
-use crate::proto::etcdserverpb as pb;
 
 /// The simulated transport does not encode messages, so it has no chunks.
 #[cfg(madsim)]

@@ -4,6 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt};
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::base::LeaseId;
 use holdfast_core::request as core;
 use tokio::sync::Semaphore;
@@ -12,11 +14,9 @@ use tonic::{Request, Response, Status, Streaming};
 use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::keep_alive::{KeepAliveStream, SHARED_RENEWALS_MAX};
-use super::lease_witness::{LeaseUse, with_injected};
 use super::{call_core, call_core_holding, mismatched, origin, respond_holding};
-use crate::convert;
 use crate::core_handle::CoreHandle;
-use crate::proto::etcdserverpb as pb;
+use crate::core_handle::lease_witness::{LeaseUse, with_injected};
 
 /// Implements the gRPC service `etcdserverpb.Lease`.
 #[derive(Clone, Debug)]

@@ -3,14 +3,14 @@
 //! Source: etcd 3.7.4 `client/v3/concurrency/mutex.go`.
 
 use bytes::Bytes;
+use holdfast_api::convert;
+use holdfast_api::proto::v3lockpb as pb;
 use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
 use super::call_options::CallOptions;
 use super::session::{Prefix, Session, first_kv, get, is_created_at, put};
-use crate::convert;
 use crate::core_handle::CoreHandle;
-use crate::proto::v3lockpb as pb;
 
 const SESSION_EXPIRED: &str = "mutex: session is expired";
 

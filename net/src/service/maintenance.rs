@@ -1,5 +1,8 @@
 //! Requests of operators to one member.
 
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::metadata::MetadataValue;
@@ -9,13 +12,7 @@ use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::{VERSION, call_core, mismatched, origin, refusal};
 use crate::backup::{SnapshotStream, Snapshots};
-use crate::convert;
 use crate::core_handle::CoreHandle;
-use crate::proto::etcdserverpb as pb;
-
-/// Key in the metadata of a status response, with the release of Holdfast. The fields of the response are those of etcd,
-/// so tools recognize the server by this key.
-pub const VERSION_KEY: &str = "holdfast-version";
 
 /// Implements the gRPC service `etcdserverpb.Maintenance`.
 #[derive(Clone, Debug)]
@@ -115,7 +112,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
                     .insert(VERSION_KEY, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
                 if let Some(equality) = self.core_handle.equality() {
                     let value = equality.to_string().parse().expect("it consists of words and numbers");
-                    response.metadata_mut().insert(crate::equality::HEADER, value);
+                    response.metadata_mut().insert(holdfast_api::equality::HEADER, value);
                 }
                 Ok(response)
             }

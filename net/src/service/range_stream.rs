@@ -9,6 +9,8 @@
 use std::pin::Pin;
 
 use futures_util::{Stream, stream};
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::request::{
     Credentials, RangeRequest, RangeResponse, Request, Response, SortOrder, SortTarget,
 };
@@ -18,9 +20,7 @@ use tonic::Status;
 
 use super::mismatched;
 use super::refusal::{read_refusal, refusal};
-use crate::convert;
 use crate::core_handle::{CoreHandle, HeldMemory, Origin};
-use crate::proto::etcdserverpb as pb;
 
 /// Number of keys in the first chunk.
 const FIRST_CHUNK_KEYS: i64 = 10;

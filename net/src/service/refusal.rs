@@ -1,11 +1,10 @@
 //! Converts errors of the node to gRPC statuses, and errors of tonic to those of grpc-go.
 
+use holdfast_api::convert::TooDeep;
 use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use holdfast_core::request::Request;
 use holdfast_core::{status, txn};
 use tonic::{Code, Status};
-
-use crate::convert::{NESTED_TXNS_MAX, TooDeep};
 
 /// Converts an error of the node to a gRPC status with etcd's code and text.
 pub fn refusal(status: status::Status) -> Status {
@@ -58,15 +57,6 @@ fn membership_refusal(status: status::Status) -> Status {
 /// All errors of the node as gRPC statuses.
 pub fn all_refusals() -> impl Iterator<Item = Status> {
     status::Status::ALL.iter().copied().map(refusal)
-}
-
-/// A documented difference to etcd, which limits the depth of transactions only by `--max-txn-ops`.
-impl From<TooDeep> for Status {
-    fn from(_: TooDeep) -> Status {
-        Status::invalid_argument(format!(
-            "holdfast: transactions are nested too deeply (at most {NESTED_TXNS_MAX} levels)"
-        ))
-    }
 }
 
 /// Replaces an error of tonic's decoder with the one of grpc-go. Every other status is returned unchanged.

@@ -9,6 +9,9 @@ use std::task::{Context, Poll};
 use futures_util::Stream;
 use futures_util::future::Either;
 use futures_util::stream::Empty;
+use holdfast_api::convert;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::wire;
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::status;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -17,12 +20,9 @@ use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::refusal::{refusal, with_grpc_go_text};
 use super::{MESSAGE_OVERHEAD_BYTES, origin};
-use crate::convert;
 use crate::core_handle::{CoreHandle, WatchHandle};
 #[cfg(not(madsim))]
 use crate::listen::respond_with_stream;
-use crate::proto::etcdserverpb as pb;
-use crate::wire;
 
 /// Number of requests that are read in one poll, so that a client with many requests does not delay its own responses.
 const REQUESTS_PER_POLL_MAX: usize = 64;

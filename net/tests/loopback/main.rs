@@ -12,6 +12,7 @@ mod streams;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use fake_node::NodeEvents;
 use holdfast_net::backup::Snapshots;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::journal::Journal;
@@ -21,8 +22,6 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
-
-use fake_node::NodeEvents;
 
 /// The services of a port.
 fn new_router(core_handle: &CoreHandle) -> HttpRouter {

@@ -1,6 +1,6 @@
 //! Ring 2: the whole server in a simulation.
 //!
-//! A simulated machine runs `holdfast_server::member::run` on the simulated disk of ring 1. Another machine runs clients, which
+//! A simulated machine runs `holdfast_member::member::run` on the simulated disk of ring 1. Another machine runs clients, which
 //! use the generated gRPC stubs. There are two kinds of runs. One has three members (`random_run`), and a fourth that
 //! joins and leaves. They are killed, lose power, are paused and partitioned, and their clocks run fast or slow. Their
 //! clients change between members, time out, and watch. The other kind has one member, and more requests and crashes in
@@ -28,8 +28,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_core::boundary::Limits;
+use holdfast_member::member::clock::HostClock;
 use holdfast_net::clock::WallClock;
-use holdfast_server::member::clock::HostClock;
 use madsim::runtime::{Handle, Runtime};
 use tokio::time::{Instant, sleep};
 

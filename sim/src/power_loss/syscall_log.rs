@@ -1,4 +1,4 @@
-//! Reads the system calls that a server recorded (`server/src/disk/syscall_log.rs`), and repeats them on a simulated
+//! Reads the system calls that a server recorded (`server/member/src/disk/syscall_log.rs`), and repeats them on a simulated
 //! disk.
 
 use std::collections::BTreeMap;

@@ -68,7 +68,7 @@ impl World {
     }
 
     /// Handles a full disk. A write of the log waits until an operator frees space, as in
-    /// `server/src/disk/log_writer.rs`. Without space for its boot record, the process ends.
+    /// `server/member/src/disk/log_writer.rs`. Without space for its boot record, the process ends.
     fn on_full(&mut self, m: usize, kind: DiskQueueKind) {
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");

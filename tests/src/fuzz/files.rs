@@ -248,5 +248,5 @@ pub fn snapshot(input: &[u8]) -> String {
 
 /// A snapshot that was written by etcd 3.7.1.
 pub fn snapshot_seeds() -> Vec<Vec<u8>> {
-    vec![include_bytes!("../../../net/src/backup/testdata/etcd-3.7.1.db").to_vec()]
+    vec![include_bytes!("../../../net/etcd/src/backup/testdata/etcd-3.7.1.db").to_vec()]
 }

@@ -13,7 +13,7 @@ use ring::digest;
 use super::draft::{oid, sequence};
 use super::{pem, wrap};
 
-const RSA: &[u8] = include_bytes!("../../../server/src/tls/testdata/rsa.pem");
+const RSA: &[u8] = include_bytes!("../../../server/member/src/tls/testdata/rsa.pem");
 const EC_KEY: &str = "1.2.840.10045.2.1";
 const NULL: &[u8] = &[5, 0];
 

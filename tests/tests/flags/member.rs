@@ -163,7 +163,7 @@ fn two_servers_share_a_port_only_with_reuse_port() {
 }
 
 /// The number of system calls in a record that make a write to the log durable.
-/// Shape: see server/src/disk/syscall_log.rs.
+/// Shape: see server/member/src/disk/syscall_log.rs.
 fn durable_log_writes(mut record: &[u8]) -> usize {
     const WRITTEN: u8 = 4;
     const FLUSHED: u8 = 6;

@@ -1,12 +1,13 @@
 //! `check datascale`: measures how much memory of a server a number of keys takes.
 
+use holdfast_client::page::page;
+use holdfast_client::{Client, Config};
+
 use super::load::{Load, Puts};
 use super::{AUTO_COMPACT, AUTO_DEFRAG, LOAD, check_no_keys, compact, defragment, delete_keys, load};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::client::page::page;
-use crate::client::{Client, Config};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 use crate::terminal;

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::Client;
 use tokio::sync::{Mutex as Turn, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::report::Report;
-use crate::client::Client;
 
 /// The keys and values to put.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_client::Client;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::load::{Load, Puts};
@@ -10,7 +11,6 @@ use super::{AUTO_COMPACT, AUTO_DEFRAG, LOAD, check_no_keys, compact, defragment,
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::client::Client;
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 use crate::signals::Signals;

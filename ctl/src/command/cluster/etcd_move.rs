@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_net::equality::Equality;
-use holdfast_net::go::duration;
+use holdfast_api::equality::Equality;
+use holdfast_api::go::duration;
 
 use super::overview::{MemberView, Overview};
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
-use holdfast_net::proto::etcdserverpb as pb;
 
 use super::overview::Overview;
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::{READ_FAST, Witness, is_same_address};
-use crate::client::CallError;
 use crate::output::screen::plain;
 use crate::probe::Probe;
 

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use holdfast_api::equality::Equality;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::equality::Equality;
-use holdfast_net::proto::etcdserverpb as pb;
 
 use super::findings::{Findings, is_denied};
 use super::overview::Overview;
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::{Witness, is_same_address};
-use crate::client::CallError;
 use crate::output::screen::plain;
 
 /// Larger data is not hashed, because that would take each member seconds. `endpoint hashkv --cluster` does it.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use chrono::Utc;
 use futures_util::future::join_all;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{Client, LoginMethod};
 use tokio::join;
 use tokio::time::Instant;
 
@@ -16,7 +17,6 @@ use super::past::Past;
 use super::split::{self, Side};
 use super::witness::Witness;
 use crate::cli::globals::Timeouts;
-use crate::client::{Client, LoginMethod};
 use crate::exit::Exit;
 use crate::probe::Probe;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_net::equality::Equality;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::equality::Equality;
+use holdfast_api::proto::etcdserverpb as pb;
 
 use super::problem::{Problem, problems};
 use crate::output::screen::plain;

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
+use holdfast_client::CallError;
+use holdfast_client::page::page;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::event::CampaignReason;
 use holdfast_incident::{Entry, Event, Timeline, words};
-use holdfast_net::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -19,8 +21,6 @@ use super::overview::{MemberView, Overview};
 use super::problem::Problem;
 use super::split::Side;
 use super::witness::Witness;
-use crate::client::CallError;
-use crate::client::page::page;
 
 /// Older events do not count. Kubernetes waits up to five minutes before it starts a container again.
 const WINDOW_MS: i64 = 15 * 60_000;

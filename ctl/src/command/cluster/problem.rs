@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use holdfast_api::go::duration;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::go::duration;
 
 use super::overview::{MemberView, Overview, Report, is_unstarted};
 use crate::go::humanize;

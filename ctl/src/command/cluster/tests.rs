@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::event::CampaignReason;
 use holdfast_incident::{Entry, Event};
-use holdfast_net::proto::etcdserverpb as pb;
 
 use super::findings::{self, Findings};
 use super::hashes::{self, Round};
@@ -14,7 +15,6 @@ use super::overview::Overview;
 use super::past::{Counters, Past};
 use super::split::{self, Side};
 use super::witness::{Read, Witness};
-use crate::client::CallError;
 use crate::probe::Probe;
 
 /// An endpoint, as `ADDRESS ID MEMBERS LEADER TERM REVISION`. Each id is a digit. With the leader 0, there is no read.

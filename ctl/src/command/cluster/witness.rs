@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use holdfast_api::go::duration;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{CallError, Client, Endpoint, LoginMethod};
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::go::duration;
-use holdfast_net::proto::etcdserverpb as pb;
 use prost::Message;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
-use crate::client::{CallError, Client, Endpoint, LoginMethod};
 use crate::probe::{Probe, probe};
 
 /// A linearizable read that is faster than this is not repeated, and never reported.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::{Entry, Event, words};
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
 
-use crate::client::{CallError, Client};
 use crate::command::journal::time_text;
 
 /// The number of deletions that one request can ask about.

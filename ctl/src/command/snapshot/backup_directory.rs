@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, NaiveDateTime, Utc};
-use holdfast_net::go::system::error_text;
+use holdfast_api::go::system::error_text;
 
 use crate::exit::Exit;
 

@@ -2,25 +2,34 @@
 //!
 //! A file remains, so the alert for an old backup also fires if this program has ended.
 
-use std::future::{pending, ready};
-use std::net::TcpListener;
+use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use holdfast_net::go::system::error_text;
-use holdfast_net::listen::{
-    Bound, ConnectionLimit, HttpRouter, Options, Response, Security, serve, whole_body,
-};
-use http::{HeaderValue, header};
+use bytes::Bytes;
+use holdfast_api::go::system::error_text;
+use http::{Response, header};
+use http_body_util::Full;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
 use prometheus::core::Collector;
 use prometheus::{Encoder as _, Gauge, IntCounter, IntGauge, Opts, Registry, TextEncoder};
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
 
 use crate::exit::{CommandResult, Exit};
 
 /// Connections to the port must not use up the files that a backup needs.
 const CONNECTIONS_MAX: usize = 16;
+
+/// How long a connection may stay open, so that silent ones do not keep others out.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Pause while the system has no resources for another connection.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct BackupMetrics {
@@ -76,20 +85,30 @@ impl BackupMetrics {
 
     /// Serves the metrics at all paths, until the process ends.
     pub fn serve(&self, address: &str) -> io::Result<()> {
-        let listener = TcpListener::bind(address)?;
+        let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
-        let metrics = self.clone();
-        let router = HttpRouter::plain_only(Arc::new(move |_| {
-            let mut response = Response::new(whole_body(metrics.text().into()));
-            response
-                .headers_mut()
-                .insert(header::CONTENT_TYPE, HeaderValue::from_static(prometheus::TEXT_FORMAT));
-            Box::pin(ready(response))
-        }));
-        let options =
-            Options { connection_limit: ConnectionLimit::new(CONNECTIONS_MAX), ..Options::default() };
-        tokio::spawn(serve(Bound::Tcp(listener).open()?, Security::Plain, router, options, pending()));
+        let listener = Arc::new(TcpListener::from_std(listener)?);
+        for _ in 0..CONNECTIONS_MAX {
+            tokio::spawn(self.clone().serve_one_at_a_time(Arc::clone(&listener)));
+        }
         Ok(())
+    }
+
+    async fn serve_one_at_a_time(self, listener: Arc<TcpListener>) {
+        let mut http = auto::Builder::new(TokioExecutor::new());
+        http.http1().keep_alive(false).title_case_headers(true);
+        let service = service_fn(|_| {
+            let response = Response::builder().header(header::CONTENT_TYPE, prometheus::TEXT_FORMAT);
+            ready(response.body(Full::<Bytes>::from(self.text())))
+        });
+        loop {
+            let Ok((stream, _)) = listener.accept().await else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            // A connection that fails concerns only its client.
+            timeout(CONNECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await.ok();
+        }
     }
 
     /// Replaces the file in one step, so that the collector never reads half of it.

@@ -3,13 +3,13 @@
 use std::io;
 
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use holdfast_net::go::duration;
-use holdfast_net::go::system::error_text;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::go::duration;
+use holdfast_api::go::system::error_text;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::{CallError, Client, Config};
 use tokio::time::Instant;
 
 use super::{interrupted, not_written};
-use crate::client::{CallError, Client, Config};
 use crate::exit::{Code, Exit};
 use crate::go::humanize;
 use crate::{log, terminal};

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_net::backup::Snapshot;
+use holdfast_client::{Client, Config};
+use holdfast_etcd_files::backup::Snapshot;
 
-use crate::client::{Client, Config};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_error_line;
 use crate::probe::{Probe, probe};

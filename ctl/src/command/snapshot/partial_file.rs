@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use holdfast_net::go::system::error_text;
+use holdfast_api::go::system::error_text;
 
 use super::interrupted;
 use crate::exit::{CommandResult, Exit};
@@ -18,7 +18,7 @@ pub struct PartialFile {
 impl PartialFile {
     /// Creates the file, or empties the one that a killed process has left.
     pub fn create(path: PathBuf) -> Result<PartialFile, Exit> {
-        let file = holdfast_net::private_file::create(&path).map_err(|error| {
+        let file = holdfast_api::private_file::create(&path).map_err(|error| {
             let shown = path.display();
             interrupted(format!("could not open {shown} (open {shown}: {})", error_text(&error)))
         })?;

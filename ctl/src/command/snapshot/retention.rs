@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use holdfast_net::go::system::error_text;
+use holdfast_api::go::system::error_text;
 
 use super::backup_directory::{BackupDirectory, BackupName};
 use super::succession::{Succession, Summary};

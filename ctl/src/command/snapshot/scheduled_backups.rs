@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
-use holdfast_net::backup::{CheckError, check};
-use holdfast_net::go::duration;
-use holdfast_net::go::system::error_text;
+use holdfast_api::go::duration;
+use holdfast_api::go::system::error_text;
+use holdfast_client::{CallError, Config};
+use holdfast_etcd_files::backup::{CheckError, check};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +24,6 @@ use super::{EVERY, KEEP, METRICS_ADDRESS, METRICS_FILE};
 use super::{interrupted, not_written, retention};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
-use crate::client::{CallError, Config};
 use crate::exit::{CommandResult, Exit};
 use crate::output::print_line;
 use crate::signals::Signals;

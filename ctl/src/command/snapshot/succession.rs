@@ -12,7 +12,7 @@ use std::path::Path;
 use holdfast_core::backup::Backup;
 use holdfast_core::base::MemberId;
 use holdfast_core::mvcc::Record;
-use holdfast_net::backup::{Checksum, ReadError, Snapshot};
+use holdfast_etcd_files::backup::{Checksum, ReadError, Snapshot};
 
 /// How a later backup relates to an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_net::proto::holdfast::v1::{ClientsRequest, ClientsResponse, clients_client::ClientsClient};
+use holdfast_api::proto::holdfast::v1::{ClientsRequest, ClientsResponse, clients_client::ClientsClient};
+use holdfast_client::Client;
+use holdfast_client::keys::prefix_end;
+use holdfast_client::page::page;
 use tonic::Code;
 
 use super::prefixes::{Prefixes, Usage};
-use crate::client::Client;
-use crate::client::keys::prefix_end;
-use crate::client::page::page;
 
 /// Name of the metric with the number of watchers of a member.
 const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total ";
@@ -122,7 +122,7 @@ fn watched_prefix<'a>(key: &'a [u8], range_end: &[u8]) -> &'a [u8] {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_net::proto::holdfast::v1::Client as Reported;
+    use holdfast_api::proto::holdfast::v1::Client as Reported;
 
     use super::*;
 

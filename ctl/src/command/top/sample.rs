@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::keys::successor;
+use holdfast_client::queue::op;
+use holdfast_client::watch::Watcher;
+use holdfast_client::{CallError, Client};
 use holdfast_core::base::LeaseId;
 use holdfast_core::status::Status as Refusal;
-use holdfast_net::proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as Done;
 use tokio::time::{Instant, timeout};
 
 use super::prefixes::{Prefixes, Usage};
-use crate::client::keys::successor;
-use crate::client::queue::op;
-use crate::client::watch::Watcher;
-use crate::client::{CallError, Client};
 use crate::command::history::follow;
 
 /// Number of keys in one response.

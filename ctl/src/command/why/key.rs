@@ -1,17 +1,17 @@
 //! Explains the latest deletion of a key, also if the key has come back since.
 
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::event::{LeaseEnd, shortened};
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, words};
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::holdfast::v1::TimelineRequest;
 
 use super::lock::Lock;
 use super::{Explanation, time_to_live, with_leader, within};
 use crate::cli::globals::Timeouts;
-use crate::client::{CallError, Client};
 use crate::command::history;
 use crate::exit::Exit;
 use crate::output::History;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::go::quote::quoted;
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_client::keys::prefix_range;
 use holdfast_core::boundary::EventKind;
 use holdfast_incident::Incident;
 use holdfast_incident::event::lock_suffix;
 use holdfast_incident::why::{self, Answer};
-use holdfast_net::go::quote::quoted;
-use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_net::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 use super::key::{Deletion, Inquiry};
-use crate::client::keys::prefix_range;
 
 /// Limit for the changes and for the keys that are read. A member accepts a request for so many leases.
 const CHANGES_MAX: usize = 1000;

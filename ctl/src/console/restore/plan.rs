@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_client::CallError;
 use holdfast_core::base::KeyValue;
-use holdfast_net::proto::etcdserverpb as pb;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::client::CallError;
 use crate::command::diff;
 use crate::console::edits::swap;
 use crate::console::leases::lock_name;

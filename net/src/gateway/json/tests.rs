@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 
+use holdfast_api::proto::etcdserverpb::{
+    RangeRequest, RangeResponse, ResponseHeader, TxnRequest, request_op,
+};
+use holdfast_api::proto::mvccpb::KeyValue;
 use holdfast_core::base;
-
 use prost::Message;
 
 use super::*;
-use crate::proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader, TxnRequest, request_op};
-use crate::proto::mvccpb::KeyValue;
 
 fn method(path: &str) -> Method {
     methods()[path].clone()

@@ -1,9 +1,9 @@
 use futures_util::{FutureExt, StreamExt};
+use holdfast_api::proto::etcdserverpb::{PutResponse, ResponseHeader};
 use holdfast_core::base;
 use holdfast_core::boundary::{Event, EventKind};
 
 use super::*;
-use crate::proto::etcdserverpb::{PutResponse, ResponseHeader};
 
 fn header() -> Option<ResponseHeader> {
     Some(ResponseHeader { revision: 7, ..Default::default() })

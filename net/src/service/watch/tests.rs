@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use holdfast_api::clock::WallClock;
 use holdfast_core::base::{ClusterId, KeyValue, LeaseId, MemberId, WatchId};
 use holdfast_core::boundary::{self, Event, EventKind};
 use holdfast_core::request::Credentials;
@@ -10,7 +11,6 @@ use prost::Message;
 use tonic::codec::Codec;
 
 use super::*;
-use crate::clock::WallClock;
 use crate::core_handle::{Inbound, ServerInfo};
 
 fn event(key: usize, value_bytes: usize) -> Event {

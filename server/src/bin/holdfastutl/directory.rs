@@ -7,11 +7,11 @@
 use std::fs;
 use std::path::PathBuf;
 
+use holdfast_api::go::system::error_text;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
-use holdfast_net::go::system::error_text;
 use holdfast_server::disk::data_dir::{DataDir, Refusal};
 
 /// Storage version of this program's data directories: major and minor.

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use chrono::Utc;
+use holdfast_api::go::system::error_text;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::command::incident::{self, Selection};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_incident::{Incident, Missing, Timeline};
-use holdfast_net::go::system::error_text;
 use holdfast_server::journal::read_timeline;
 
 pub static SPEC: Spec = Spec::holder(

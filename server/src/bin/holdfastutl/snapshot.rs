@@ -4,10 +4,10 @@
 
 use std::path::Path;
 
+use holdfast_api::go::humanize;
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
-use holdfast_ctl::go::humanize;
 use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
 use holdfast_net::backup::{Contents, Snapshot};

@@ -5,10 +5,10 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
+use holdfast_api::go::system::error_text;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_net::backup::HASH_BYTES;
 use holdfast_net::bolt::stated_bytes;
-use holdfast_net::go::system::error_text;
 
 /// Formats of other files: the offset of their signature, the signature, and the description with the remedy.
 const FORMATS: [(usize, &[u8], &str); 9] = [

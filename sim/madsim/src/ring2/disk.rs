@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::recover::Listed;
-use holdfast_server::disk::Disk;
+use holdfast_member::disk::Disk;
 
 use crate::clients::trace;
 use holdfast_sim::disk::{DiskError, DiskFaults, SimDisk};

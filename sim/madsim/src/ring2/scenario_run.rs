@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use holdfast_core::base::MemberId;
 use holdfast_core::lease::ttl_min_s;
+use holdfast_member::member::clock::HostClock;
 use holdfast_net::clock::WallClock;
 use holdfast_scenarios::RequestOutcome;
-use holdfast_server::member::clock::HostClock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

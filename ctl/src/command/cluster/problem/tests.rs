@@ -1,5 +1,5 @@
-use holdfast_net::equality::Equality;
-use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_api::equality::Equality;
+use holdfast_api::proto::etcdserverpb as pb;
 
 use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::overview::Overview;

@@ -35,7 +35,7 @@ fn backup_of(history: &str) -> (i64, Vec<u8>) {
         }
     }
     backup.members = vec![Member { id: member, ..Member::default() }];
-    let written = holdfast_net::backup::write(
+    let written = holdfast_etcd_files::backup::write(
         &backup,
         ClusterVersion::OURS,
         [records].into_iter(),

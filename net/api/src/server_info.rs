@@ -1,0 +1,24 @@
+//! What a member reports about itself in its responses.
+
+use holdfast_core::base::{ClusterId, MemberId};
+
+use crate::clock::WallClock;
+
+/// Key in the metadata of a status response, with the release of Holdfast. The fields of the response are those of etcd,
+/// so tools recognize the server by this key.
+pub const VERSION_KEY: &str = "holdfast-version";
+
+/// Ids and settings that do not change while a member runs.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerInfo {
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
+    /// `--max-request-bytes`: determines the chunks of RangeStream, the fragments of watch responses and the limit of
+    /// received messages.
+    pub request_bytes_max: u32,
+    /// `--election-timeout`. After three times this long without a leader, streams that require a leader end with
+    /// `etcdserver: no leader`.
+    pub election_timeout_ms: u64,
+    /// The clock whose time is part of the id of an added member.
+    pub wall: WallClock,
+}

@@ -1,0 +1,37 @@
+//! TLS with rustls, for client ports, peer ports, and connections to other members.
+//!
+//! `Settings` contains the values of the flags. An `Acceptor` uses them for incoming connections, a `Connector` for
+//! outgoing ones. Both reload all files, including the trusted authorities, when a file has changed. While the new
+//! files are invalid, they use the previous contents.
+
+mod accept;
+mod alert;
+pub mod authorities;
+pub mod certificate;
+mod config;
+mod connect;
+pub mod files;
+mod host;
+mod path;
+mod provider;
+pub mod public_key;
+mod refusal;
+mod reload;
+mod remote_address;
+mod revoked;
+mod settings;
+pub mod signing_key;
+mod stream;
+pub mod verify;
+
+pub use accept::{Acceptor, PortRole};
+pub use certificate::Names;
+pub use connect::Connector;
+pub use provider::default_provider;
+pub use refusal::with_explained_errors;
+pub use settings::{Settings, Version};
+pub use stream::{Remote, Socket, Stream};
+pub use tokio_rustls::{client, rustls, server};
+
+#[doc(hidden)]
+pub use self::PortRole as Door;

@@ -1,0 +1,154 @@
+//! Reads PEM files with certificates, keys and authorities.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::certificate::Certificate;
+use super::public_key::PublicKey;
+use super::rustls::pki_types::pem::{self, PemObject};
+use super::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use super::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use super::signing_key::{self, SUPPORTED_KEYS};
+use crate::go::system::error_text;
+
+/// Reads a certificate with its intermediates and its key, and converts them for rustls.
+/// Errors: a file that cannot be read or used, in one line.
+pub fn identity(cert_file: &str, key_file: &str) -> Result<Arc<SingleCertAndKey>, String> {
+    let chain = certificates(cert_file)?;
+    let certificate = Certificate::read(&chain[0]).map_err(|error| format!("{cert_file}: {error}"))?;
+    let public = certificate.key();
+    let key = signing_key::load(&private_key(key_file)?).ok_or_else(|| {
+        format!("{key_file}: cannot use this key (its certificate is for {public}); {SUPPORTED_KEYS}")
+    })?;
+    // rustls compares the keys too, but cannot read certificates of version 1.
+    if key.public_key().is_some_and(|der| PublicKey::read(&der).as_ref() != Ok(public)) {
+        return Err(format!("{cert_file}, {key_file}: tls: private key does not match public key"));
+    }
+    Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
+}
+
+/// Reads the first key of a file, in PKCS#8, PKCS#1 or SEC1. Errors: the file has no key that can be read, in one line.
+pub fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, String> {
+    let bytes = read(path)?;
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
+        let text = String::from_utf8_lossy(&bytes);
+        if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+            return format!(
+                "{path}: the key is encrypted, and the server cannot request its passphrase; \
+                 `openssl pkey -in FILE -out NEW` decrypts it"
+            );
+        }
+        match error {
+            pem::Error::NoItemsFound => format!("{path}: the file has no key"),
+            other => format!("{path}: {other}"),
+        }
+    })
+}
+
+/// Reads all certificates of a file. Errors: the file cannot be read or has no certificate, in one line.
+pub fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let bytes = read(path)?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let all = all.map_err(|error| format!("{path}: {error}"))?;
+    if all.is_empty() { Err(format!("{path}: the file has no certificate")) } else { Ok(all) }
+}
+
+/// The certificates that all programs on this machine trust: those of one bundle, and of all files in some directories.
+/// `SSL_CERT_FILE` replaces the bundle of the Linux distribution, and `SSL_CERT_DIR`, a list with colons, its
+/// directories. Whatever cannot be read is ignored.
+///
+/// Source: Go crypto/x509/root_unix.go, root_linux.go.
+pub fn system_certificates() -> Vec<CertificateDer<'static>> {
+    const DIRECTORIES: &str = "/etc/ssl/certs:/etc/pki/tls/certs";
+    const FILES: [&str; 6] = [
+        "/etc/ssl/certs/ca-certificates.crt",
+        "/etc/pki/tls/certs/ca-bundle.crt",
+        "/etc/ssl/ca-bundle.pem",
+        "/etc/pki/tls/cacert.pem",
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+        "/etc/ssl/cert.pem",
+    ];
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let bundle = match variable("SSL_CERT_FILE") {
+        Some(path) => std::fs::read(path).ok(),
+        None => FILES.iter().find_map(|path| std::fs::read(path).ok()),
+    };
+    let directories = variable("SSL_CERT_DIR").unwrap_or_else(|| DIRECTORIES.into());
+    let paths = std::env::split_paths(&directories).flat_map(|directory| files_in(&directory));
+    let contents = bundle.into_iter().chain(paths.filter_map(|path| std::fs::read(path).ok()));
+    contents.flat_map(|bytes| CertificateDer::pem_slice_iter(&bytes).flatten().collect::<Vec<_>>()).collect()
+}
+
+/// The files of a directory, sorted by name. Links to a name in the same directory, as `openssl rehash` creates them,
+/// are left out.
+fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let is_alias = |path: &Path| path.read_link().is_ok_and(|target| target.parent() == Some(Path::new("")));
+    let paths = directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut files: Vec<PathBuf> = paths.filter(|path| path.is_file() && !is_alias(path)).collect();
+    files.sort();
+    files
+}
+
+/// Reads a whole file. Errors: the text is that of Go.
+pub fn read(path: &str) -> Result<Vec<u8>, String> {
+    std::fs::read(Path::new(path)).map_err(|error| format!("open {path}: {}", error_text(&error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384};
+
+    use super::*;
+
+    fn pem(label: &str, der: &[u8]) -> String {
+        use base64::Engine;
+        let text = base64::engine::general_purpose::STANDARD.encode(der);
+        let lines: Vec<&str> =
+            (0..text.len()).step_by(64).map(|at| &text[at..text.len().min(at + 64)]).collect();
+        format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+    }
+
+    /// Creates a certificate and its key.
+    fn pair(algorithm: &'static rcgen::SignatureAlgorithm) -> (String, String) {
+        let key = KeyPair::generate_for(algorithm).expect("the key is generated");
+        let certificate = CertificateParams::new(Vec::new()).and_then(|params| params.self_signed(&key));
+        (
+            pem("CERTIFICATE", certificate.expect("the certificate is signed").der()),
+            pem("PRIVATE KEY", &key.serialize_der()),
+        )
+    }
+
+    #[test]
+    fn certificate_and_key_are_read_from_one_file_in_any_order() {
+        let directory = tempfile::tempdir().expect("a temporary directory is created");
+        let path = directory.path().join("both.pem").to_string_lossy().into_owned();
+        let (certificate, key) = pair(&PKCS_ECDSA_P256_SHA256);
+        let other = pair(&PKCS_ECDSA_P384_SHA384).0;
+        for (what, text) in [
+            ("as usual", format!("{certificate}{key}")),
+            ("key first", format!("{key}{certificate}")),
+            ("a chain", format!("{certificate}{other}{key}")),
+            ("comments and blank lines", format!("# comment\n\nsubject=CN\n{certificate}\n\n# key\n{key}\n")),
+            ("line ends of Windows", format!("{certificate}{key}").replace('\n', "\r\n")),
+            ("parameters before the key", format!("{certificate}{}{key}", pem("EC PARAMETERS", &[6, 0]))),
+            ("no last line end", format!("{key}{}", certificate.trim_end())),
+            ("other text at the end", format!("{certificate}{key}text")),
+        ] {
+            std::fs::write(&path, text).expect("a temporary directory is created");
+            let read = identity(&path, &path);
+            assert!(read.is_ok(), "{what}: {read:?}");
+        }
+        for (text, why) in [
+            (format!("{other}{key}"), "tls: private key does not match public key"),
+            (certificate.clone(), "the file has no key"),
+            (key.clone(), "the file has no certificate"),
+            (certificate.clone() + &pem("ENCRYPTED PRIVATE KEY", &[0]), "the key is encrypted"),
+            (certificate.clone() + &key.replace("KEY-----\nM", "KEY-----\n!"), "base64 decode error"),
+            (pem("CERTIFICATE", &[0]) + &key, "x509: malformed certificate"),
+        ] {
+            std::fs::write(&path, &text).expect("a temporary directory is created");
+            let refused = identity(&path, &path).expect_err(why);
+            assert!(refused.contains(why) && refused.starts_with(&path), "{why}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The TLS flags of a member, either those for clients or those for peers.
+//!
+//! Source: etcd 3.7.4 client/pkg/transport/listener.go (TLSInfo, baseConfig), client/pkg/tlsutil.
+
+use std::fmt;
+
+/// A supported TLS version. Older ones are not supported.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Version {
+    #[default]
+    Tls12,
+    Tls13,
+}
+
+/// Values of the TLS flags. The path of a file is empty if its flag is not set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub cert_file: String,
+    pub key_file: String,
+    /// Used instead of `cert_file` for outgoing connections.
+    pub client_cert_file: String,
+    pub client_key_file: String,
+    pub trusted_ca_file: String,
+    /// Certificate revocation list.
+    pub crl_file: String,
+    pub client_cert_auth: bool,
+    /// The other side's certificate must have one of these common names. Empty: every name is allowed.
+    pub allowed_cns: Vec<String>,
+    pub allowed_hostnames: Vec<String>,
+    /// Allows client certificates that do not contain the address of the client.
+    pub skip_client_san_verification: bool,
+    /// Go's names of the enabled cipher suites. Empty: all supported ones are enabled.
+    pub cipher_suites: Vec<String>,
+    pub version_min: Version,
+    pub version_max: Version,
+    /// Whether the member has created the certificate itself (`--auto-tls`, `--peer-auto-tls`). No authority has signed
+    /// it, so certificates are not verified.
+    pub is_self_signed: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            cert_file: String::new(),
+            key_file: String::new(),
+            client_cert_file: String::new(),
+            client_key_file: String::new(),
+            trusted_ca_file: String::new(),
+            crl_file: String::new(),
+            client_cert_auth: false,
+            allowed_cns: Vec::new(),
+            allowed_hostnames: Vec::new(),
+            skip_client_san_verification: false,
+            cipher_suites: Vec::new(),
+            version_min: Version::Tls12,
+            version_max: Version::Tls13,
+            is_self_signed: false,
+        }
+    }
+}
+
+impl Settings {
+    /// Whether a certificate file or a key file is set.
+    pub fn has_certificate(&self) -> bool {
+        !self.cert_file.is_empty() || !self.key_file.is_empty()
+    }
+
+    /// Whether clients must present a certificate. They must even if only the file with trusted authorities is set.
+    pub fn requires_client_certificates(&self) -> bool {
+        self.client_cert_auth || !self.trusted_ca_file.is_empty()
+    }
+
+    /// Checks the settings without reading files. Errors: the settings contradict each other. The texts are those of
+    /// etcd.
+    pub fn check(&self) -> Result<(), String> {
+        let Settings { cert_file, key_file, client_cert_file, client_key_file, .. } = self;
+        if cert_file.is_empty() || key_file.is_empty() {
+            return Err(format!(
+                "KeyFile and CertFile must both be present[key: {key_file}, cert: {cert_file}]"
+            ));
+        }
+        if client_cert_file.is_empty() != client_key_file.is_empty() {
+            return Err(format!(
+                "ClientKeyFile and ClientCertFile must both be present or both absent: \
+                 key: {client_key_file}, cert: {client_cert_file}]"
+            ));
+        }
+        if !self.allowed_cns.is_empty() && !self.allowed_hostnames.is_empty() {
+            return Err(format!(
+                "AllowedCNs and AllowedHostnames are mutually exclusive (cns={}, hostnames={})",
+                quoted(&self.allowed_cns),
+                quoted(&self.allowed_hostnames)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The certificate and key files for outgoing connections.
+    pub fn client_files(&self) -> (&str, &str) {
+        match self.client_cert_file.is_empty() {
+            true => (&self.cert_file, &self.key_file),
+            false => (&self.client_cert_file, &self.client_key_file),
+        }
+    }
+}
+
+/// The format is that of etcd's log.
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Settings { cert_file, key_file, client_cert_file, client_key_file, .. } = self;
+        write!(
+            f,
+            "cert = {cert_file}, key = {key_file}, client-cert={client_cert_file}, client-key={client_key_file}, \
+             trusted-ca = {}, client-cert-auth = {}, crl-file = {}",
+            self.trusted_ca_file, self.client_cert_auth, self.crl_file
+        )
+    }
+}
+
+/// Formats a list as Go does.
+pub(crate) fn quoted(texts: &[String]) -> String {
+    let each: Vec<String> = texts.iter().map(|text| format!("{text:?}")).collect();
+    format!("[{}]", each.join(" "))
+}
+
+#[doc(hidden)]
+impl Settings {
+    pub fn asks_for_certificates(&self) -> bool {
+        self.requires_client_certificates()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn incomplete_and_contradictory_settings_are_refused() {
+        let without_certificate = Settings { key_file: "k".into(), ..Settings::default() };
+        let text = "KeyFile and CertFile must both be present[key: k, cert: ]";
+        assert_eq!(without_certificate.check(), Err(text.to_owned()));
+        let complete = Settings { cert_file: "c".into(), ..without_certificate };
+        assert_eq!(complete.check(), Ok(()));
+        let without_client_certificate = Settings { client_key_file: "ck".into(), ..complete.clone() };
+        let text = "ClientKeyFile and ClientCertFile must both be present or both absent: key: ck, cert: ]";
+        assert_eq!(without_client_certificate.check(), Err(text.to_owned()));
+        let both =
+            Settings { allowed_cns: vec!["a".into()], allowed_hostnames: vec!["b".into()], ..complete };
+        let text = "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[\"a\"], hostnames=[\"b\"])";
+        assert_eq!(both.check(), Err(text.to_owned()));
+    }
+
+    #[test]
+    fn trusted_authority_alone_requires_client_certificates() {
+        let settings = Settings { trusted_ca_file: "ca".into(), ..Settings::default() };
+        assert!(settings.requires_client_certificates() && !settings.has_certificate());
+        assert!(!Settings::default().requires_client_certificates());
+    }
+}

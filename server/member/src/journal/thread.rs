@@ -1,0 +1,231 @@
+//! Writes the journal on its own thread, so that errors of its database do not affect the member.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use holdfast_api::proto::holdfast::v1::TimelineResponse;
+use holdfast_core::past::Clocks;
+use holdfast_net::journal::{Journal, JournalOwner, JournalRequest, Moment};
+use tokio::sync::mpsc;
+use tracing::warn;
+
+use super::clocks::MachineClocks;
+use super::store::Store;
+use super::{DIR, JournalEntry, JournalWriter};
+use crate::event;
+use crate::host::system::is_disk_full;
+use crate::host::worker;
+
+/// The capacity of each queue. If it is full, entries are lost and queries wait.
+const QUEUE_MAX: usize = 1024;
+
+/// Pause before a retry when the disk is full.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(10);
+
+/// Opens or creates the journal in a member directory. `slow`: requests that take longer are recorded.
+/// Errors: the system cannot start a thread.
+pub fn start(member: &Path, slow: Duration, owner: JournalOwner) -> io::Result<(JournalWriter, Journal)> {
+    let (entries, entry_queue) = mpsc::channel(QUEUE_MAX);
+    let (sender, requests) = mpsc::channel(QUEUE_MAX);
+    let path = member.join(DIR);
+    worker::start("journal", move || run(path, entry_queue, requests))?;
+    Ok((JournalWriter::new(entries, slow), Journal::new(sender, owner)))
+}
+
+/// Runs until the core loop ends.
+async fn run(
+    path: PathBuf,
+    mut entry_queue: mpsc::Receiver<JournalEntry>,
+    mut requests: mpsc::Receiver<JournalRequest>,
+) {
+    let mut is_new = false;
+    let clocks = MachineClocks::new();
+    while !entry_queue.is_closed() {
+        let error = match catch_errors(|| Store::open(&path, clocks.read())) {
+            Ok(store) => match serve(store, clocks, &mut entry_queue, &mut requests).await {
+                Ok(()) => return,
+                Err(error) => error,
+            },
+            Err(StoreError::Damage(error)) if is_new => return warn!(error, "this member has no journal"),
+            Err(error) => error,
+        };
+        is_new = matches!(error, StoreError::Damage(_));
+        match error {
+            StoreError::Damage(why) => recreate(&path, &why),
+            StoreError::FullDisk => {
+                warn!(path = %path.display(), "the disk has no space for the journal; it continues when there is space");
+                // Queries fail while there is no database.
+                let refuse = async {
+                    while requests.recv().await.is_some() {}
+                    std::future::pending::<()>().await;
+                };
+                tokio::time::timeout(FULL_DISK_PAUSE, refuse).await.ok();
+            }
+        }
+    }
+}
+
+/// Runs until the core loop ends or the database fails. The database is closed on return.
+async fn serve(
+    mut store: Store,
+    clocks: MachineClocks,
+    entry_queue: &mut mpsc::Receiver<JournalEntry>,
+    requests: &mut mpsc::Receiver<JournalRequest>,
+) -> Result<(), StoreError> {
+    loop {
+        let work = tokio::select! {
+            biased;
+            entry = entry_queue.recv() => match entry {
+                Some(entry) => Work::Entry(entry),
+                None => return Ok(()),
+            },
+            Some(request) = requests.recv() => Work::Request(request),
+        };
+        catch_errors(|| do_work(&mut store, clocks.read(), work))?;
+    }
+}
+
+/// Why the database cannot be used.
+#[derive(Debug, PartialEq)]
+enum StoreError {
+    /// The disk is full. The contents are kept, and writing continues when there is space.
+    FullDisk,
+    /// The journal is damaged, and is deleted and created again. No acknowledged data depends on it.
+    Damage(String),
+}
+
+enum Work {
+    Entry(JournalEntry),
+    Request(JournalRequest),
+}
+
+fn do_work(store: &mut Store, now: Clocks, work: Work) -> sled::Result<()> {
+    match work {
+        // The uptime is read here, so a moment that waited in the queue seems to be slightly younger than it is. As a
+        // result, history may be kept a little longer.
+        Work::Entry(JournalEntry::Moment { moment: Moment { unix_ms, revision }, begins }) => {
+            store.record_revision(Clocks { unix_ms, ..now }, revision, begins)?;
+        }
+        Work::Entry(JournalEntry::Event(kind, event)) => store.events.add(kind, &event)?,
+        Work::Entry(JournalEntry::Gap { kind, until_unix_ms }) => {
+            store.events.add_gap(kind, until_unix_ms)?
+        }
+        Work::Entry(JournalEntry::Recall { ages_ns, events }) => {
+            let moments = store.recall(&ages_ns, now)?;
+            // If the core loop has ended, the result is not needed.
+            events.send(event::Event::Recalled(moments)).ok();
+        }
+        Work::Entry(JournalEntry::Timeline { entries, stored }) => {
+            store.timeline.add(&entries)?;
+            drop(stored);
+        }
+        Work::Request(JournalRequest::Timeline { request, reply }) => {
+            let times = request.revisions.iter().map(|revision| Ok(store.time_of(*revision)?.unwrap_or(0)));
+            let revision_unix_ms = times.collect::<sled::Result<_>>()?;
+            let entries = store.timeline.read(&request)?;
+            reply.send(TimelineResponse { entries, revision_unix_ms, ..TimelineResponse::default() }).ok();
+        }
+        Work::Request(JournalRequest::MomentAt { unix_ms, asked_ms, reply }) => {
+            // The caller may have cancelled the request. The same applies to `Events`.
+            reply.send(store.moment_at(unix_ms, asked_ms, now)?.map_err(|why| why.to_string())).ok();
+        }
+        Work::Request(JournalRequest::Events { since_unix_ms, reply }) => {
+            reply.send(store.events.since(since_unix_ms)?).ok();
+        }
+    }
+    Ok(())
+}
+
+fn recreate(path: &Path, error: &str) {
+    warn!(path = %path.display(), error, "the journal is damaged and is created again; no data of clients is lost");
+    if let Err(error) = std::fs::remove_dir_all(path) {
+        warn!(path = %path.display(), %error, "cannot remove the damaged journal");
+    }
+}
+
+/// Converts errors and panics of the database: sled panics on some kinds of damage.
+fn catch_errors<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, StoreError> {
+    match catch_unwind(AssertUnwindSafe(work)) {
+        Ok(Err(sled::Error::Io(error))) if is_disk_full(&error) => Err(StoreError::FullDisk),
+        Ok(done) => done.map_err(|error| StoreError::Damage(error.to_string())),
+        Err(_) => Err(StoreError::Damage("the database of the journal panicked".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use holdfast_api::clock::WallClock;
+    use holdfast_core::base::Instant;
+    use holdfast_core::request::{Credentials, Request};
+    use holdfast_net::core_handle::Origin;
+
+    use super::*;
+    use crate::journal::PendingRequest;
+
+    async fn revision_now(journal: &Journal) -> Option<Result<i64, String>> {
+        let unix_ms = WallClock::TRUE.unix_ms();
+        let response =
+            journal.request(|reply| JournalRequest::MomentAt { unix_ms, asked_ms: unix_ms, reply }).await?;
+        Some(response.map(|moment| moment.revision))
+    }
+
+    async fn run_once(member: &Path, revision: i64) -> Option<Result<i64, String>> {
+        let (writer, journal) =
+            start(member, Duration::MAX, JournalOwner::default()).expect("a thread can be started");
+        let before = revision_now(&journal).await;
+        let moment = Moment { unix_ms: WallClock::TRUE.unix_ms(), revision };
+        writer.write(|| JournalEntry::Moment { moment, begins: true });
+        assert_eq!(revision_now(&journal).await, Some(Ok(revision)));
+        let (event_sender, mut events) = mpsc::unbounded_channel();
+        writer.recall(vec![0], event_sender);
+        let event = events.recv().await.expect("the journal responds");
+        assert!(matches!(event, event::Event::Recalled(past) if past[0].revision == revision));
+        drop(writer);
+        // The database is closed when queries have no response any more.
+        while revision_now(&journal).await.is_some() {}
+        before
+    }
+
+    #[test]
+    fn full_disk_is_not_treated_as_damage() {
+        let failed = |kind: io::ErrorKind| catch_errors::<()>(|| Err(sled::Error::Io(kind.into())));
+        assert_eq!(failed(io::ErrorKind::StorageFull), Err(StoreError::FullDisk));
+        assert!(matches!(failed(io::ErrorKind::InvalidData), Err(StoreError::Damage(_))));
+    }
+
+    #[tokio::test]
+    async fn damaged_or_missing_journal_is_recreated() {
+        let member = tempfile::tempdir().expect("a temporary directory is created");
+        let empty = |before: Option<Result<i64, String>>| before.is_some_and(|response| response.is_err());
+        assert!(empty(run_once(member.path(), 5).await));
+        assert_eq!(run_once(member.path(), 6).await, Some(Ok(5)));
+        let directory = member.path().join(DIR);
+        for file in fs::read_dir(&directory).expect("the file exists") {
+            let path = file.expect("the file exists").path();
+            if path.is_file() {
+                let length = fs::metadata(&path).expect("the file exists").len() as usize;
+                fs::write(&path, vec![0xa5; length]).expect("the directory is writable");
+            }
+        }
+        assert!(empty(run_once(member.path(), 7).await));
+        fs::remove_dir_all(&directory).expect("the directory is writable");
+        assert!(empty(run_once(member.path(), 8).await));
+        fs::remove_dir_all(&directory).expect("the directory is writable");
+        fs::write(&directory, b"a file instead of a directory").expect("the directory is writable");
+        let (mut writer, journal) =
+            start(member.path(), Duration::MAX, JournalOwner::default()).expect("a thread can be started");
+        assert_eq!(revision_now(&journal).await, None, "there is no journal, but the member continues");
+        writer.begin();
+        writer.recall(vec![0], mpsc::unbounded_channel().0);
+        writer.record(
+            Instant(1),
+            WallClock::TRUE,
+            PendingRequest::new(&Request::Defragment, Instant(0), Origin::Member, Credentials::None),
+            None,
+        );
+    }
+}

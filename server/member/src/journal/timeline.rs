@@ -1,0 +1,246 @@
+//! The timeline in the database of the journal. Entries about leases have a tree and a limit of their own, so that clients
+//! cannot displace those about elections.
+//!
+//! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
+//! `timeline states` has, by the name of a state (`Event::state`), the last dropped row's key with the entry that set it.
+
+use std::collections::BTreeSet;
+
+use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_incident::event::{lock_suffix, shortened};
+use holdfast_incident::{Entry, Event};
+use sled::{Db, IVec, Tree};
+
+/// About 20,000 entries, or 1,000 elections.
+const EVENT_BYTES_MAX: usize = 2 << 20;
+/// About 100,000 expired leases with their holders.
+const LEASE_BYTES_MAX: usize = 32 << 20;
+
+/// Limit for the leases that a span of time selects. The latest ones are returned.
+const SELECTED_MAX: usize = 10_000;
+
+/// What a row costs besides its entries.
+const ROW_BYTES: usize = 32;
+
+pub struct Timeline {
+    db: Db,
+    events: Rows,
+    leases: Rows,
+    states: Tree,
+}
+
+/// A tree of rows with a limit.
+struct Rows {
+    tree: Tree,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Rows {
+    fn open(db: &Db, name: &str, bytes_max: usize) -> sled::Result<Rows> {
+        let tree = db.open_tree(name)?;
+        let bytes =
+            tree.iter().values().map(|row| Ok(ROW_BYTES + row?.len())).sum::<sled::Result<usize>>()?;
+        Ok(Rows { tree, bytes, bytes_max })
+    }
+
+    /// Adds a row, and returns those that it displaces.
+    fn add(&mut self, number: u64, entries: &[&Entry]) -> sled::Result<Vec<(IVec, IVec)>> {
+        let row: String = entries.iter().map(|entry| entry.to_line() + "\n").collect();
+        self.bytes += ROW_BYTES + row.len();
+        self.tree.insert(number.to_be_bytes(), row.into_bytes())?;
+        let mut dropped = Vec::new();
+        while self.bytes > self.bytes_max
+            && let Some((key, row)) = self.tree.pop_min()?
+        {
+            self.bytes -= ROW_BYTES + row.len();
+            dropped.push((key, row));
+        }
+        Ok(dropped)
+    }
+}
+
+fn text(row: &[u8]) -> &str {
+    std::str::from_utf8(row).unwrap_or_default()
+}
+
+/// The lease that a line is about. This is much faster than to parse the line, and no text can imitate it, because the
+/// quotes in a text are escaped.
+fn lease_of(line: &str) -> Option<i64> {
+    line.split_once("\"lease\":")?.1.split(',').next()?.parse().ok()
+}
+
+fn time_of(line: &str) -> Option<i64> {
+    line.strip_prefix("{\"at_ms\":")?.split(',').next()?.parse().ok()
+}
+
+impl Timeline {
+    pub fn open(db: &Db) -> sled::Result<Timeline> {
+        Ok(Timeline {
+            db: db.clone(),
+            events: Rows::open(db, "timeline", EVENT_BYTES_MAX)?,
+            leases: Rows::open(db, "timeline of leases", LEASE_BYTES_MAX)?,
+            states: db.open_tree("timeline states")?,
+        })
+    }
+
+    /// Adds entries. Those that are not about leases are flushed at once, because the process may be about to end.
+    pub fn add(&mut self, entries: &[Entry]) -> sled::Result<()> {
+        let (leases, events): (Vec<&Entry>, Vec<&Entry>) =
+            entries.iter().partition(|it| it.event.lease().is_some());
+        if !events.is_empty() {
+            for (key, row) in self.events.add(self.db.generate_id()?, &events)? {
+                let dropped: Vec<Entry> = text(&row).lines().filter_map(Entry::from_line).collect();
+                let gap =
+                    dropped.last().map(|last| Entry::new(last.at_ms, Event::Dropped { of_leases: false }));
+                self.keep_states(&key, dropped.into_iter().chain(gap))?;
+            }
+            self.db.flush()?;
+        }
+        if !leases.is_empty() {
+            for (key, row) in self.leases.add(self.db.generate_id()?, &leases)? {
+                let at_ms = text(&row).lines().next_back().and_then(time_of);
+                self.keep_states(
+                    &key,
+                    at_ms.map(|at_ms| Entry::new(at_ms, Event::Dropped { of_leases: true })),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps those entries of a dropped row that set a state.
+    fn keep_states(&self, row_key: &[u8], entries: impl IntoIterator<Item = Entry>) -> sled::Result<()> {
+        for (entry, position) in entries.into_iter().zip(0_u32..) {
+            if let Some(state) = entry.event.state() {
+                self.states
+                    .insert(state, [row_key, &position.to_be_bytes(), entry.to_line().as_bytes()].concat())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns all entries that are not about leases, and those about the selected leases, in the recorded order.
+    pub fn read(&self, request: &TimelineRequest) -> sled::Result<String> {
+        const STATE_KEY_BYTES: usize = 12;
+        let mut rows: Vec<(Vec<u8>, String)> = Vec::new();
+        for state in self.states.iter().values() {
+            if let Some((key, line)) = state?.split_at_checked(STATE_KEY_BYTES) {
+                rows.push((key.to_vec(), format!("{}\n", text(line))));
+            }
+        }
+        for row in &self.events.tree {
+            let (key, row) = row?;
+            rows.push((key.to_vec(), text(&row).to_owned()));
+        }
+        let selected = self.select(request)?;
+        for row in self.leases.tree.iter().take_while(|_| !selected.is_empty()) {
+            let (key, row) = row?;
+            let is_selected = |line: &&str| lease_of(line).is_some_and(|lease| selected.contains(&lease));
+            rows.extend(
+                text(&row).lines().filter(is_selected).map(|line| (key.to_vec(), format!("{line}\n"))),
+            );
+        }
+        rows.sort_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(rows.into_iter().map(|(_, lines)| lines).collect())
+    }
+
+    /// The leases that a request selects.
+    fn select(&self, request: &TimelineRequest) -> sled::Result<BTreeSet<i64>> {
+        let mut selected: BTreeSet<i64> = request.leases.iter().copied().collect();
+        let span = request.expired_since_unix_ms..request.expired_until_unix_ms;
+        let key =
+            (!request.key.is_empty()).then(|| serde_json::Value::from(shortened(&request.key)).to_string());
+        if span.is_empty() && key.is_none() {
+            return Ok(selected);
+        }
+        let is_of_lock = |line: &str, name: &str| {
+            line.contains(name.strip_suffix('"').unwrap_or(name))
+                && lease_of(line).is_some_and(|lease| line.contains(&(lock_suffix(lease) + "\"")))
+        };
+        let is_selected = |line: &&str| {
+            key.as_ref().is_some_and(|key| line.contains(key) || is_of_lock(line, key))
+                || time_of(line).is_some_and(|at_ms| span.contains(&at_ms))
+                    && line.contains("\"has_expired\":true")
+        };
+        for row in self.leases.tree.iter().values().rev() {
+            selected.extend(text(&row?).lines().filter(is_selected).filter_map(lease_of));
+            if selected.len() >= SELECTED_MAX {
+                break;
+            }
+        }
+        Ok(selected)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_incident::event::LeaseEnd;
+
+    use super::*;
+
+    fn open() -> Timeline {
+        let db = sled::Config::new().temporary(true).open().expect("the database is created");
+        Timeline::open(&db).expect("the database is not damaged")
+    }
+
+    fn expiry(lease: i64, key: &str) -> Entry {
+        let mut end = LeaseEnd::default();
+        end.lease = lease;
+        end.has_expired = true;
+        end.keys = vec![key.to_owned()];
+        Entry::new(lease, Event::LeaseEnded(end))
+    }
+
+    fn read(timeline: &Timeline, request: &TimelineRequest) -> Vec<Entry> {
+        let lines = timeline.read(request).expect("the database is not damaged");
+        lines.lines().map(|line| Entry::from_line(line).expect("the line is whole")).collect()
+    }
+
+    #[test]
+    fn leases_are_selected_by_id_key_or_time() {
+        let mut timeline = open();
+        let all = [expiry(1, "a"), expiry(12, "\"lease\":1,"), expiry(30, "a\"b")];
+        timeline.add(&all).expect("the database is not damaged");
+        let none = TimelineRequest::default;
+        assert_eq!(read(&timeline, &none()), []);
+        assert_eq!(read(&timeline, &TimelineRequest { leases: vec![1], ..none() }), all[..1]);
+        assert_eq!(read(&timeline, &TimelineRequest { key: "a\"b".into(), ..none() }), all[2..]);
+        let span = TimelineRequest { expired_since_unix_ms: 2, expired_until_unix_ms: 31, ..none() };
+        assert_eq!(read(&timeline, &span), all[1..]);
+    }
+
+    #[test]
+    fn name_of_a_lock_selects_the_leases_of_its_clients() {
+        let mut timeline = open();
+        let all = [expiry(26, "job/1a"), expiry(27, "job/1a"), expiry(28, "other/1c")];
+        timeline.add(&all).expect("the database is not damaged");
+        assert_eq!(
+            read(&timeline, &TimelineRequest { key: "job".into(), ..TimelineRequest::default() }),
+            all[..1]
+        );
+    }
+
+    #[test]
+    fn entries_displace_only_their_kind_and_leave_the_state_and_a_gap() {
+        let mut timeline = open();
+        timeline.events.bytes_max = 400;
+        timeline.leases.bytes_max = 400;
+        let leader = Entry::new(1, Event::Leader { term: 2, leader: Some(7) });
+        timeline.add(std::slice::from_ref(&leader)).expect("the database is not damaged");
+        for at_ms in 2..100 {
+            timeline.add(&[expiry(at_ms, "k")]).expect("the database is not damaged");
+        }
+        let events = |timeline: &Timeline| read(timeline, &TimelineRequest::default());
+        assert_eq!(events(&timeline), [leader.clone(), Entry::new(97, Event::Dropped { of_leases: true })]);
+        for at_ms in 100..120 {
+            timeline
+                .add(&[Entry::new(at_ms, Event::Paused { ms: 900 })])
+                .expect("the database is not damaged");
+        }
+        let kept = events(&timeline);
+        assert_eq!(kept[0], leader);
+        assert_eq!(kept[2], Entry::new(kept[3].at_ms - 1, Event::Dropped { of_leases: false }));
+        assert!(kept.len() < 10 && timeline.events.bytes <= 400, "{kept:?}");
+    }
+}

@@ -1,0 +1,23 @@
+//! A member of a cluster: runs the core on real disks, sockets and clocks.
+//!
+//! The modules form floors, and each imports only from lower ones. ARCHITECTURE.md has the table.
+
+#[cfg(not(madsim))]
+pub mod check_config;
+pub mod config;
+pub mod disk;
+#[cfg(not(madsim))]
+mod earlier_names;
+pub mod event;
+pub mod host;
+pub mod http;
+pub mod journal;
+pub mod logs;
+pub mod member;
+pub mod metrics;
+pub mod peers;
+#[cfg(not(madsim))]
+pub mod serve;
+#[cfg(not(madsim))]
+pub mod tls;
+mod users;

@@ -1,0 +1,453 @@
+//! Runs the member of this process: opens its directory, serves its ports, and shuts it down.
+
+mod error;
+mod from_etcd;
+mod majority;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_api::tls::Acceptor;
+use holdfast_core::boundary::Limits;
+use holdfast_core::node::BootError;
+use holdfast_core::request::Request;
+use holdfast_core::wal::LayoutConfig;
+use holdfast_net::backup::Snapshots;
+use holdfast_net::core_handle::CoreHandle;
+use holdfast_net::gateway::{Access, Gateway};
+use holdfast_net::journal::{Journal, JournalOwner};
+use holdfast_net::listen::{HttpRouter, Options, PlainHttp};
+use holdfast_net::peer::REMOVED;
+use holdfast_net::tokens::SignedTokens;
+use tokio::sync::oneshot::error::RecvError;
+use tokio::sync::{oneshot, watch};
+use tower_layer::Layer;
+use tracing::{error, info, warn};
+
+use self::error::ServeError;
+use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
+use crate::disk::RealDisk;
+use crate::disk::data_dir::{DataDir, log_directory};
+use crate::disk::durable::FlushMethod;
+use crate::disk::syscall_log::SyscallLog;
+use crate::event::Event;
+use crate::host::Progress;
+use crate::host::memory;
+use crate::host::open_files::{self, ConnectionLimits};
+use crate::host::supervisor::{self, Ending, Signals};
+use crate::http::grpc_count::CountCalls;
+use crate::http::header_trace::Traced;
+use crate::http::ports::{Port, PortOptions, SocketFile, no_plain_http, plain_http, serve_all, thread_count};
+use crate::http::{Endpoints, Surface, Versions};
+use crate::journal::{self, JournalWriter};
+use crate::logs;
+use crate::logs::announce::{self, announce};
+use crate::member::boot::{self, StartError, Stored};
+use crate::member::clock::HostClock;
+use crate::member::core_loop::ExitReason;
+use crate::member::run::{Host, Member, start_from};
+use crate::peers::listener::PeerListener;
+use crate::tls::jwt::Jwt;
+use crate::tls::ports::Secured;
+
+/// Limit for the time that calls in flight have to complete after a signal. Then the node stops.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Environment variable with the path of a file to which all system calls on the data directory are recorded, for tests
+/// of power loss.
+const SYSCALL_LOG: &str = "HOLDFAST_DISK_TAPE";
+
+/// Timeout for writing the last watermark at a shutdown.
+const WATERMARK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the member until it receives a signal or fails. After a signal, the process ends here.
+pub fn run(mut config: ServerConfig) -> ExitCode {
+    if let Err(why) = logs::init(&config.logs) {
+        // If standard error is closed, the process must still exit with its code instead of a panic.
+        writeln!(io::stderr(), "{why}").ok();
+        return ExitCode::FAILURE;
+    }
+    announce::remarks(&config.remarks);
+    memory::apply_limit(&mut config.memory);
+    supervisor::warn_of_passed_sockets();
+    if config.machine.is_memory_locked
+        && let Err(why) = memory::lock()
+    {
+        error!(target: logs::FATAL, "{why}");
+        return ExitCode::FAILURE;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let served = match runtime {
+        Ok(runtime) => runtime.block_on(serve(&config)),
+        Err(error) => Err(ServeError::Runtime(error)),
+    };
+    logs::report_suppressed();
+    match served {
+        Ok(ending) => ending.exit(),
+        Err(why) => {
+            error!(target: logs::FATAL, error = %why, "the server cannot continue");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns the signal that ended the member.
+async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
+    let mut signals = Signals::catch().map_err(ServeError::Signals)?;
+    let progress = Progress::default();
+    let start_limit = supervisor::extend_start(progress.clone());
+    // The files that the flags name are read before the data directory is changed. Self-signed certificates are in that
+    // directory and follow later.
+    let connection_limits = open_files::connection_limits()?;
+    let mut secured = Secured::read(&config.security, &config.listen)?;
+    let tokens = open_tokens(&config.auth)?;
+    let client_ports = bind_all(config, &config.listen.client_urls, "--listen-client-urls")?;
+    let http_ports = bind_all(config, &config.listen.client_http_urls, "--listen-client-http-urls")?;
+    let mut peer_ports = bind_all(config, &config.listen.peer_urls, "--listen-peer-urls")?;
+    let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
+    let metrics_ports = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
+    // A signal ends the process immediately until the member has started.
+    signals.exit_immediately(true);
+    from_etcd::convert(config, &progress).await?;
+    // Holds the lock on the directory until the process ends.
+    let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
+    let host = new_host(open_disk(config, &mut directory)?, tokens, progress);
+    let started = start_member(config, &mut directory, host, &mut secured, peer_ports).await?;
+    signals.exit_immediately(false);
+    let Some((mut member, journal)) = started else { return Ok(Ending::Removed) };
+    let snapshots = Snapshots::new(directory.member.clone());
+    let context =
+        ServeContext { config, connection_limits, snapshots, journal, stop: watch::Sender::new(false) };
+    let mut serving = context.serve(&member, &metrics_ports, Surface::Metrics, secured.metrics)?;
+    announce::serving(config, member.identity.member_id);
+    // Clients are served only after the member has published its name and client URLs through the log.
+    tokio::select! {
+        biased;
+        ending = signals.next() => return Ok(ending),
+        ended = &mut member.core.ended => return exit_result(ended),
+        // If the sender is dropped, the core loop is ending and its result contains the reason.
+        Ok(()) = &mut member.published => {}
+    }
+    let acceptor = secured.clients.clone();
+    serving.extend(context.serve(&member, &client_ports, Surface::Client, acceptor)?);
+    serving.extend(context.serve(&member, &http_ports, Surface::ClientHttp, secured.clients)?);
+    log_served(&client_ports, &http_ports);
+    logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
+    drop(start_limit);
+    supervisor::notify_ready();
+    let watchdog = tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone()));
+    let majority =
+        tokio::spawn(majority::report(member.core_handle.clone(), member.metrics.peers.active.clone()));
+    let ending = tokio::select! {
+        biased;
+        ending = signals.next() => ending,
+        ended = &mut member.core.ended => return exit_result(ended),
+    };
+    // A second signal ends the process without waiting for clients.
+    signals.exit_immediately(true);
+    watchdog.abort();
+    majority.abort();
+    supervisor::notify_stopping();
+    info!(name = config.cluster.name, "closing etcd server");
+    hand_over(&member, config.raft.election_timeout).await;
+    shut_down(&mut member, &context.stop, serving).await;
+    info!(name = config.cluster.name, "closed etcd server");
+    Ok(ending)
+}
+
+/// Binds the ports that a flag names.
+fn bind_all(config: &ServerConfig, urls: &[Url], flag: &'static str) -> Result<Vec<Port>, ServeError> {
+    Port::bind_all(urls, config.machine.is_port_shared).map_err(|refusal| {
+        if refusal.is_in_use() { ServeError::PortInUse { refusal, flag } } else { ServeError::Port(refusal) }
+    })
+}
+
+fn new_peer_listener(config: &ServerConfig, ports: Vec<Port>, secured: &Secured) -> PeerListener {
+    log_peers_served(&ports);
+    let listeners = ports.into_iter().map(|port| port.into_bound(secured.peers.as_ref())).collect();
+    let transport = secured.transport.clone().from_address(config.machine.local_address);
+    PeerListener { listeners, transport }
+}
+
+/// A host without a peer port and a journal, which need changes in the data directory.
+fn new_host(disk: RealDisk, tokens: Option<Arc<dyn SignedTokens>>, progress: Progress) -> Host<RealDisk> {
+    let clock = HostClock::system();
+    let seed = rand::random();
+    let (layout, _) = sizes(&disk);
+    let (peer_listener, journal) = Default::default();
+    Host { disk, clock, peer_listener, layout, seed, tokens, journal, progress }
+}
+
+/// Reads the data directory and starts the member. The directory is changed only after its data has been accepted.
+/// `None`: the member was removed from its cluster.
+async fn start_member(
+    config: &ServerConfig,
+    directory: &mut DataDir,
+    mut host: Host<RealDisk>,
+    secured: &mut Secured,
+    peer_ports: Vec<Port>,
+) -> Result<Option<(Member, Journal)>, ServeError> {
+    let limits = config.memory.fit_log(sizes(&host.disk).1);
+    let mut stored = read_data(config, directory, &host, &limits)?;
+    if stored.is_none() && config.cluster.members_file.is_none() {
+        return Ok(None);
+    }
+    directory.prepare()?;
+    secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
+    let peer_listener = new_peer_listener(config, peer_ports, secured);
+    if let Some(found) = stored {
+        stored = found.unless_removed(&config.cluster, &peer_listener.transport).await;
+    }
+    if stored.is_none() {
+        // The host joins again as a new member.
+        directory.set_aside()?;
+        host.disk = open_disk(config, directory)?;
+        stored = read_data(config, directory, &host, &limits)?;
+    }
+    let Some(stored) = stored else { return Ok(None) };
+    let (writer, journal) = open_journal(config, directory)?;
+    match start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await {
+        // An earlier start has stored nothing but an id that the cluster does not have.
+        Err(StartError::Boot(BootError::BootstrapChanged { .. }))
+            if config.cluster.members_file.is_some() =>
+        {
+            directory.set_aside()?;
+            Ok(None)
+        }
+        started => Ok(Some((started?, journal))),
+    }
+}
+
+/// `None`: the data shows that the member was removed from its cluster.
+fn read_data(
+    config: &ServerConfig,
+    directory: &DataDir,
+    host: &Host<RealDisk>,
+    limits: &Limits,
+) -> Result<Option<Stored>, ServeError> {
+    let storage = &config.storage;
+    match boot::read(config, host, limits, journal::read_size(&directory.member)) {
+        Ok(stored) => Ok(Some(stored)),
+        Err(StartError::Boot(removed @ BootError::Removed { .. })) => {
+            warn!(error = REMOVED, detail = %removed, "server error");
+            Ok(None)
+        }
+        Err(error) => Err(ServeError::Data {
+            error: Box::new(error),
+            data_dir: storage.data_dir.clone(),
+            log: storage.wal_dir.clone().unwrap_or_else(|| log_directory(&storage.data_dir)),
+        }),
+    }
+}
+
+fn log_peers_served(ports: &[Port]) {
+    for port in ports {
+        info!(address = port.address.clone(), "serving peer traffic");
+    }
+}
+
+/// Logs what each port serves.
+fn log_served(client_ports: &[Port], http_ports: &[Port]) {
+    let traffic = if http_ports.is_empty() { "grpc+http" } else { "grpc" };
+    let each = client_ports.iter().map(|port| (port, traffic));
+    for (port, traffic) in each.chain(http_ports.iter().map(|port| (port, "http"))) {
+        let address = port.address.clone();
+        info!(address, "ready to serve client requests");
+        if port.is_plain {
+            info!(traffic, address, "serving client traffic insecurely; this is strongly discouraged!");
+        }
+        if port.is_secure {
+            info!(traffic, address, "serving client traffic securely");
+        }
+    }
+}
+
+/// Transfers the leadership if this member is the leader, so that writes continue without an election. Clients are
+/// served meanwhile. Raft abandons a transfer after an election timeout, so a longer `timeout` would be of no use.
+async fn hand_over(member: &Member, timeout: Duration) {
+    let call = member.core_handle.call_as_root(Request::HandOver);
+    let (error, detail) = match tokio::time::timeout(timeout, call).await {
+        // A follower or the only member of a cluster has nothing to transfer, and returns this too.
+        Ok(Ok(_)) => return,
+        Ok(Err(status)) => (status.to_string(), "leadership was not handed over"),
+        Err(elapsed) => (elapsed.to_string(), "leadership was not handed over in time"),
+    };
+    warn!(error, detail, "leadership transfer failed");
+}
+
+/// Closes the ports, waits for calls in flight, and stops the member.
+async fn shut_down(member: &mut Member, stop: &watch::Sender<bool>, serving: Vec<oneshot::Receiver<()>>) {
+    stop.send_replace(true);
+    // Watches and keep-alives would otherwise continue until the timeout, and their clients would not switch to another
+    // member.
+    member.core_handle.close();
+    let mut drained = std::pin::pin!(futures_util::future::join_all(serving));
+    let in_time = tokio::time::timeout(DRAIN_TIMEOUT, &mut drained).await.is_ok();
+    // An error means that the core loop has ended already.
+    member.events.send(Event::Stop).ok();
+    (&mut member.core.ended).await.ok();
+    // If the disk hangs, the earlier watermark stays.
+    tokio::time::timeout(WATERMARK_TIMEOUT, &mut member.watermark.ended).await.ok();
+    if !in_time {
+        drained.await;
+    }
+}
+
+/// Opens the provider of signed tokens, if they are enabled.
+fn open_tokens(auth: &AuthSettings) -> Result<Option<Arc<dyn SignedTokens>>, ServeError> {
+    let Some(options) = &auth.jwt else { return Ok(None) };
+    Ok(Some(Arc::new(Jwt::open(options)?)))
+}
+
+/// Opens the files that the member writes in addition to its data: the journal, unless it is disabled, and the size of
+/// the database. The member can run without them.
+fn open_journal(config: &ServerConfig, directory: &DataDir) -> Result<(JournalWriter, Journal), ServeError> {
+    if !config.storage.local_journal {
+        let writer =
+            JournalWriter::default().with_size_writer(&directory.member).map_err(ServeError::Thread)?;
+        return Ok((writer, Journal::default()));
+    }
+    let client_urls = config.cluster.advertise_client_urls.iter().map(ToString::to_string).collect();
+    let owner = JournalOwner { name: config.cluster.name.clone(), client_urls };
+    let started = journal::start(&directory.member, config.monitoring.warning_unary_request_duration, owner);
+    let (writer, journal) = started.map_err(ServeError::Thread)?;
+    Ok((writer.with_size_writer(&directory.member).map_err(ServeError::Thread)?, journal))
+}
+
+/// Opens the disk. A directory without a log is created, and one with a log is not changed.
+fn open_disk(config: &ServerConfig, directory: &mut DataDir) -> Result<RealDisk, ServeError> {
+    let is_initialized = directory.newest_segment.is_some();
+    if !is_initialized {
+        directory.prepare()?;
+    }
+    let flush_method = match &directory.newest_segment {
+        _ if config.storage.unsafe_no_fsync => FlushMethod::Never,
+        Some(segment) => FlushMethod::probe_segment(segment),
+        None => FlushMethod::probe(&directory.wal)
+            .map_err(|error| ServeError::NotWritable { directory: directory.wal.clone(), error })?,
+    };
+    let disk = RealDisk::new(&directory.member, flush_method).with_log(&directory.wal);
+    announce(config, is_initialized, &format!("{flush_method:?}"));
+    match std::env::var_os(SYSCALL_LOG) {
+        Some(path) => {
+            warn!(?path, "every byte that is written to the data directory is also recorded in this file");
+            let syscall_log = SyscallLog::open(path.as_ref())
+                .map_err(|error| ServeError::SyscallLog { path: path.into(), error })?;
+            Ok(disk.with_syscall_log(syscall_log))
+        }
+        None => Ok(disk),
+    }
+}
+
+/// Sizes of log segments, and limits. If system calls are recorded, the sizes are small, so that a short test covers
+/// new segments, reused ones and checkpoints.
+fn sizes(disk: &RealDisk) -> (LayoutConfig, Limits) {
+    if !disk.has_syscall_log() {
+        return (LayoutConfig::default(), Limits::default());
+    }
+    let layout = LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 1 };
+    (layout, Limits { checkpoint_log_bytes_min: 512 << 10, ..Limits::default() })
+}
+
+/// Converts the result of the core loop. Removal from the cluster counts as a normal end (etcd exits with 0),
+/// everything else as a failure.
+fn exit_result(ended: Result<Result<(), ExitReason>, RecvError>) -> Result<Ending, ServeError> {
+    match ended {
+        Ok(Ok(())) => Err(ServeError::Stopped),
+        Ok(Err(removed @ ExitReason::Removed)) => {
+            warn!(error = %removed, "server error");
+            Ok(Ending::Removed)
+        }
+        Ok(Err(reason)) => Err(ServeError::Failed(reason)),
+        Err(_) => Err(ServeError::Panicked),
+    }
+}
+
+/// Creates the JSON gateway, which handles plain HTTP before the services. All threads share it, but each has its own
+/// services.
+fn gateway(
+    clients: &ClientSettings,
+    core_handle: &CoreHandle,
+    new_gateway: fn((), Access, bool, &CoreHandle) -> Gateway<()>,
+) -> Gateway<()> {
+    let access = Access { origins: clients.cors.clone(), hosts: clients.host_whitelist.clone() };
+    new_gateway((), access, clients.enable_grpc_gateway, core_handle)
+}
+
+/// Everything that the ports of a member need in addition to the member itself.
+struct ServeContext<'a> {
+    config: &'a ServerConfig,
+    connection_limits: ConnectionLimits,
+    snapshots: Snapshots,
+    journal: Journal,
+    stop: watch::Sender<bool>,
+}
+
+impl ServeContext<'_> {
+    /// Starts to serve ports of the same kind.
+    fn serve(
+        &self,
+        member: &Member,
+        ports: &[Port],
+        surface: Surface,
+        acceptor: Option<Arc<Acceptor>>,
+    ) -> Result<Vec<oneshot::Receiver<()>>, ServeError> {
+        let config = self.config;
+        let core_handle = member.core_handle.clone();
+        let metrics = member.metrics.clone();
+        let endpoints =
+            Endpoints::new(core_handle, metrics, Versions::of_cluster(), config.raft.request_timeout());
+        let plain = plain_http(endpoints, surface);
+        let connection_limit = if surface == Surface::Metrics {
+            &self.connection_limits.metrics
+        } else {
+            &self.connection_limits.clients
+        };
+        let options = Options {
+            connection_limit: connection_limit.clone(),
+            streams_max: config.clients.max_concurrent_streams,
+            keepalive_interval: config.clients.grpc_keepalive_interval,
+            keepalive_timeout: config.clients.grpc_keepalive_timeout,
+            ..Options::default()
+        };
+        let has_http_ports = !config.listen.client_http_urls.is_empty();
+        let threads = match surface {
+            _ if ports.is_empty() => 0,
+            Surface::Client => thread_count(),
+            Surface::ClientHttp | Surface::Metrics => 1,
+        };
+        let port_options = PortOptions { options, acceptor, threads };
+        let closed = self.stop.subscribe();
+        let counts = CountCalls::new(&member.metrics.grpc, config.monitoring.warning_unary_request_duration);
+        // Requests that arrive on the same thread are passed to the node together.
+        let services = |plain: &PlainHttp| {
+            let core_handle = member.core_handle.with_batcher();
+            counts.layer(HttpRouter::new(&core_handle, &self.snapshots, &self.journal, Arc::clone(plain)))
+        };
+        let served = match surface {
+            Surface::Client if has_http_ports => {
+                serve_all(ports, || Traced::new(services(&no_plain_http())), &port_options, &closed)
+            }
+            Surface::Client => {
+                let gateway = gateway(&config.clients, &member.core_handle, Gateway::new);
+                serve_all(
+                    ports,
+                    || Traced::new(gateway.with_services(services(&plain))),
+                    &port_options,
+                    &closed,
+                )
+            }
+            Surface::ClientHttp => {
+                let gateway = gateway(&config.clients, &member.core_handle, Gateway::plain_only);
+                serve_all(ports, || gateway.with_services(services(&plain)), &port_options, &closed)
+            }
+            Surface::Metrics => {
+                let router = counts.layer(HttpRouter::plain_only(plain));
+                serve_all(ports, || router.clone(), &port_options, &closed)
+            }
+        };
+        served.map_err(ServeError::Thread)
+    }
+}
