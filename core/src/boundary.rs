@@ -36,7 +36,6 @@ use crate::base::{
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::entry_report::EntryReport;
-use crate::node::PastSize;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
 use crate::status::Status;
@@ -82,6 +81,15 @@ pub struct PastRevision {
     pub age_ns: u64,
     /// The revision that the store had reached then.
     pub revision: i64,
+}
+
+/// The last size of the database that an earlier run reported, as in `Node::gauges`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PastSize {
+    /// `Node::epoch` of that run.
+    pub epoch: u64,
+    /// `Gauges::bytes` at the end of that run.
+    pub bytes: u64,
 }
 
 /// Something that the node requests from the program.

@@ -56,11 +56,11 @@ mod turn;
 mod versions;
 mod view;
 
+pub use crate::boundary::PastSize;
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
 pub use figures::{DISK_STALLED, ElectionStatus, Gauges, Queues};
 pub use integrity::IntegrityChecks;
 pub use open::{Boot, BootError, Config, Start};
-pub use replay::PastSize;
 #[doc(hidden)]
 pub use transfer::transfer_id;
 

@@ -3,7 +3,7 @@
 
 use super::Turn;
 use crate::base::{LogIndex, MemberId, Revision};
-use crate::boundary::Note;
+use crate::boundary::{Note, PastSize};
 use crate::cluster_version::Versions;
 use crate::request::Member;
 use crate::state::State;
@@ -29,15 +29,6 @@ enum Stage {
     Compacting { revision: Revision },
     /// The replay is complete: the data has the size that it had before this run.
     Done { compacted: Revision },
-}
-
-/// The last size of the database that an earlier run reported, as in `Node::gauges`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PastSize {
-    /// `Node::epoch` of that run.
-    pub epoch: u64,
-    /// `Gauges::bytes` at the end of that run.
-    pub bytes: u64,
 }
 
 impl Replay {
