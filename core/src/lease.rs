@@ -4,11 +4,7 @@
 //! member.
 
 mod checkpoints;
-#[cfg(test)]
-mod checkpoints_tests;
 mod deadlines;
-#[cfg(test)]
-mod deadlines_tests;
 
 pub use deadlines::{Deadlines, Renewal};
 

@@ -133,6 +133,4 @@ mod keyset;
 #[cfg(test)]
 mod kv_fixture;
 #[cfg(test)]
-mod kv_model_tests;
-#[cfg(test)]
 mod memory_disk;

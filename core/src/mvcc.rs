@@ -26,11 +26,7 @@ mod sorted;
 mod walk;
 
 #[cfg(test)]
-mod index_tests;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod mvcc_tests;
+mod tests;
 
 use std::ops::ControlFlow;
 

@@ -65,8 +65,6 @@ pub use open::{Boot, BootError, Config, Start};
 pub use transfer::transfer_id;
 
 #[cfg(test)]
-mod cluster_tests;
-#[cfg(test)]
 mod tests;
 
 /// A member of the cluster.

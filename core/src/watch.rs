@@ -423,8 +423,4 @@ impl Watcher {
 }
 
 #[cfg(test)]
-mod memory_tests;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
 mod tests;

@@ -50,9 +50,9 @@ const NOT_PROVOKED: &[(&str, &str)] = &[
     ("etcdserver: server stopped", "net/tests/loopback/calls.rs"),
     (
         "etcdserver: request timed out, possibly due to previous leader failure",
-        "core/src/node/cluster_tests.rs",
+        "core/src/node/tests/cluster.rs",
     ),
-    ("etcdserver: request timed out, possibly due to connection lost", "core/src/node/cluster_tests.rs"),
+    ("etcdserver: request timed out, possibly due to connection lost", "core/src/node/tests/cluster.rs"),
     (
         "etcdserver: request timed out, waiting for the applied index took too long",
         "etcd only; reads of Holdfast end with the usual timeout",

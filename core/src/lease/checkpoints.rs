@@ -155,3 +155,6 @@ impl LeaseCheckpoints {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

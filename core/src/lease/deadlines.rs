@@ -390,3 +390,6 @@ impl Spread {
 fn after_s(now: Instant, seconds: i64) -> Instant {
     now.plus_ns(u64::try_from(seconds).unwrap_or(0).saturating_mul(NS_PER_S))
 }
+
+#[cfg(test)]
+mod tests;

@@ -186,3 +186,6 @@ impl Index {
         (&self.root, self.height)
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests;

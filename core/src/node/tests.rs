@@ -5,6 +5,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 mod auth;
+mod cluster;
 mod damaged_checkpoints;
 mod greedy_readers;
 mod leases;

@@ -1,6 +1,8 @@
 //! Writes and txns, with one test for each rule. A name like `q13_...` contains the number of a rule in
 //! docs/quirks.md.
 
+mod model;
+
 use super::*;
 use crate::kv_fixture::*;
 use crate::request::ResponseOp;

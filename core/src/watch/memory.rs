@@ -97,3 +97,6 @@ impl WatchHub {
         });
     }
 }
+
+#[cfg(test)]
+mod tests;

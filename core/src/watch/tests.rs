@@ -1,5 +1,7 @@
 //! What a client receives on one stream, including unexpected behavior of etcd.
 
+mod model;
+
 use bytes::Bytes;
 
 use super::*;

@@ -7,13 +7,13 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::changes::{Change, Changes};
-use super::history::History;
-use super::index::Index;
-use super::node::{Child, NODE_MAX, NODE_MIN, Node};
-use super::record::{RecordRef, ValueRef};
-use super::walk::WalkItem;
 use crate::base::{Key, KeyRange, LeaseId};
+use crate::mvcc::changes::{Change, Changes};
+use crate::mvcc::history::History;
+use crate::mvcc::index::Index;
+use crate::mvcc::node::{Child, NODE_MAX, NODE_MIN, Node};
+use crate::mvcc::record::{RecordRef, ValueRef};
+use crate::mvcc::walk::WalkItem;
 
 /// The contents of a subtree, counted one by one.
 #[derive(Default)]
@@ -26,7 +26,7 @@ struct Counted {
 
 /// Checks the invariants of `Child` and `Node` in the whole tree, and returns its number of keys. `compacted`: sums may
 /// still include removed changes up to this revision.
-pub(super) fn check_index(index: &Index, history: &History, compacted: i64) -> usize {
+pub(in crate::mvcc) fn check_index(index: &Index, history: &History, compacted: i64) -> usize {
     let (root, height) = index.root();
     let mut total = Counted::default();
     check_child(root, height, (compacted, history), true, &mut total);
@@ -158,7 +158,9 @@ impl Indexed {
             steps += 1;
             live += match item {
                 WalkItem::Subtree(child) => child.live,
-                WalkItem::Key(changes) => u64::from(changes.live_at(super::Point::after(rev)).is_some()),
+                WalkItem::Key(changes) => {
+                    u64::from(changes.live_at(crate::mvcc::Point::after(rev)).is_some())
+                }
             };
         }
         (live, steps)

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::*;
 use crate::base::LeaseId;
 use crate::boundary::WatchCreate;
+use crate::watch::*;
 
 /// The credit that one event takes.
 const EVENT_BYTES: u64 = 64 + 5 + 31;

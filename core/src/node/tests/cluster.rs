@@ -15,12 +15,12 @@ mod no_quorum;
 mod removals;
 mod transfers;
 
-use super::*;
 use crate::base::{LeaseId, LogIndex, StreamId, WaiterId, WatchId};
 use crate::boundary::{Limits, Note, StreamOp, WatchCreate, WatchResponse};
 use crate::checkpoint::Checkpoints;
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
+use crate::node::*;
 use crate::recover;
 use crate::request::{
     CompactRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response,

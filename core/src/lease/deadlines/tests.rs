@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Deadlines, LeaseRecord, Leases, Renewal};
 use crate::base::{Instant, LeaseId, LogIndex};
+use crate::lease::{Deadlines, LeaseRecord, Leases, Renewal};
 
 const S: u64 = 1_000_000_000;
 const MS: u64 = S / 1_000;

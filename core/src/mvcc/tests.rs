@@ -1,5 +1,7 @@
 //! The rules of the store, with one test for each.
 
+mod model;
+
 use std::ops::ControlFlow;
 
 use super::node::NODE_MAX;

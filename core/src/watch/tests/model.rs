@@ -5,9 +5,9 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 
-use super::*;
 use crate::base::{KeyRange, LeaseId};
 use crate::boundary::{EventKind, WatchCreate};
+use crate::watch::*;
 
 /// What a watcher has to receive.
 struct Expected {

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::index_tests::check_index;
-use super::{HashRun, Mvcc, Record, RecordRef, Resume};
 use crate::base::{Key, KeyRange, LeaseId, Value};
+use crate::mvcc::index::tests::check_index;
+use crate::mvcc::{HashRun, Mvcc, Record, RecordRef, Resume};
 
 /// All records that were ever made, oldest first.
 #[derive(Default)]

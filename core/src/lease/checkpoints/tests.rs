@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Deadlines, Leases, Renewal};
 use crate::base::{Instant, LeaseId, LogIndex};
 use crate::command::LeaseCheckpoint;
+use crate::lease::{Deadlines, Leases, Renewal};
 
 const S: u64 = 1_000_000_000;
 const MS: u64 = S / 1_000;
