@@ -85,7 +85,7 @@ pub struct RaftBoot {
     pub writer: FrameWriter,
     pub start: LogStart,
     /// Random number that makes the first frame of this run unique.
-    pub life: u64,
+    pub boot_nonce: u64,
 }
 
 /// What the first frames of this run have to contain besides its boot record.
@@ -185,11 +185,12 @@ enum Install {
 impl Consensus {
     /// Starts Raft with the contents of the log, and buffers the boot record, on which everything else waits.
     pub fn open(config: RaftConfig, boot: RaftBoot, seed: u64) -> Consensus {
-        let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
+        let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce } =
+            boot;
         let changes = Changes::of(&entries, hard.commit);
         let (LogIndex(last_applied), Term(its_term)) = truncated;
         let mut storage = RaftStorage::new((last_applied, its_term), to_raft_hard(&hard), conf);
-        let mut durability = DurabilityTracker::new(writer, frames, hard_at, life);
+        let mut durability = DurabilityTracker::new(writer, frames, hard_at, boot_nonce);
         let first = |snapshot, entries| Frame { kind: FrameKind::Ready, hard: Some(hard), snapshot, entries };
         match start {
             LogStart::Continues => {}

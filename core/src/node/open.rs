@@ -242,22 +242,22 @@ impl Node {
     }
 }
 
-/// The state and log that the member starts with. `life`: a random number that makes the first log frame of this run
+/// The state and log that the member starts with. `boot_nonce`: a random number that makes the first log frame of this run
 /// unique.
-fn start_from(boot: Boot, id: MemberId, life: u64) -> Result<(State, RaftBoot), BootError> {
+fn start_from(boot: Boot, id: MemberId, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
     match boot {
-        Boot::Fresh(start) => fresh(&start, FrameWriter::new(Lsn(0), 0), life),
+        Boot::Fresh(start) => fresh(&start, FrameWriter::new(Lsn(0), 0), boot_nonce),
         Boot::Existing(found, start) if found.is_bare() => {
             if let Start::New(bootstrap) = &start
                 && bootstrap.member_id() != Some(id)
             {
                 return Err(BootError::BootstrapChanged { member_id: id });
             }
-            fresh(&start, found.log.writer, life)
+            fresh(&start, found.log.writer, boot_nonce)
         }
-        Boot::Existing(found, _) => existing(*found, life),
+        Boot::Existing(found, _) => existing(*found, boot_nonce),
         Boot::ForceNewCluster(found) => {
-            let (state, mut boot) = existing(*found, life)?;
+            let (state, mut boot) = existing(*found, boot_nonce)?;
             force_new_cluster(id, &state, &mut boot)?;
             Ok((state, boot))
         }
@@ -266,7 +266,7 @@ fn start_from(boot: Boot, id: MemberId, life: u64) -> Result<(State, RaftBoot), 
 
 /// The log of a new cluster: one membership change for each member, all committed at term 1, as in etcd. A joining
 /// member starts with an empty log.
-fn fresh(start: &Start, writer: FrameWriter, life: u64) -> Result<(State, RaftBoot), BootError> {
+fn fresh(start: &Start, writer: FrameWriter, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
     let members = match start {
         Start::New(bootstrap) if bootstrap.member_id().is_none() => {
             return Err(BootError::NameNotInCluster { name: bootstrap.name.clone() });
@@ -294,11 +294,11 @@ fn fresh(start: &Start, writer: FrameWriter, life: u64) -> Result<(State, RaftBo
     let applied = Vec::new();
     Ok((
         State::new(),
-        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life },
+        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce },
     ))
 }
 
-fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
+fn existing(found: Found, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
     let checkpoint_index = found.checkpoint_index();
     let Found { checkpoint, mut log, .. } = found;
     let frames = std::mem::take(&mut log.frames);
@@ -331,7 +331,10 @@ fn existing(found: Found, life: u64) -> Result<(State, RaftBoot), BootError> {
         (hard.term, hard.vote) = (term, MemberId(0));
     }
     let truncated = (index, term);
-    Ok((state, RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life }))
+    Ok((
+        state,
+        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce },
+    ))
 }
 
 /// The part of the log that this run has to apply again.

@@ -57,12 +57,12 @@ pub struct DurabilityTracker {
 
 impl DurabilityTracker {
     /// Continues after the frames that replay found. The first new frame is the boot record, with the random number
-    /// `life`.
+    /// `boot_nonce`.
     pub fn new(
         writer: FrameWriter,
         frames: VecDeque<EntryFrame>,
         hard_at: Lsn,
-        life: u64,
+        boot_nonce: u64,
     ) -> DurabilityTracker {
         let end = writer.last();
         let mut durability = DurabilityTracker {
@@ -85,7 +85,7 @@ impl DurabilityTracker {
             frames,
         };
         durability.push(Frame {
-            kind: FrameKind::Boot { life },
+            kind: FrameKind::Boot { life: boot_nonce },
             hard: None,
             snapshot: None,
             entries: Vec::new(),

@@ -31,8 +31,8 @@ pub(crate) const EPOCH_RANDOM_BITS: u32 = 16;
 
 /// The epoch of the run with this boot record. It rises with each start on the same disk. The low bits differ, most
 /// likely, if the disk was replaced.
-pub(crate) fn epoch_of(boot: Lsn, life: u64) -> u64 {
-    boot.0 << EPOCH_RANDOM_BITS | life & ((1 << EPOCH_RANDOM_BITS) - 1)
+pub(crate) fn epoch_of(boot: Lsn, boot_nonce: u64) -> u64 {
+    boot.0 << EPOCH_RANDOM_BITS | boot_nonce & ((1 << EPOCH_RANDOM_BITS) - 1)
 }
 
 /// One log entry.
@@ -62,7 +62,7 @@ pub struct HardState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameKind {
-    /// The first frame of a run. `life` is a random number, so that no two of these frames are equal.
+    /// The first frame of a run. `life` is the boot nonce: a random number, so that no two of these frames are equal.
     Boot {
         life: u64,
     },
@@ -223,8 +223,8 @@ mod kind {
 fn encode_body(frame: &Frame, out: &mut BytesMut) -> u8 {
     let mut e = Encoder(out);
     let kind = match frame.kind {
-        FrameKind::Boot { life } => {
-            e.u64(life);
+        FrameKind::Boot { life: boot_nonce } => {
+            e.u64(boot_nonce);
             kind::BOOT
         }
         FrameKind::Ready => kind::READY,

@@ -171,18 +171,18 @@ impl Layout {
     }
 
     /// Operations that create the log and the watermark for a checkpoint that was made without them. The log records that
-    /// `index` is committed, so a start without the checkpoint is refused. `life`: a random number.
-    pub fn begin_after(&mut self, index: LogIndex, term: Term, life: u64) -> Vec<DiskOp> {
-        self.begin_with(HardState { term, vote: MemberId(0), commit: index }, Vec::new(), life)
+    /// `index` is committed, so a start without the checkpoint is refused. `boot_nonce`: a random number.
+    pub fn begin_after(&mut self, index: LogIndex, term: Term, boot_nonce: u64) -> Vec<DiskOp> {
+        self.begin_with(HardState { term, vote: MemberId(0), commit: index }, Vec::new(), boot_nonce)
     }
 
     /// Like `begin_after`, for a log that continues after the checkpoint with these entries.
-    pub fn begin_with(&mut self, hard: HardState, entries: Vec<Entry>, life: u64) -> Vec<DiskOp> {
+    pub fn begin_with(&mut self, hard: HardState, entries: Vec<Entry>, boot_nonce: u64) -> Vec<DiskOp> {
         assert!(self.segments.is_empty(), "there is no log yet");
         // A frame must not record a commit index beyond its entries.
         let commit = entries.first().map_or(hard.commit, |first| LogIndex(first.index.0 - 1));
         let boot = Frame {
-            kind: FrameKind::Boot { life },
+            kind: FrameKind::Boot { life: boot_nonce },
             hard: Some(HardState { commit, ..hard }),
             snapshot: None,
             entries: Vec::new(),

@@ -329,8 +329,8 @@ impl Replay {
     /// Adds the contents of a frame.
     fn take(&mut self, raw: &RawFrame) -> Result<(), Why> {
         let frame = raw.decode().map_err(|error| Why::Content { what: error.0 })?;
-        if let FrameKind::Boot { life } = frame.kind {
-            self.runs.epochs.push(frame::epoch_of(raw.lsn, life));
+        if let FrameKind::Boot { life: boot_nonce } = frame.kind {
+            self.runs.epochs.push(frame::epoch_of(raw.lsn, boot_nonce));
         }
         if let Some(hard) = frame.hard {
             self.hard = hard;

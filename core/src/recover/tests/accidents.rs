@@ -7,17 +7,17 @@ use crate::wal::segment::segment_file;
 use crate::wal::watermark;
 
 /// Appends a boot record and `entry_count` entries, in a block each, and writes the watermark. Returns the epoch.
-fn run(disk: &mut MemoryDisk, life: u64, entry_count: u64) -> u64 {
+fn run(disk: &mut MemoryDisk, boot_nonce: u64, entry_count: u64) -> u64 {
     let found = disk.recover().expect("whole").found;
     let mut writer = found.as_ref().map_or(FrameWriter::new(Lsn(0), 0), |found| found.log.writer);
     let last = found.as_ref().map_or(0, |found| found.log.entries.len() as u64);
     let mut layout = layout(IDENTITY, CONFIG, found.as_ref());
-    let epoch = epoch_of(Lsn(writer.last().0 + 1), life);
+    let epoch = epoch_of(Lsn(writer.last().0 + 1), boot_nonce);
     let entry = |index| {
         let (kind, data) = put(index);
         (FrameKind::Ready, vec![Entry { index: LogIndex(index), term: Term(1), kind, data }])
     };
-    let boot = (FrameKind::Boot { life }, Vec::new());
+    let boot = (FrameKind::Boot { life: boot_nonce }, Vec::new());
     for (kind, entries) in [boot].into_iter().chain((last + 1..=last + entry_count).map(entry)) {
         let (mut frames, batch) = (BytesMut::new(), Lsn(writer.last().0 + 1));
         writer.push(&Frame { kind, hard: None, snapshot: None, entries }, batch, &mut frames);
@@ -28,9 +28,9 @@ fn run(disk: &mut MemoryDisk, life: u64, entry_count: u64) -> u64 {
 }
 
 /// A directory after one run, and the epoch of that run.
-fn after_run(life: u64, entry_count: u64) -> (MemoryDisk, u64) {
+fn after_run(boot_nonce: u64, entry_count: u64) -> (MemoryDisk, u64) {
     let mut disk = MemoryDisk::default();
-    let epoch = run(&mut disk, life, entry_count);
+    let epoch = run(&mut disk, boot_nonce, entry_count);
     (disk, epoch)
 }
 
