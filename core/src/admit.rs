@@ -97,10 +97,13 @@ pub fn admit(
     Ok(match request {
         Request::Range(range) if range.serializable => Admitted::Local(Query::Range(range)),
         Request::Range(range) => Admitted::Linearizable(Query::Range(range)),
-        Request::Txn(txn) if is_read_only(&txn) => match is_serializable(&txn) {
-            true => Admitted::Local(Query::Txn(txn)),
-            false => Admitted::Linearizable(Query::Txn(txn)),
-        },
+        Request::Txn(txn) if is_read_only(&txn) => {
+            if is_serializable(&txn) {
+                Admitted::Local(Query::Txn(txn))
+            } else {
+                Admitted::Linearizable(Query::Txn(txn))
+            }
+        }
         Request::LeaseKeepAlive { id } => Admitted::Linearizable(Query::KeepAlive(id)),
         Request::LeaseTimeToLive { id, keys } => Admitted::Linearizable(Query::TimeToLive { id, keys }),
         Request::LeaseLeases => Admitted::Local(Query::Leases),

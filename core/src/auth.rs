@@ -106,10 +106,7 @@ impl Auth {
             return Ok(());
         }
         let user = self.current_user(principal)?;
-        match user.is_root() || user.rights.cover(range, right) {
-            true => Ok(()),
-            false => Err(Status::PermissionDenied),
-        }
+        if user.is_root() || user.rights.cover(range, right) { Ok(()) } else { Err(Status::PermissionDenied) }
     }
 
     /// Checks that a user has the role `root`. As in etcd, this ignores the auth revision.
@@ -120,18 +117,16 @@ impl Auth {
         if user.is_empty() {
             return Err(Status::UserEmpty);
         }
-        match self.users.get(user).ok_or(Status::UserNotFound)?.is_root() {
-            true => Ok(()),
-            false => Err(Status::PermissionDenied),
+        if self.users.get(user).ok_or(Status::UserNotFound)?.is_root() {
+            Ok(())
+        } else {
+            Err(Status::PermissionDenied)
         }
     }
 
     /// Checks that there is a user, if auth is enabled.
     pub fn check_known(&self, principal: Principal<'_>) -> Result<(), Status> {
-        match self.is_enabled && principal.auth_revision == 0 {
-            true => Err(Status::UserEmpty),
-            false => Ok(()),
-        }
+        if self.is_enabled && principal.auth_revision == 0 { Err(Status::UserEmpty) } else { Ok(()) }
     }
 
     /// UserGet: the roles of a user. Allowed for administrators and for the user itself.
@@ -173,10 +168,7 @@ impl Auth {
             return Err(Status::AuthNotEnabled);
         }
         let user = self.users.get(user).ok_or(Status::AuthFailed)?;
-        match user.no_password {
-            true => Err(Status::NoPasswordUser),
-            false => Ok(&user.password_hash),
-        }
+        if user.no_password { Err(Status::NoPasswordUser) } else { Ok(&user.password_hash) }
     }
 
     /// Checks a login in the log. Its password was correct at `checked_revision`. If anything has changed since, it may
@@ -189,10 +181,7 @@ impl Auth {
             Some(user) if !user.no_password => {}
             _ => return Err(Status::AuthFailed),
         }
-        match checked_revision < self.revision {
-            true => Err(Status::AuthOldRevision),
-            false => Ok(()),
-        }
+        if checked_revision < self.revision { Err(Status::AuthOldRevision) } else { Ok(()) }
     }
 
     /// The rights of a user; `None` if everything is allowed. Errors: as `check`.

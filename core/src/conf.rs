@@ -121,18 +121,20 @@ impl ConfCommand {
             ConfChangeKind::Add { member, learners_max } => {
                 check_urls_are_free(members, id, &member.peer_urls)?;
                 let learners = members.iter().filter(|other| other.is_learner).count();
-                match member.is_learner && learners >= *learners_max as usize {
-                    true => Err(Status::TooManyLearners),
-                    false => Ok(()),
+                if member.is_learner && learners >= *learners_max as usize {
+                    Err(Status::TooManyLearners)
+                } else {
+                    Ok(())
                 }
             }
             ConfChangeKind::Remove(_) => {
                 let removed = existing.ok_or(Status::MemberNotFound)?;
                 let has_other_voter = members.iter().any(|other| !other.is_learner && other.id != id);
                 // With the strict check off, etcd accepts this, and all its members crash.
-                match removed.is_learner || has_other_voter {
-                    true => Ok(()),
-                    false => Err(Status::MemberNotEnoughStarted),
+                if removed.is_learner || has_other_voter {
+                    Ok(())
+                } else {
+                    Err(Status::MemberNotEnoughStarted)
                 }
             }
             ConfChangeKind::UpdatePeerUrls { .. } if existing.is_none() => Err(Status::MemberNotFound),
@@ -197,10 +199,7 @@ impl ConfChangeKind {
 /// Refuses URLs that another member than `id` uses.
 fn check_urls_are_free(members: &Members, id: MemberId, peer_urls: &[String]) -> Result<(), Status> {
     let mut used_urls = members.iter().filter(|other| other.id != id).flat_map(|other| &other.peer_urls);
-    match used_urls.any(|url| peer_urls.contains(url)) {
-        true => Err(Status::PeerUrlExist),
-        false => Ok(()),
-    }
+    if used_urls.any(|url| peer_urls.contains(url)) { Err(Status::PeerUrlExist) } else { Ok(()) }
 }
 
 fn decode_without_header(mut d: Decoder) -> Result<ConfCommand, DecodeError> {

@@ -199,10 +199,7 @@ impl Members {
 
     /// Whether leadership can be transferred to `id`. Errors: `BadLeaderTransferee` if it is unknown or a learner.
     pub fn check_transferee(&self, id: MemberId) -> Result<(), Status> {
-        match self.voters().any(|voter| voter.id == id) {
-            true => Ok(()),
-            false => Err(Status::BadLeaderTransferee),
-        }
+        if self.voters().any(|voter| voter.id == id) { Ok(()) } else { Err(Status::BadLeaderTransferee) }
     }
 
     /// Stores the name and client URLs that a started member has published. No effect if there is no such member.

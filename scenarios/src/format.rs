@@ -143,9 +143,10 @@ pub struct Name;
 impl Format<String> for Name {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<String> {
         let name = item.text()?;
-        match known.names.contains(&name) {
-            true => Ok(name),
-            false => Err(item.error_at(format!("no earlier step has the name `{name}`"))),
+        if known.names.contains(&name) {
+            Ok(name)
+        } else {
+            Err(item.error_at(format!("no earlier step has the name `{name}`")))
         }
     }
 

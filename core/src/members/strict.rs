@@ -100,10 +100,7 @@ fn check_remove(members: &Members, id: MemberId, activity: &Activity<'_>) -> Res
 /// Errors: `MemberNotEnoughStarted`.
 fn check_promote(members: &Members) -> Result<(), Status> {
     let (voters, started) = count_voters(members.voters());
-    match started + 1 < quorum(voters + 1) {
-        true => Err(Status::MemberNotEnoughStarted),
-        false => Ok(()),
-    }
+    if started + 1 < quorum(voters + 1) { Err(Status::MemberNotEnoughStarted) } else { Ok(()) }
 }
 
 /// Whether a learner has nine tenths of the leader's log. The leader checks this even without strict checks.

@@ -120,10 +120,7 @@ impl Changes {
 /// Whether a compaction at `target` keeps a change at or before `target`: the `newest` one if it is a put, and a
 /// tombstone at `target` itself, which a watch from that revision has to deliver.
 fn is_kept(change: Change, newest: bool, target: i64) -> bool {
-    match change.live {
-        true => newest,
-        false => change.main == target,
-    }
+    if change.live { newest } else { change.main == target }
 }
 
 #[cfg(test)]

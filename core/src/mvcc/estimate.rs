@@ -18,9 +18,10 @@ pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bo
     }
     while low < high {
         let middle = (low + high) / 2;
-        match is_before(middle) {
-            true => low = middle + 1,
-            false => high = middle,
+        if is_before(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
     low

@@ -127,9 +127,10 @@ impl History {
     fn chunk_at(&self, rev: Rev) -> Option<usize> {
         let (first, last) = (self.starts.first()?, self.starts.last()?);
         let distance = |to: Rev| to.main.saturating_sub(first.main).max(0) as u64;
-        let guess = match rev.main >= last.main {
-            true => self.starts.len(),
-            false => estimate::guess(distance(rev), distance(*last), self.starts.len()),
+        let guess = if rev.main >= last.main {
+            self.starts.len()
+        } else {
+            estimate::guess(distance(rev), distance(*last), self.starts.len())
         };
         estimate::position(guess, self.starts.len(), |at| self.starts[at] <= rev).checked_sub(1)
     }

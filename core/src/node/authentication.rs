@@ -183,10 +183,11 @@ impl Authentication {
     ) -> Result<(), Status> {
         let credentials = self.streams.get(&stream).cloned().unwrap_or_default();
         let identity = self.identify(now, &credentials, auth)?;
-        let key = match create.key.is_empty() {
+        let key = if create.key.is_empty() {
             // The smallest possible key, as for the watcher itself.
-            true => bytes::Bytes::from_static(&[0]),
-            false => create.key.clone(),
+            bytes::Bytes::from_static(&[0])
+        } else {
+            create.key.clone()
         };
         let range = RangeRequest { key, range_end: create.range_end.clone(), ..RangeRequest::default() };
         permit::check_range(auth, auth.principal(identity.as_ref()), &range)

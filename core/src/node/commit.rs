@@ -160,9 +160,10 @@ impl Node {
         self.consensus.resend_removal_notice();
         let since_ns = turn.now.since_ns(removed_at);
         let timeout_ns = REMOVAL_NOTICE_ELECTIONS_MAX * self.config.election_timeout_ns();
-        let leave_ns = match self.consensus.was_removed_without_leader() {
-            true => LEAVE_NS.max(ELECTION_ROUNDS * self.config.election_timeout_ns()),
-            false => LEAVE_NS,
+        let leave_ns = if self.consensus.was_removed_without_leader() {
+            LEAVE_NS.max(ELECTION_ROUNDS * self.config.election_timeout_ns())
+        } else {
+            LEAVE_NS
         };
         if since_ns >= leave_ns && (self.consensus.is_dispensable() || since_ns >= timeout_ns) {
             turn.halt("the member has been permanently removed from the cluster".to_owned());

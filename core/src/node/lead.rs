@@ -104,9 +104,10 @@ impl Node {
     pub(super) fn lead(&mut self, turn: &mut Turn<'_>) {
         let (leads, term) = (self.consensus.is_leader(), self.consensus.term());
         if leads != self.leadership.is_some() {
-            turn.note(match leads {
-                true => Note::BecameLeader { term: term.0 },
-                false => Note::LostLeader { term: term.0 },
+            turn.note(if leads {
+                Note::BecameLeader { term: term.0 }
+            } else {
+                Note::LostLeader { term: term.0 }
             });
             self.leadership = leads.then(|| Leadership::new(&self.config, self.sizes));
         }

@@ -106,9 +106,12 @@ impl MemberVersions {
 
     /// The newest state version that all members, learners included, have recently reported; 0 if a report is missing.
     fn version_supported_by_all(&self, now: Instant, view: &View<'_>) -> u32 {
-        let reported_version = |id: MemberId| match id == view.config.id() {
-            true => view.config.state_version_max,
-            false => recent(&self.state_versions, id, now, view.config).unwrap_or(0),
+        let reported_version = |id: MemberId| {
+            if id == view.config.id() {
+                view.config.state_version_max
+            } else {
+                recent(&self.state_versions, id, now, view.config).unwrap_or(0)
+            }
         };
         view.state.members.iter().map(|member| reported_version(member.id)).min().unwrap_or(0)
     }

@@ -39,10 +39,13 @@ pub fn check(m: &Message, from: u64, receiver: Receiver) -> Result<(), MessageEr
     check_envelope(m, from, receiver)?;
     match m.get_msg_type() {
         MessageType::MsgAppend => check_append(m),
-        MessageType::MsgHeartbeat => match m.term >= receiver.term && m.commit > receiver.last_index {
-            true => Err(MessageError::LostEntries { commit: m.commit, last: receiver.last_index }),
-            false => Ok(()),
-        },
+        MessageType::MsgHeartbeat => {
+            if m.term >= receiver.term && m.commit > receiver.last_index {
+                Err(MessageError::LostEntries { commit: m.commit, last: receiver.last_index })
+            } else {
+                Ok(())
+            }
+        }
         MessageType::MsgAppendResponse => {
             // Indexes are only checked if this member leads in the message's term. Otherwise the message may refer to
             // entries of an earlier run that were not durable and are gone.
@@ -50,15 +53,17 @@ pub fn check(m: &Message, from: u64, receiver: Receiver) -> Result<(), MessageEr
             if is_for_this_term && (m.index > receiver.last_index || m.commit > receiver.last_index) {
                 return invalid("an acknowledgement of entries that were never sent");
             }
-            match is_for_this_term && m.reject && m.reject_hint > receiver.last_index {
-                true => invalid("a hint beyond the log"),
-                false => Ok(()),
+            if is_for_this_term && m.reject && m.reject_hint > receiver.last_index {
+                invalid("a hint beyond the log")
+            } else {
+                Ok(())
             }
         }
         MessageType::MsgHeartbeatResponse => {
-            match m.term == receiver.term && receiver.leads && m.commit > receiver.last_index {
-                true => invalid("a commit index beyond the log"),
-                false => Ok(()),
+            if m.term == receiver.term && receiver.leads && m.commit > receiver.last_index {
+                invalid("a commit index beyond the log")
+            } else {
+                Ok(())
             }
         }
         MessageType::MsgRequestVote

@@ -174,9 +174,10 @@ impl DurabilityTracker {
     /// Holds a message back until the frames that it depends on are durable. `by_leader`: raft-rs allows sending the
     /// message before the sender's own entries are on disk.
     pub fn hold(&mut self, message: Message, by_leader: bool) {
-        match by_leader && !is_binding(message.get_msg_type()) {
-            true => self.held_by_vote.push_back((self.vote_barrier, message)),
-            false => self.held.push_back((self.barrier, message)),
+        if by_leader && !is_binding(message.get_msg_type()) {
+            self.held_by_vote.push_back((self.vote_barrier, message));
+        } else {
+            self.held.push_back((self.barrier, message));
         }
     }
 

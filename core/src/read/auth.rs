@@ -49,10 +49,7 @@ pub(crate) fn check(query: &Query, identity: Option<&Identity>, ctx: &ReadContex
         }
         Query::TimeToLive { id, keys } => {
             auth.check_known(principal)?;
-            match keys {
-                true => permit::check_lease_keys(auth, leases, principal, *id, Right::Read),
-                false => Ok(()),
-            }
+            if *keys { permit::check_lease_keys(auth, leases, principal, *id, Right::Read) } else { Ok(()) }
         }
         Query::Leases => {
             auth.check_known(principal)?;

@@ -151,8 +151,9 @@ fn check_checkpoint(found: &Found) -> Result<(), Loss> {
     };
     let last = LogIndex(base.0 + found.log.entries.len() as u64);
     let is_only_member = state.members.iter().map(|member| member.id).eq([found.identity.member_id]);
-    match is_only_member && last < *checkpoint {
-        true => Err(Loss::NewerCheckpoint { last, checkpoint: *checkpoint }),
-        false => Ok(()),
+    if is_only_member && last < *checkpoint {
+        Err(Loss::NewerCheckpoint { last, checkpoint: *checkpoint })
+    } else {
+        Ok(())
     }
 }

@@ -266,17 +266,13 @@ fn decode_body(kind: u8, body: Bytes) -> Result<Frame, DecodeError> {
 type FrameHead = (Option<HardState>, Option<(LogIndex, Term)>);
 
 fn decode_head(d: &mut Decoder) -> Result<FrameHead, DecodeError> {
-    let hard = match d.bool()? {
-        true => {
-            let (term, vote) = (Term(d.u64()?), MemberId(d.u64()?));
-            Some(HardState { term, vote, commit: LogIndex(d.u64()?) })
-        }
-        false => None,
+    let hard = if d.bool()? {
+        let (term, vote) = (Term(d.u64()?), MemberId(d.u64()?));
+        Some(HardState { term, vote, commit: LogIndex(d.u64()?) })
+    } else {
+        None
     };
-    let snapshot = match d.bool()? {
-        true => Some((LogIndex(d.u64()?), Term(d.u64()?))),
-        false => None,
-    };
+    let snapshot = if d.bool()? { Some((LogIndex(d.u64()?), Term(d.u64()?))) } else { None };
     Ok((hard, snapshot))
 }
 

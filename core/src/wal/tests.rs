@@ -328,11 +328,12 @@ fn segments_before_a_checkpoint_are_skipped() {
         assert_eq!(needless as u64, (checkpoint - 1) / 3);
         let mut replay = Replay::behind(LogIndex(checkpoint));
         for (at, (file, bytes)) in segments.iter().enumerate() {
-            match at < needless {
-                true => replay.skip(file, bytes.len() as u64, &heads[at]),
-                false => replay.feed(file, bytes.clone()),
-            }
-            .expect("undamaged");
+            let read = if at < needless {
+                replay.skip(file, bytes.len() as u64, &heads[at])
+            } else {
+                replay.feed(file, bytes.clone())
+            };
+            read.expect("undamaged");
         }
         let log = replay.finish(Vec::new(), Vec::new()).expect("undamaged").expect("not empty");
         assert_eq!(log.continues(LogIndex(checkpoint)), checkpoint <= 15, "checkpoint {checkpoint}");

@@ -233,12 +233,11 @@ impl Model {
             _ => self.apply_one(),
         }
         for id in std::mem::take(&mut self.held) {
-            match self.deadlines.is_held(id, at(self.now)) {
-                true => self.held.push(id),
-                false => {
-                    self.acknowledged_after_reset += 1;
-                    self.renew(id);
-                }
+            if self.deadlines.is_held(id, at(self.now)) {
+                self.held.push(id)
+            } else {
+                self.acknowledged_after_reset += 1;
+                self.renew(id);
             }
         }
     }

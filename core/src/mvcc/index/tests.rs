@@ -129,9 +129,10 @@ impl Indexed {
             lease: LeaseId(0),
         });
         let position = self.index.locate(key, &self.history);
-        match position.found {
-            true => self.index.push(&position, change),
-            false => self.index.insert(&position, key, change, &self.history),
+        if position.found {
+            self.index.push(&position, change)
+        } else {
+            self.index.insert(&position, key, change, &self.history)
         }
     }
 

@@ -122,8 +122,5 @@ fn check_strict(
 fn check_caught_up(view: &View<'_>, id: MemberId) -> Result<(), Status> {
     let learner = view.consensus.matched(id).ok_or(Status::MemberNotFound)?;
     let leader = view.consensus.matched(view.config.id()).unwrap_or_default();
-    match strict::is_caught_up(learner, leader) {
-        true => Ok(()),
-        false => Err(Status::LearnerNotReady),
-    }
+    if strict::is_caught_up(learner, leader) { Ok(()) } else { Err(Status::LearnerNotReady) }
 }

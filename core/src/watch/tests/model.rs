@@ -68,12 +68,11 @@ impl World {
                 continue;
             }
             let is_put = self.rng.random_bool(0.7);
-            let changed = match is_put {
-                true => {
-                    self.store.put(&key, b"value", LeaseId(0));
-                    true
-                }
-                false => self.store.delete(&key).is_some(),
+            let changed = if is_put {
+                self.store.put(&key, b"value", LeaseId(0));
+                true
+            } else {
+                self.store.delete(&key).is_some()
             };
             if changed {
                 self.changes.push((revision, key.to_vec(), is_put));
