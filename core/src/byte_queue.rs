@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn bytes_are_copied_only_if_they_span_chunks() {
-        let (mut queue, first) = (ByteQueue::default(), Bytes::from_static(b"0123"));
+        let mut queue = ByteQueue::default();
+        let first = Bytes::from_static(b"0123");
         assert_eq!((queue.peek(0), queue.peek(1)), (Some(Bytes::new()), None));
         for chunk in [first.clone(), Bytes::new(), "45".into(), "6789".into()] {
             queue.push(chunk);

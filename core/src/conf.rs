@@ -90,7 +90,8 @@ impl ConfCommand {
         let id = MemberId(d.u64()?);
         let change = match kind {
             kind::ADD => {
-                let (peer_urls, is_learner) = (d.strings()?, d.bool()?);
+                let peer_urls = d.strings()?;
+                let is_learner = d.bool()?;
                 let member = Member { id, peer_urls, is_learner, ..Member::default() };
                 ConfChangeKind::Add { member, learners_max: d.u32()? }
             }
@@ -206,7 +207,8 @@ fn decode_without_header(mut d: Decoder) -> Result<ConfCommand, DecodeError> {
     let id = MemberId(d.u64()?);
     let mut context = Decoder(d.bytes()?);
     d.finish()?;
-    let (peer_urls, is_learner) = (context.strings()?, context.bool()?);
+    let peer_urls = context.strings()?;
+    let is_learner = context.bool()?;
     context.finish()?;
     Ok(ConfCommand::bootstrap(Member { id, peer_urls, is_learner, ..Member::default() }))
 }

@@ -173,7 +173,9 @@ mod tests {
         use rand::{Rng, SeedableRng};
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(7);
         for _ in 0..300 {
-            let (mut set, mut other, mut list) = (KeySet::default(), KeySet::default(), Vec::new());
+            let mut set = KeySet::default();
+            let mut other = KeySet::default();
+            let mut list = Vec::new();
             for _ in 0..rng.random_range(0..12) {
                 let mut key = || Bytes::copy_from_slice(&[rng.random_range(1..12)]);
                 let (start, end) = (key(), key());

@@ -130,7 +130,8 @@ impl<M: Moments> Past<M> {
             self.moments.remove(last.unix_ms)?;
             self.newest.drops = true;
         }
-        let (measured, begins) = (Some(self.newest), begins || self.newest.drops);
+        let measured = Some(self.newest);
+        let begins = begins || self.newest.drops;
         self.moments.insert(Noted { unix_ms: now.unix_ms, revision, begins, measured })
     }
 

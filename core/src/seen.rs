@@ -84,7 +84,8 @@ impl AppliedRequests {
         let mut applied = AppliedRequests::default();
         for _ in 0..d.list_len()? {
             let member = MemberId(d.u64()?);
-            let (epoch, floor) = (d.u64()?, d.u64()?);
+            let epoch = d.u64()?;
+            let floor = d.u64()?;
             let above = (0..d.list_len()?).map(|_| d.u64()).collect::<Result<_, _>>()?;
             applied.members.insert(member, Window { epoch, floor, above });
         }

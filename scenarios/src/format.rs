@@ -121,7 +121,8 @@ pub struct Tables<T>(pub fn() -> T, pub fn(&mut T, &mut Fields<'_>) -> Read<()>)
 impl<T> Format<Vec<T>> for Tables<T> {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<Vec<T>> {
         let tables = item.tables()?.into_iter().map(|table| {
-            let (mut value, mut f) = ((self.0)(), Fields::reader(table, known));
+            let mut value = (self.0)();
+            let mut f = Fields::reader(table, known);
             (self.1)(&mut value, &mut f)?;
             f.finish().map(|()| value)
         });
@@ -284,7 +285,8 @@ impl<T: WordOrTable> Format<T> for Worded {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<T> {
         let (_, first) = T::words().next().expect("there is a word");
         if item.is_table() {
-            let (mut value, mut f) = (first, Fields::reader(item.table()?, known));
+            let mut value = first;
+            let mut f = Fields::reader(item.table()?, known);
             value.table_fields(&mut f)?;
             f.finish()?;
             return Ok(value);

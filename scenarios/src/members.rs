@@ -125,7 +125,8 @@ impl Action {
     /// The action with numbers instead of the roles and names of members, and with links instead of the two sides of a
     /// partition. Errors: a role or name to which no member corresponds at this moment.
     pub fn resolved(&self, cluster: &dyn Cluster) -> Result<Action, String> {
-        let (mut action, mut others) = (self.clone(), BTreeSet::new());
+        let mut action = self.clone();
+        let mut others = BTreeSet::new();
         for finds_rest in [false, true] {
             action.visit_members(&mut |members| {
                 if (*members == MemberGroup::Rest) == finds_rest {

@@ -44,7 +44,8 @@ impl ScenarioStep {
                 call.fields(to, f)?;
             }
             Action::Wait if f.is_reader() => {
-                let (mut to, mut call) = (MemberRef::Leader, StepRequest::new(Request::Status));
+                let mut to = MemberRef::Leader;
+                let mut call = StepRequest::new(Request::Status);
                 if call.fields(&mut to, f)? {
                     *action = Action::Call { to, call };
                 } else {
@@ -203,7 +204,10 @@ impl WordOrTable for StepUser {
     }
 
     fn table_fields(&mut self, f: &mut Fields<'_>) -> Read<()> {
-        let (mut user, mut auth_revision, mut token, mut token_of) = (None, None, None, None);
+        let mut user = None;
+        let mut auth_revision = None;
+        let mut token = None;
+        let mut token_of = None;
         match self.clone() {
             StepUser::Root | StepUser::Is(Credentials::None) => {}
             StepUser::Is(Credentials::Certificate(name)) => user = Some(name),

@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn faults_are_read_from_words() {
-        let (leader, all) = (MemberGroup::Of(vec![MemberRef::Leader]), MemberGroup::All);
+        let leader = MemberGroup::Of(vec![MemberRef::Leader]);
+        let all = MemberGroup::All;
         let second = 1_000_000_000;
         let expected = [
             ("isolate leader", Action::Cut { from: leader, to: MemberGroup::Rest, both: true }),

@@ -36,12 +36,16 @@ pub fn decode_auth(d: &mut Decoder) -> Result<Auth, DecodeError> {
         return Err(DecodeError("auth revisions begin with 1"));
     }
     for _ in 0..d.list_len()? {
-        let (role, len) = (d.string()?, d.list_len()?);
+        let role = d.string()?;
+        let len = d.list_len()?;
         let permissions = (0..len).map(|_| decode_permission(d)).collect::<Result<_, _>>()?;
         auth.roles.insert(role, permissions);
     }
     for _ in 0..d.list_len()? {
-        let (name, hash, no_password, len) = (d.string()?, Secret(d.bytes()?), d.bool()?, d.list_len()?);
+        let name = d.string()?;
+        let hash = Secret(d.bytes()?);
+        let no_password = d.bool()?;
+        let len = d.list_len()?;
         let roles = (0..len).map(|_| d.string()).collect::<Result<_, _>>()?;
         auth.restore_user(name, hash, no_password, roles);
     }

@@ -125,12 +125,15 @@ impl AuthChange {
             kind::ROLE_ADD => AuthChange::RoleAdd { role: d.string()? },
             kind::ROLE_DELETE => AuthChange::RoleDelete { role: d.string()? },
             kind::ROLE_GRANT_PERMISSION => {
-                let (role, is_given) = (d.string()?, d.bool()?);
+                let role = d.string()?;
+                let is_given = d.bool()?;
                 let permission = if is_given { Some(decode_permission(d)?) } else { None };
                 AuthChange::RoleGrantPermission { role, permission }
             }
             kind::ROLE_REVOKE_PERMISSION => {
-                let (role, key, range_end) = (d.string()?, d.bytes()?, d.bytes()?);
+                let role = d.string()?;
+                let key = d.bytes()?;
+                let range_end = d.bytes()?;
                 AuthChange::RoleRevokePermission { role, key, range_end }
             }
             _ => return Ok(None),

@@ -106,8 +106,10 @@ fn root_cannot_be_removed_while_auth_is_enabled() {
 #[test]
 fn refused_changes_return_etcds_errors_and_change_nothing() {
     let mut auth = Auth::enabled();
-    let (before, revision) = (encode_auth(&auth), auth.revision());
-    let (no_user, no_role) = (Status::UserNotFound, Status::RoleNotFound);
+    let before = encode_auth(&auth);
+    let revision = auth.revision();
+    let no_user = Status::UserNotFound;
+    let no_role = Status::RoleNotFound;
     let revoke_role =
         |user: &str, role: &str| AuthChange::UserRevokeRole { name: name(user), role: name(role) };
     let cases = [
@@ -160,7 +162,8 @@ fn every_change_raises_the_revision_by_one() {
 #[test]
 fn a_range_is_granted_if_its_permissions_leave_no_gap() {
     let mut auth = Auth::enabled();
-    let (reads, both) = (PermissionKind::Read, PermissionKind::ReadWrite);
+    let reads = PermissionKind::Read;
+    let both = PermissionKind::ReadWrite;
     for (kind, key, end) in [(reads, "a", "c"), (both, "c", ""), (reads, "c\0", "e"), (both, "x", "\0")] {
         auth.apply_ok(grant("r", permission(kind, key, end)));
     }
@@ -240,7 +243,8 @@ fn users_can_read_only_themselves_and_their_own_roles() {
 #[test]
 fn only_the_first_permission_of_a_key_is_replaced() {
     let mut auth = Auth::enabled();
-    let (read, write) = (PermissionKind::Read, PermissionKind::Write);
+    let read = PermissionKind::Read;
+    let write = PermissionKind::Write;
     for (kind, end) in [(read, "c"), (read, "d"), (write, "c"), (write, "d")] {
         auth.apply_ok(grant("r", permission(kind, "b", end)));
     }

@@ -32,7 +32,8 @@ fn empty_key_is_refused_everywhere() {
 #[test]
 fn unknown_sort_numbers_are_refused() {
     let sorted = |sort_order: i32, sort_target: i32| {
-        let (sort_order, sort_target) = (sort_order.into(), sort_target.into());
+        let sort_order = sort_order.into();
+        let sort_target = sort_target.into();
         check(Request::Range(RangeRequest { sort_order, sort_target, ..range_of("a", "") }))
     };
     assert_eq!(sorted(2, 4), Ok(()));

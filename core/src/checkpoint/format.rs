@@ -232,7 +232,9 @@ impl Reader {
 
     fn next_record(&mut self) -> Result<Option<Record>, Fault> {
         let Some(mut head) = self.pending.peek(RECORD_HEADER_LEN) else { return Ok(None) };
-        let (len, kind, crc) = (head.get_u32_le(), head.get_u8(), head.get_u32_le());
+        let len = head.get_u32_le();
+        let kind = head.get_u8();
+        let crc = head.get_u32_le();
         let damaged = Fault::RecordDamaged { offset: self.offset };
         if len > RECORD_LEN_MAX {
             return Err(damaged);
@@ -270,14 +272,16 @@ fn decode_header(bytes: &[u8]) -> Result<Header, Fault> {
     if crc32c::crc32c(checked) != crc.get_u32_le() {
         return Err(Fault::HeaderDamaged);
     }
-    let (version, features) = (fields.get_u32_le(), fields.get_u32_le());
+    let version = fields.get_u32_le();
+    let features = fields.get_u32_le();
     if version > VERSION {
         return Err(Fault::NewerVersion { version });
     }
     if features != 0 {
         return Err(Fault::UnknownFeatures { features });
     }
-    let (cluster_id, member_id) = (ClusterId(fields.get_u64_le()), MemberId(fields.get_u64_le()));
+    let cluster_id = ClusterId(fields.get_u64_le());
+    let member_id = MemberId(fields.get_u64_le());
     let (index, term) = (LogIndex(fields.get_u64_le()), Term(fields.get_u64_le()));
     Ok(Header { identity: Identity { cluster_id, member_id }, index, term })
 }

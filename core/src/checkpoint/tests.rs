@@ -110,11 +110,13 @@ fn error_contains_the_offset_of_a_damaged_record() {
 
 /// The damage that a scrub reports in two checkpoints, of which the older one is intact. `None`: the newer one is missing.
 fn scrub(newer: Option<&[u8]>, chunk_bytes: u64) -> Vec<String> {
-    let (older, newer_path) = (file(), checkpoint_file(HEADER.index));
+    let older = file();
+    let newer_path = checkpoint_file(HEADER.index);
     let contents = |path: &str| if path == newer_path { newer } else { Some(&older[..]) };
     let checkpoints = Checkpoints::new(vec![LogIndex(20), HEADER.index], Vec::new());
     let mut scrub = Scrub::new(&checkpoints, |path| contents(path).map(|bytes| bytes.len() as u64));
-    let (mut reports, mut older_bytes) = (Vec::new(), 0);
+    let mut reports = Vec::new();
+    let mut older_bytes = 0;
     while !scrub.is_finished() {
         let result = scrub.step(chunk_bytes, |path, offset, len| {
             older_bytes += if path == newer_path { 0 } else { len };

@@ -68,7 +68,8 @@ fn samples() -> Vec<Command> {
 }
 
 fn auth_samples() -> Vec<Action> {
-    let (name, role) = ("u".to_owned(), "r".to_owned());
+    let name = "u".to_owned();
+    let role = "r".to_owned();
     let password_hash = Secret::new("$2b$10$hash");
     let permission = |kind| Permission { kind, key: Bytes::from("k"), range_end: Bytes::from("\0") };
     let grant = |permission| AuthChange::RoleGrantPermission { role: "r".to_owned(), permission };
@@ -103,10 +104,13 @@ fn buffer_of_a_write_neither_grows_nor_is_much_too_large() {
     let key = Bytes::from_static(b"key");
     let put = PutRequest { key: key.clone(), value: vec![7; 2500].into(), ..PutRequest::default() };
     let range = RequestOp::Range(RangeRequest { key: key.clone(), ..RangeRequest::default() });
-    let (result, target, union) = (CompareResult::Equal, CompareTarget::Mod, CompareUnion::Mod(0));
+    let result = CompareResult::Equal;
+    let target = CompareTarget::Mod;
+    let union = CompareUnion::Mod(0);
     let compare = vec![Compare { result, target, key, range_end: Bytes::new(), union }];
     let txn = |count| {
-        let (success, failure) = (vec![RequestOp::Put(put.clone()); count], vec![range.clone(); count]);
+        let success = vec![RequestOp::Put(put.clone()); count];
+        let failure = vec![range.clone(); count];
         Action::Txn(TxnRequest { compare: compare.clone(), success, failure })
     };
     for action in [Action::Put(put.clone()), txn(1), txn(128)] {

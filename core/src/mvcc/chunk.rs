@@ -350,7 +350,8 @@ mod tests {
     #[test]
     fn space_of_removed_records_is_freed_by_packing() {
         let mut front = chunk(&[(2, 0), (3, 0), (3, 1), (9, 0)]);
-        let (shared, before) = (LONG.len() as u64, front.memory_bytes(2));
+        let shared = LONG.len() as u64;
+        let before = front.memory_bytes(2);
         assert!(before > shared);
         assert_eq!(front.remove(Rev { main: 3, sub: 1 }), Some(before));
         assert!(front.shared[1].is_empty());

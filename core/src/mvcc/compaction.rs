@@ -154,7 +154,8 @@ impl Mvcc {
         let mut removed: Vec<Rev> = Vec::new();
         let mut emptied = None;
         let keys = index.leaf_mut(position);
-        let (mut slot, end) = (position.slot(), keys.len().min(position.slot() + count_max));
+        let mut slot = position.slot();
+        let end = keys.len().min(position.slot() + count_max);
         while slot < end && *work > 0 {
             *work -= 1;
             let before = removed.len();

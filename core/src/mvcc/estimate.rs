@@ -32,7 +32,8 @@ pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bo
 pub(super) fn guess(offset: u64, span: u64, len: usize) -> usize {
     // 32 bits are precise enough, and their product with the length fits in 64.
     let excess = (u64::BITS - span.leading_zeros()).saturating_sub(32);
-    let (offset, span) = (offset >> excess, (span >> excess).max(1));
+    let offset = offset >> excess;
+    let span = (span >> excess).max(1);
     (offset * len as u64 / span) as usize
 }
 

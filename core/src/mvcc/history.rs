@@ -172,7 +172,8 @@ impl History {
     /// Counts the chunks that are not empty, and their records.
     #[cfg(test)]
     pub fn check(&self) -> (usize, usize) {
-        let (mut newest, mut copy) = (None, History::default());
+        let mut newest = None;
+        let mut copy = History::default();
         for (at, (chunk, start)) in self.chunks.iter().zip(&self.starts).enumerate() {
             let waits = || self.sparse.iter().any(|rev| self.chunk_at(*rev) == Some(at));
             assert!(!chunk.is_sparse() || waits(), "a sparse chunk will be packed");

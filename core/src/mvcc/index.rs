@@ -135,7 +135,8 @@ impl Index {
     pub fn insert(&mut self, position: &IndexPosition, key: &[u8], change: Change, history: &History) {
         assert!(!position.found, "the key is not in the index yet");
         self.last_steps = position.steps;
-        let (steps, slot) = (&position.steps[..self.height], position.slot());
+        let steps = &position.steps[..self.height];
+        let slot = position.slot();
         let Some(right) = self.root.insert(steps, slot, key, change, history) else { return };
         let left = std::mem::replace(&mut self.root, Index::default().root);
         self.root = Child::parent_of(left, right);

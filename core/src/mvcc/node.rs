@@ -91,8 +91,9 @@ impl Child {
 
     /// The parent of the two halves of a root.
     pub fn parent_of(left: Child, right: Child) -> Child {
-        let (first, live, main_max) =
-            (left.first.clone(), left.live + right.live, left.main_max.max(right.main_max));
+        let first = left.first.clone();
+        let live = left.live + right.live;
+        let main_max = left.main_max.max(right.main_max);
         let mut children = Sorted::default();
         for (at, child) in [left, right].into_iter().enumerate() {
             children.insert(at, &child.first.clone(), child);

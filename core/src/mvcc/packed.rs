@@ -109,7 +109,8 @@ mod tests {
     use super::*;
 
     fn check(record: RecordRef) -> usize {
-        let (mut bytes, mut shared) = (b"before".to_vec(), vec![Value::from_static(b"other")]);
+        let mut bytes = b"before".to_vec();
+        let mut shared = vec![Value::from_static(b"other")];
         encode(&record, &mut bytes, &mut shared);
         let encoded = &mut bytes[6..];
         assert!(encoded.len() <= len_max(&record));
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn most_records_take_few_bytes_besides_key_and_value() {
-        let (key, value) = (&[b'k'; 35][..], ValueRef::Copied(&[b'v'; 256]));
+        let key = &[b'k'; 35][..];
+        let value = ValueRef::Copied(&[b'v'; 256]);
         let record =
             RecordRef { main: 1 << 40, sub: 0, key, value, create: 1 << 40, version: 1, lease: LeaseId(0) };
         assert_eq!(check(record), 4 + 35 + 256);

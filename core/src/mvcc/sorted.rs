@@ -115,7 +115,8 @@ impl<T: Keyed> Sorted<T> {
 
     /// Keeps the first `keep` items, and returns the others. Afterwards no memory is reserved for more.
     pub fn split_off(&mut self, keep: usize, keys: &T::Keys) -> Sorted<T> {
-        let (heads, items) = (self.heads.split_off(keep), self.items.split_off(keep));
+        let heads = self.heads.split_off(keep);
+        let items = self.items.split_off(keep);
         let mut others = Sorted { prefix: self.prefix.clone(), heads, items };
         // With `shrink_to_fit`, the allocator would keep each block whose greater half is still used.
         (self.heads, self.items) = (self.heads.drain(..).collect(), self.items.drain(..).collect());
@@ -223,7 +224,8 @@ mod tests {
     fn search_has_the_results_of_a_binary_search_by_whole_keys() {
         for seed in 0..300 {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
-            let (mut sorted, read) = (Sorted::<Key>::default(), ReadCount::default());
+            let mut sorted = Sorted::<Key>::default();
+            let read = ReadCount::default();
             for _ in 0..200 {
                 let key = random_key(&mut rng);
                 let expected = sorted.items().binary_search(&key);
@@ -250,7 +252,8 @@ mod tests {
     #[test]
     fn keys_with_equal_prefix_and_head_are_distinguished() {
         let keys: Vec<Key> = (0..50).map(|n| &*format!("prefix-same-{n:02}").into_bytes().leak()).collect();
-        let (mut sorted, read) = (sorted(&keys), ReadCount::default());
+        let mut sorted = sorted(&keys);
+        let read = ReadCount::default();
         sorted.insert(0, b"other", b"other");
         for (at, key) in keys.iter().enumerate() {
             assert_eq!(sorted.search(key, &read), Ok(at + 1));
@@ -261,7 +264,8 @@ mod tests {
     #[test]
     fn search_reads_few_keys_after_splits() {
         let keys: Vec<Key> = (0..1000).map(|n| &*format!("prefix-{n:09}").into_bytes().leak()).collect();
-        let (mut sorted, read) = (sorted(&keys), ReadCount::default());
+        let mut sorted = sorted(&keys);
+        let read = ReadCount::default();
         while sorted.len() > 40 {
             sorted = sorted.split_off(sorted.len() / 2, &read);
         }

@@ -113,7 +113,8 @@ fn tombstone_shows_key_and_mod_revision_only() {
     mvcc.end();
     write(&mut mvcc, &[("k", None)]);
     let tombstone = mvcc.history(3, 0).next().expect("the tombstone is in the history").to_kv();
-    let (key, value) = (b"k"[..].into(), Value::new());
+    let key = b"k"[..].into();
+    let value = Value::new();
     let expected = KeyValue { key, value, create_revision: 0, mod_revision: 3, version: 0, lease: NO_LEASE };
     assert_eq!(tombstone, expected);
 }

@@ -244,7 +244,8 @@ impl Authentication {
             return None;
         }
         let identity = Identity { user: String::new(), auth_revision: Some(login.checked_revision) };
-        let (user, token_prefix) = (login.name.clone(), token_prefix(entropy));
+        let user = login.name.clone();
+        let token_prefix = token_prefix(entropy);
         let action = Action::Authenticate { user, token_prefix };
         let command = ClientCommand { action, identity: Some(identity), physical: false };
         Some((Caller::Login { job }, command))
@@ -272,7 +273,8 @@ impl Authentication {
         login.checked_revision = auth.revision();
         match auth.password_hash(&login.name) {
             Ok(hash) => {
-                let (password, hash) = (login.password.clone(), hash.clone());
+                let password = login.password.clone();
+                let hash = hash.clone();
                 turn.effects.push(Effect::CheckPassword { job, password, hash });
             }
             Err(status) => self.end_login(turn, job, Err(status)),

@@ -20,7 +20,9 @@ impl Node {
         request: Request,
     ) {
         let view = &View::new(&self.config, &self.machine, &self.consensus);
-        let (requests, caller, deadline) = (&mut self.requests, Caller::Local(waiter), turn.deadline);
+        let requests = &mut self.requests;
+        let caller = Caller::Local(waiter);
+        let deadline = turn.deadline;
         let (admitted, identity) = match requests.admit(turn, view, credentials, request) {
             Ok(admitted) => admitted,
             Err(Status::NoSpace) if !view.state.follows_etcd() => {
@@ -63,7 +65,8 @@ impl Node {
 
     /// Handles an operation on a watch stream.
     pub(super) fn on_stream(&mut self, now: Instant, stream: StreamId, op: StreamOp) {
-        let (state, authentication) = (&self.machine.state, &mut self.requests.authentication);
+        let state = &self.machine.state;
+        let authentication = &mut self.requests.authentication;
         let term = state.applied_term.0;
         match &op {
             StreamOp::Open { credentials } => return authentication.open_stream(stream, credentials.clone()),

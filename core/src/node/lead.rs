@@ -102,7 +102,8 @@ impl Node {
 
     /// Performs the duties of a leader, and notices when leadership begins or ends.
     pub(super) fn lead(&mut self, turn: &mut Turn<'_>) {
-        let (leads, term) = (self.consensus.is_leader(), self.consensus.term());
+        let leads = self.consensus.is_leader();
+        let term = self.consensus.term();
         if leads != self.leadership.is_some() {
             turn.note(if leads {
                 Note::BecameLeader { term: term.0 }
@@ -119,7 +120,8 @@ impl Node {
             leadership.on_renewals(&self.requests.renewals, &self.machine.read_context(turn.now));
             // A revocation that is dropped is proposed again only after seconds.
             if !self.consensus.is_transferring() {
-                let (leases, proposals) = (&self.machine.state.leases, &mut self.requests.proposals);
+                let leases = &self.machine.state.leases;
+                let proposals = &mut self.requests.proposals;
                 work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
                     leadership.run_lease_timers(turn, term, leases, proposals, work);
                 });

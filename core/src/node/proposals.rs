@@ -160,7 +160,8 @@ impl Proposals {
     /// The header of a client's command: its user, and the auth revision at which that user was authenticated.
     fn next_header(&mut self, identity: Option<&Identity>, auth: &Auth) -> CommandHeader {
         let principal = auth.principal(identity);
-        let (user, auth_revision) = (principal.user.to_owned(), principal.auth_revision);
+        let user = principal.user.to_owned();
+        let auth_revision = principal.auth_revision;
         CommandHeader { id: self.next_id(), user, auth_revision }
     }
 

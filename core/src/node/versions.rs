@@ -69,7 +69,8 @@ impl MemberVersions {
         if !consensus.is_booted() {
             return;
         }
-        let (state_version, ours) = (config.state_version_max, config.cluster_version);
+        let state_version = config.state_version_max;
+        let ours = config.cluster_version;
         let leader = consensus.leader().filter(|_| may_report);
         if state.version < state_version {
             if consensus.is_leader() {
@@ -119,7 +120,9 @@ impl MemberVersions {
     /// Raises the cluster version when all members run a newer release, lowers it for a downgrade, and ends a downgrade
     /// that is complete.
     fn change_cluster_version(&mut self, turn: &mut Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
-        let (now, term, versions) = (turn.now, view.consensus.term(), view.state.versions);
+        let now = turn.now;
+        let term = view.consensus.term();
+        let versions = view.state.versions;
         let Some((oldest, newest)) = self.oldest_and_newest(now, view) else { return };
         if now.since_ns(self.checked_at) >= CHECK_INTERVAL_NS {
             self.checked_at = now;

@@ -19,7 +19,8 @@ struct Machine {
 
 impl Machine {
     fn new() -> Machine {
-        let (now, boot) = (START, 1);
+        let now = START;
+        let boot = 1;
         let clocks = Clocks { unix_ms: now, boot, uptime_ns: 0 };
         let past = Past::open(BTreeMap::new(), clocks).expect("memory has no errors");
         Machine { past, now, ahead: 0, boot, booted_at: now, begins: true }

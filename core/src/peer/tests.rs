@@ -37,8 +37,10 @@ fn random_bytes(rng: &mut ChaCha8Rng) -> Bytes {
 }
 
 fn random_message(rng: &mut ChaCha8Rng) -> PeerMessage {
-    let (epoch, number) = (rng.random(), rng.random());
-    let (id, keys) = (LeaseId(rng.random()), rng.random());
+    let epoch = rng.random();
+    let number = rng.random();
+    let id = LeaseId(rng.random());
+    let keys = rng.random();
     match rng.random_range(0..8) {
         7 => PeerMessage::Release { version: ClusterVersion { major: rng.random(), minor: rng.random() } },
         6 if keys => PeerMessage::StateVersion { state_version: rng.random() },

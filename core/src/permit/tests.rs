@@ -8,7 +8,9 @@ use crate::request::{Compare, Permission, PermissionKind, Secret};
 /// Auth is enabled. User `u` may read keys that start with a or b, and write keys that start with b or c. Lease 1 has
 /// the keys b1 and c1, lease 2 has b1 and d1, and lease 3 has none.
 fn auth_and_leases() -> (Auth, Leases) {
-    let (root, user, role) = ("root".to_owned(), "u".to_owned(), "r".to_owned());
+    let root = "root".to_owned();
+    let user = "u".to_owned();
+    let role = "r".to_owned();
     let add = |name: &String| AuthChange::UserAdd {
         name: name.clone(),
         password_hash: Secret::default(),

@@ -112,7 +112,9 @@ impl Consensus {
     /// On each tick after the removal: a former leader repeats the heartbeat that commits it.
     pub fn resend_removal_notice(&mut self) {
         for to in &self.removal_notice.waiting {
-            let (from, term, commit) = (self.config.id.0, self.raw.raft.term, self.removal_notice.index.0);
+            let from = self.config.id.0;
+            let term = self.raw.raft.term;
+            let commit = self.removal_notice.index.0;
             let mut message = Message { from, to: to.0, term, commit, ..Message::default() };
             message.set_msg_type(MessageType::MsgHeartbeat);
             self.durability.hold(message, true);

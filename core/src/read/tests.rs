@@ -50,7 +50,8 @@ fn reads_during_a_round_share_the_next_one() {
     }
     assert!(!reads.wants_requests());
     // Requests that only the leader can serve do not wait for a round.
-    let (caller, query) = (Caller::Local(WaiterId(6)), Query::KeepAlive(LeaseId(8)));
+    let caller = Caller::Local(WaiterId(6));
+    let query = Query::KeepAlive(LeaseId(8));
     reads.linearizable(Read { caller, query, identity: None, deadline: Instant(1_000) });
     assert_eq!(reads.take_requests(), [(3, PeerRequest::KeepAlive { id: LeaseId(8), identity: None })]);
     reads.on_confirmed(2, LogIndex(1), &mut Vec::new());

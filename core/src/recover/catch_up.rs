@@ -31,7 +31,8 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// `version_max`: the newest supported state version.
     pub fn new(state: State, version_max: u32, tail_bytes: u64) -> CatchUp {
-        let (checkpoint_index, applier) = (state.applied, Applier::without_ranges(version_max));
+        let checkpoint_index = state.applied;
+        let applier = Applier::without_ranges(version_max);
         CatchUp {
             state,
             checkpoint_index,

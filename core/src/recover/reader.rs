@@ -85,7 +85,8 @@ impl<S: Source> FileReader<'_, S> {
             replay.begin(&file.path, file.len, head).map_err(RecoverError::Log)?;
             self.segment(file, &mut replay, catch_up)?;
         }
-        let (spares, temporaries) = (files.spares.clone(), files.log_temporaries.clone());
+        let spares = files.spares.clone();
+        let temporaries = files.log_temporaries.clone();
         let log = replay.finish(spares, temporaries).map_err(RecoverError::Log)?;
         Ok(log.expect("there is a segment"))
     }

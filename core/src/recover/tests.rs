@@ -91,7 +91,8 @@ fn incomplete_write_at_the_end_of_the_log_is_reported() {
     let mut disk = directory(1);
     assert_eq!(disk.recover().expect("whole").found.expect("there is a log").dropped(), None);
     let (file, bytes) = disk.0.iter_mut().next().expect("a segment");
-    let (file, data) = (file.clone(), bytes.iter().rposition(|byte| *byte == 7).expect("written"));
+    let file = file.clone();
+    let data = bytes.iter().rposition(|byte| *byte == 7).expect("written");
     bytes[data] = 8;
     let found =
         disk.recover().expect("the damaged append was not acknowledged").found.expect("there is a log");
@@ -132,7 +133,8 @@ fn put(index: u64) -> (EntryKind, Bytes) {
 
 /// A directory with 20 entries in a block each, of which at most `commit_max` are committed.
 fn long_log(commit_max: u64, entry_at: impl Fn(u64) -> (EntryKind, Bytes)) -> MemoryDisk {
-    let (mut disk, mut layout) = (MemoryDisk::default(), layout(IDENTITY, CONFIG, None));
+    let mut disk = MemoryDisk::default();
+    let mut layout = layout(IDENTITY, CONFIG, None);
     let mut writer = FrameWriter::new(Lsn(0), 0);
     for index in 1..=20 {
         let (kind, data) = entry_at(index);

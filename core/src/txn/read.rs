@@ -32,7 +32,8 @@ enum Phase {
 impl ReadTxnRun {
     /// Starts the txn on the current state of the store.
     pub fn new(request: TxnRequest, mvcc: &Mvcc) -> ReadTxnRun {
-        let (revision, compact_revision) = (mvcc.revision(), mvcc.compact_revision());
+        let revision = mvcc.revision();
+        let compact_revision = mvcc.compact_revision();
         let revisions = request.success.iter().chain(&request.failure).filter_map(|op| match op {
             RequestOp::Range(range) if range.revision > 0 => Some(range.revision),
             _ => None,

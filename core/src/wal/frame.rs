@@ -169,7 +169,8 @@ impl RawFrame {
     pub fn claims_batch_behind(bytes: &[u8], lsn: Lsn) -> bool {
         let Some(mut header) = bytes.get(..HEADER_LEN) else { return false };
         header.advance(16);
-        let (own, batch) = (Lsn(header.get_u64_le()), Lsn(header.get_u64_le()));
+        let own = Lsn(header.get_u64_le());
+        let batch = Lsn(header.get_u64_le());
         batch > lsn && own >= batch
     }
 
@@ -192,7 +193,8 @@ impl RawFrame {
         let crc = header.get_u32_le();
         let prev_crc = header.get_u32_le();
         let kind = header.get_u32_le();
-        let (lsn, batch) = (Lsn(header.get_u64_le()), Lsn(header.get_u64_le()));
+        let lsn = Lsn(header.get_u64_le());
+        let batch = Lsn(header.get_u64_le());
         if body_len > BODY_LEN_MAX || lsn == Lsn(0) {
             return None;
         }
@@ -267,7 +269,8 @@ type FrameHead = (Option<HardState>, Option<(LogIndex, Term)>);
 
 fn decode_head(d: &mut Decoder) -> Result<FrameHead, DecodeError> {
     let hard = if d.bool()? {
-        let (term, vote) = (Term(d.u64()?), MemberId(d.u64()?));
+        let term = Term(d.u64()?);
+        let vote = MemberId(d.u64()?);
         Some(HardState { term, vote, commit: LogIndex(d.u64()?) })
     } else {
         None

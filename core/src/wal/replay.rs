@@ -337,7 +337,9 @@ impl Replay {
             self.hard_at = raw.lsn;
         }
         if let Some(last) = frame.entries.last() {
-            let (lsn, last, bytes) = (raw.lsn, last.index, raw.encoded_len() as u64);
+            let lsn = raw.lsn;
+            let last = last.index;
+            let bytes = raw.encoded_len() as u64;
             self.frames.push_back(EntryFrame { lsn, last, bytes });
         }
         if let Some((index, _)) = frame.snapshot {
@@ -381,7 +383,8 @@ impl Replay {
         };
         let (End { offset, resume, is_torn, is_proved_durable }, last_append) =
             (scan.end(), scan.last_append());
-        let (file, lost) = (scan.file, Lsn(writer.last().0 + 1));
+        let file = scan.file;
+        let lost = Lsn(writer.last().0 + 1);
         if is_proved_durable {
             return Err(Damage { file, offset, why: Why::Lost { lsn: lost } });
         }

@@ -85,7 +85,8 @@ impl SegmentScan {
     pub fn next(&mut self, chain: FrameWriter) -> Option<Scanned> {
         let lsn = Lsn(chain.last().0 + 1);
         if self.end.is_none() {
-            let (offset, header) = (self.offset, self.peek(HEADER_LEN)?);
+            let offset = self.offset;
+            let header = self.peek(HEADER_LEN)?;
             let has_header = RawFrame::peek(&header) == Some((lsn, chain.crc()));
             if has_header {
                 let bytes = self.peek(RawFrame::claimed_len(&header))?;

@@ -80,7 +80,8 @@ impl Log {
                 kind: EntryKind::Normal,
                 data: vec![self.index as u8; *len].into(),
             };
-            let (hard, entries) = (self.hard, vec![entry]);
+            let hard = self.hard;
+            let entries = vec![entry];
             let frame = Frame { kind: FrameKind::Ready, hard, snapshot: None, entries };
             self.writer.push(&frame, batch, &mut out);
         }
@@ -271,7 +272,8 @@ fn each_new_segment_is_twice_as_long_up_to_the_limit() {
 fn torn_frame_that_starts_with_a_zero_is_not_padding() {
     // The lowest byte of the second frame's length is 0.
     let begins_with_zero = |len: &usize| {
-        let (mut log, first) = (Log::new(), Log::new().frames(&[100]).len());
+        let mut log = Log::new();
+        let first = Log::new().frames(&[100]).len();
         log.frames(&[100, *len])[first] == 0
     };
     let len = (100..400).find(begins_with_zero).expect("one length in 256 gives such a frame");

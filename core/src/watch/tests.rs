@@ -339,7 +339,8 @@ fn resumed_watchers_share_one_pass_over_the_history() {
         let key = format!("k{}", 10 * n).into();
         world.create(WatchCreate { key, start_revision: 1 + n, ..WatchCreate::default() });
     }
-    let (mut out, mut work) = (Vec::new(), 8_000);
+    let mut out = Vec::new();
+    let mut work = 8_000;
     world.hub.step(world.now, &world.store, 1, &mut work, &mut out);
     assert_eq!(world.hub.counts(), (1, 500, 0), "separate passes would take 2.4 million units of work");
     let responses: Vec<_> = out.into_iter().map(|(_, response)| response).collect();

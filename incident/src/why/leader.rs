@@ -158,7 +158,8 @@ fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> Answer {
             ..Answer::plain(format!("No member has recorded a leader.{}", begin.unwrap_or_default()))
         };
     };
-    let (name, since) = (incident.names().of(member), date_and_time(from_ms));
+    let name = incident.names().of(member);
+    let since = date_and_time(from_ms);
     let still_follows = |timeline: &crate::Timeline| {
         let last =
             timeline.entries.iter().rfind(|it| matches!(it.event, Event::Leader { .. } | Event::Started(_)));
@@ -180,7 +181,9 @@ fn without_loss(incident: &Incident, latest: Option<&Leadership>) -> Answer {
 
 /// The sentence about the end of a leadership, which is only as certain as the timelines are.
 fn loss(incident: &Incident, lost: Leadership, blamed: &[Trouble]) -> String {
-    let (name, term, at) = (incident.names().of(lost.member), lost.term, date_and_time(lost.until_ms));
+    let name = incident.names().of(lost.member);
+    let term = lost.term;
+    let at = date_and_time(lost.until_ms);
     match lost.end {
         End::Seen if blamed.iter().all(|it| it.is_start_known) => {
             format!("{name} lost the leadership of term {term} at {at}.")

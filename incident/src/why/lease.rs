@@ -226,7 +226,8 @@ impl Expiry<'_> {
         let names = self.incident.names();
         let member = names.of(holder.member);
         let unknown = self.unknown_since(holder.renewed_ms);
-        let (client, at) = (&holder.client, time(holder.renewed_ms));
+        let client = &holder.client;
+        let at = time(holder.renewed_ms);
         answer.sentences.push(match (holder.is_renewed, holder.is_exact) {
             (false, _) if unknown.is_empty() => {
                 format!("Its holder{client} received it at {at} from {member}, and never renewed it.")

@@ -298,7 +298,8 @@ impl Model {
 
 #[test]
 fn new_leaders_give_leases_at_least_the_acknowledged_time() {
-    let (mut recorded, mut after_reset) = (0, 0);
+    let mut recorded = 0;
+    let mut after_reset = 0;
     for seed in 0..100 {
         let mut model = Model::new(seed);
         for _ in 0..2_000 {

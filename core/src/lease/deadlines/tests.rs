@@ -201,7 +201,8 @@ impl Model {
     }
 
     fn grant(&mut self) {
-        let (id, ttl_s) = (self.random_id(), self.rng.random_range(2..9));
+        let id = self.random_id();
+        let ttl_s = self.rng.random_range(2..9);
         if self.leases.grant(id, ttl_s, LogIndex(1)).is_ok() {
             self.deadlines.on_grant(id, ttl_s, at(self.now));
             self.earliest.insert(id, self.now + ttl_s as u64 * S);

@@ -118,7 +118,9 @@ impl Indexed {
     fn set(&mut self, key: &[u8], main: i64, live: bool) {
         let change = Change { main, sub: self.count, live };
         self.count += 1;
-        let (value, create, version) = (ValueRef::EMPTY, main, i64::from(live));
+        let value = ValueRef::EMPTY;
+        let create = main;
+        let version = i64::from(live);
         self.history.push(&RecordRef {
             main,
             sub: change.sub,
@@ -154,7 +156,8 @@ impl Indexed {
     /// The number of keys in `range` at revision `rev`, and that of visited items.
     fn count(&self, range: &KeyRange, rev: i64) -> (u64, u32) {
         let mut walk = self.index.walk(range, &[], false, &self.history);
-        let (mut live, mut steps) = (0, 0);
+        let mut live = 0;
+        let mut steps = 0;
         while let Some(item) = walk.next(|child| child.main_max <= rev) {
             steps += 1;
             live += match item {

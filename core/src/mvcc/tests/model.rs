@@ -129,7 +129,9 @@ impl World {
     fn new(seed: u64) -> World {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let keys = [5, 40, 400, 3000][rng.random_range(0..4)];
-        let (mvcc, unremoved, model) = (Mvcc::new(), Mvcc::new(), Model::default());
+        let mvcc = Mvcc::new();
+        let unremoved = Mvcc::new();
+        let model = Model::default();
         World { rng, mvcc, unremoved, model, readers: Vec::new(), keys }
     }
 
@@ -163,7 +165,9 @@ impl World {
 
     /// Deletes a range at once in the store, and key by key in the model.
     fn delete_range(&mut self) {
-        let (range, main, sub) = (self.key_range(), self.mvcc.revision() + 1, self.mvcc.changes());
+        let range = self.key_range();
+        let main = self.mvcc.revision() + 1;
+        let sub = self.mvcc.changes();
         let Some(count) = self.mvcc.delete_large_range(&range, 0) else { return };
         let records = self.model.range(&range, main);
         assert_eq!(count as usize, records.len());
@@ -218,7 +222,9 @@ impl World {
     }
 
     fn read(&mut self, open: bool) {
-        let (key, range, rev) = (self.key(), self.key_range(), self.revision(open));
+        let key = self.key();
+        let range = self.key_range();
+        let rev = self.revision(open);
         assert_eq!(self.mvcc.get(&key, rev), self.model.get(&key, rev).map(Record::as_ref));
         // What the open revision contains may still change, so such a read is completed immediately.
         if open || self.readers.len() < 5 {
@@ -235,7 +241,8 @@ impl World {
 
     /// Continues the reads, a deletion, and the removal of compacted records.
     fn continue_reads(&mut self) {
-        let (mvcc, rng) = (&self.mvcc, &mut self.rng);
+        let mvcc = &self.mvcc;
+        let rng = &mut self.rng;
         self.readers.retain_mut(|reader| !reader.step(mvcc, rng));
         let slice = self.rng.random_range(0..20);
         self.write_tombstones(slice / 8);
@@ -246,7 +253,8 @@ impl World {
     }
 
     fn compact(&mut self) {
-        let (last, rev) = (self.mvcc.compact_revision(), self.revision(false));
+        let last = self.mvcc.compact_revision();
+        let rev = self.revision(false);
         if rev > last {
             // Reads before the new compact revision are canceled.
             self.readers.retain(|reader| reader.rev >= rev);
@@ -257,7 +265,8 @@ impl World {
     }
 
     fn check_hash(&mut self) {
-        let (rev, compact) = (self.revision(false), self.mvcc.compact_revision());
+        let rev = self.revision(false);
+        let compact = self.mvcc.compact_revision();
         let expected = hash(&self.unremoved, rev, compact, u32::MAX);
         let slice = self.rng.random_range(1..20);
         assert_eq!(hash(&self.mvcc, rev, compact, slice), expected);

@@ -135,7 +135,9 @@ impl Requests {
                 Ok(Response::LeaseKeepAlive { header, id: *id, ttl: *ttl })
             }
             (PeerResponse::TimeToLive { ttl, granted_ttl, keys }, Query::TimeToLive { id, .. }) => {
-                let (ttl, granted_ttl, keys) = (*ttl, *granted_ttl, keys.clone());
+                let ttl = *ttl;
+                let granted_ttl = *granted_ttl;
+                let keys = keys.clone();
                 Ok(Response::LeaseTimeToLive { header, id: *id, ttl, granted_ttl, keys })
             }
             // The leader waits for a shorter time than the client.

@@ -56,7 +56,8 @@ fn check_redundancy(world: &mut World) {
 fn one_new_checkpoint_replaces_the_damaged_one() {
     for position in [0, 1] {
         let mut world = world_with_checkpoints();
-        let (damaged, intact) = (kept(&world)[position], kept(&world)[1 - position]);
+        let damaged = kept(&world)[position];
+        let intact = kept(&world)[1 - position];
         world.put("key", b"newer");
         report_damage(&mut world, damaged);
         assert_eq!(kept(&world), [intact, world.node.state().applied]);

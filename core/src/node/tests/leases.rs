@@ -58,7 +58,8 @@ fn lease_expiry_by_a_deposed_leader_is_ignored() {
     world.grant(7, 60);
     let term = world.node.consensus.term();
     assert!(term > Term(1));
-    let (id, granted) = (LeaseId(7), world.granted(7));
+    let id = LeaseId(7);
+    let granted = world.granted(7);
     world.commit_as_other(1, Action::LeaseExpire { id, granted, term: Term(term.0 - 1) });
     assert!(world.has_lease(7));
     world.commit_as_other(2, Action::LeaseExpire { id, granted, term });
@@ -70,7 +71,9 @@ fn lease_expiry_by_a_deposed_leader_is_ignored() {
 fn commands_for_an_earlier_lease_with_the_same_id_are_ignored() {
     let mut world = World::new();
     world.grant(7, 60);
-    let (id, granted, term) = (LeaseId(7), world.granted(7), world.node.consensus.term());
+    let id = LeaseId(7);
+    let granted = world.granted(7);
+    let term = world.node.consensus.term();
     world.call(Request::LeaseRevoke { id }).expect("the lease exists");
     world.grant(7, 600);
     assert!(world.granted(7) > granted);
@@ -93,7 +96,8 @@ fn checkpoint_file_contains_the_entry_that_granted_a_lease() {
     }
     world.run(vec![Input::Tick]);
     assert!(world.disk.0.keys().any(|file| file.ends_with(".ckpt")), "{:?}", world.disk.0.keys());
-    let (granted, hash) = (world.granted(7), world.node.state().hash());
+    let granted = world.granted(7);
+    let hash = world.node.state().hash();
     assert!(granted > LogIndex(7));
     let copy = world.replay(limits);
     assert_eq!((copy.granted(7), copy.node.state().hash()), (granted, hash));

@@ -104,7 +104,8 @@ fn q30_compaction_does_not_change_hash_kv_at_its_revision() {
     assert_eq!((before.1, before.2), (0, 30));
     world.waiter += 1;
     let request = Request::Compact(CompactRequest { revision: 30, physical: false });
-    let (waiter, credentials) = (WaiterId(world.waiter), Credentials::None);
+    let waiter = WaiterId(world.waiter);
+    let credentials = Credentials::None;
     let mut inputs = vec![Input::Client { waiter, credentials, request }];
     world.node.config.limits.work_max = 3;
     world.node.step(world.now, &mut inputs, &mut world.effects);

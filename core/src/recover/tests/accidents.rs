@@ -19,7 +19,8 @@ fn run(disk: &mut MemoryDisk, boot_nonce: u64, entry_count: u64) -> u64 {
     };
     let boot = (FrameKind::Boot { life: boot_nonce }, Vec::new());
     for (kind, entries) in [boot].into_iter().chain((last + 1..=last + entry_count).map(entry)) {
-        let (mut frames, batch) = (BytesMut::new(), Lsn(writer.last().0 + 1));
+        let mut frames = BytesMut::new();
+        let batch = Lsn(writer.last().0 + 1);
         writer.push(&Frame { kind, hard: None, snapshot: None, entries }, batch, &mut frames);
         disk.perform(layout.append(&frames.freeze(), batch));
     }
@@ -62,7 +63,8 @@ fn damaged_watermark_only_requires_a_log() {
     let (older, _) = after_run(1, 1);
     let (newer, _) = after_run(1, 2);
     for position in 0..watermark::LEN as usize {
-        let (mut flipped, mut truncated) = (newer.clone(), newer.clone());
+        let mut flipped = newer.clone();
+        let mut truncated = newer.clone();
         flipped.0.get_mut(watermark::FILE).expect("written")[position] ^= 1;
         truncated.0.get_mut(watermark::FILE).expect("written").truncate(position);
         for damaged in [flipped, truncated] {

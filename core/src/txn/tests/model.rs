@@ -314,7 +314,8 @@ impl Draw {
     }
 
     fn put(&mut self) -> PutRequest {
-        let (ignore_value, ignore_lease) = (self.chance(15), self.chance(15));
+        let ignore_value = self.chance(15);
+        let ignore_lease = self.chance(15);
         PutRequest {
             key: self.key(),
             value: if ignore_value { Bytes::new() } else { self.value() },

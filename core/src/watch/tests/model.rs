@@ -122,7 +122,8 @@ impl World {
     }
 
     fn step(&mut self, work: u32) {
-        let (mut out, mut work) = (Vec::new(), work);
+        let mut out = Vec::new();
+        let mut work = work;
         self.now += 1;
         self.hub.step(Instant(self.now), &self.store, 1, &mut work, &mut out);
         for (stream, response) in out {
@@ -132,7 +133,8 @@ impl World {
 
     /// Checks that a response contains exactly the next events of its watcher.
     fn check(&mut self, stream: u64, response: WatchResponse) {
-        let (changes, compacted) = (&self.changes, self.store.compact_revision());
+        let changes = &self.changes;
+        let compacted = self.store.compact_revision();
         if response.watch_id.0 == -1 {
             for ((_, id), watcher) in self.watchers.iter().filter(|((s, _), _)| *s == stream) {
                 let missing_events = watcher.missing_events(changes, response.revision);
@@ -196,7 +198,8 @@ impl Expected {
 
 #[test]
 fn every_watcher_receives_its_events_in_order_or_is_canceled() {
-    let (mut delivered, mut canceled) = (0, 0);
+    let mut delivered = 0;
+    let mut canceled = 0;
     for seed in 0..60 {
         let mut world = World::new(seed);
         for _ in 0..400 {
@@ -216,7 +219,8 @@ fn every_watcher_receives_its_events_in_order_or_is_canceled() {
                     world.op(stream, StreamOp::Progress);
                 }
                 11 | 12 => {
-                    let (stream, bytes) = (world.rng.random_range(0..4), world.rng.random_range(1..1000));
+                    let stream = world.rng.random_range(0..4);
+                    let bytes = world.rng.random_range(1..1000);
                     world.op(stream, StreamOp::Credit { bytes });
                 }
                 _ => {

@@ -12,7 +12,8 @@ fn forwarded_writes_survive_leadership_transfers() {
         // Some requests reach the old leader before the transfer, some while it refuses proposals, and some after it.
         for n in 0..20 {
             for follower in cluster.others(leader) {
-                let (key, value) = (format!("{follower:x}-{n}").into(), Bytes::new());
+                let key = format!("{follower:x}-{n}").into();
+                let value = Bytes::new();
                 let put = Request::Put(PutRequest { key, value, ..PutRequest::default() });
                 puts.push(cluster.send(follower, put));
             }
