@@ -12,7 +12,7 @@
 use std::ops::ControlFlow;
 
 use crate::auth::Auth;
-use crate::base::{Key, KeyRange, LeaseId, LogIndex, Term};
+use crate::base::{Key, KeyRange, LeaseId, LogIndex, Revision, Term};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::LeaseRecord;
 use crate::members::Member;
@@ -60,7 +60,8 @@ pub(crate) fn read_history(
     }
     let mut chunk = HistoryChunk::default();
     let mut bytes = 0;
-    let is_clean = kv.is_compacted_at(request.compact_revision);
+    let compacted = kv.compacted();
+    let is_clean = kv.is_compacted_at(compacted);
     let history =
         kv.history(request.from.0, request.from.1).take_while(|record| record.main <= request.revision);
     for (visited, record) in history.enumerate() {
@@ -69,8 +70,7 @@ pub(crate) fn read_history(
             break;
         }
         // As in etcd, the deletions at the compact revision stay. Otherwise a backup could end before its revision.
-        if record.main == request.compact_revision || kv.is_kept(&record, request.compact_revision, is_clean)
-        {
+        if record.revision() == compacted || kv.is_kept(&record, compacted, is_clean) {
             bytes += record.key.len() + record.value.len();
             chunk.records.push(record.to_record());
         }
@@ -81,7 +81,7 @@ pub(crate) fn read_history(
 /// Builds the state of a new cluster from a backup.
 pub struct Restore {
     state: State,
-    last: Option<(i64, u32)>,
+    last: Option<(Revision, u32)>,
 }
 
 /// Why a backup cannot be restored: its contents are damaged.
@@ -153,8 +153,9 @@ impl Restore {
     /// Checks the next record of the key history without storing it. So a backup that is only checked needs little
     /// memory.
     pub fn check_record(&mut self, record: &Record) -> Result<(), RestoreError> {
-        let at = (record.main, record.sub);
-        if self.last.is_some_and(|last| last >= at) || record.main > self.state.kv.revision() {
+        let revision = Revision(record.main);
+        let at = (revision, record.sub);
+        if self.last.is_some_and(|last| last >= at) || revision > self.state.kv.current() {
             return Err(RestoreError("its history is out of order"));
         }
         if record.key.is_empty() || record.main < 1 || record.version < 0 {

@@ -66,6 +66,11 @@ id!(
 );
 id!(
     /// Main revision of the store; an empty store is at 1.
+    ///
+    /// The core stores and passes revisions in this type. They are `i64`, as in etcd's API, only in what it shares with
+    /// programs: requests, responses, notes, commands, messages, records, the journal, and the public methods of the
+    /// store. Code converts a revision once, where it reads or fills one of those. The conversion checks nothing, since
+    /// requests give a meaning to 0 and to negative numbers.
     Revision(i64)
 );
 id!(
@@ -87,8 +92,19 @@ id!(
 );
 
 impl Revision {
+    pub(crate) const MAX: Revision = Revision(i64::MAX);
+
     pub(crate) fn next(self) -> Revision {
         Revision(self.0 + 1)
+    }
+
+    pub(crate) fn previous(self) -> Revision {
+        Revision(self.0 - 1)
+    }
+
+    /// The number of revisions from `earlier` to this one; negative if `earlier` is later.
+    pub(crate) fn since(self, earlier: Revision) -> i64 {
+        self.0 - earlier.0
     }
 }
 

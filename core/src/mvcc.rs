@@ -55,7 +55,7 @@ pub struct Mvcc {
     compaction: Compaction,
     deletion: Option<Deletion>,
     /// The last finished main revision.
-    revision: i64,
+    revision: Revision,
     /// Number of changes in the open revision; `None` if none is open.
     open: Option<u32>,
 }
@@ -85,9 +85,9 @@ impl Mvcc {
         Mvcc {
             index: Index::default(),
             history: History::default(),
-            compaction: Compaction::finished(compact_revision),
+            compaction: Compaction::finished(Revision(compact_revision)),
             deletion: None,
-            revision,
+            revision: Revision(revision),
             open: None,
         }
     }
@@ -96,7 +96,7 @@ impl Mvcc {
     /// compaction at `compact_revision` removes are removed immediately, so that none is needed afterwards.
     pub fn restore_record(&mut self, record: &RecordRef) {
         assert!(self.open.is_none(), "records are restored before the first write");
-        assert!(record.main <= self.revision, "a record belongs to a finished revision");
+        assert!(record.revision() <= self.revision, "a record belongs to a finished revision");
         let rev = record.rev();
         let position = self.index.locate(record.key, &self.history);
         // The first change of a key is kept, unless it is a tombstone.
@@ -116,17 +116,17 @@ impl Mvcc {
 
     /// The last finished main revision.
     pub fn revision(&self) -> i64 {
-        self.revision
+        self.revision.0
     }
 
     /// `revision`, with its type.
     pub(crate) fn current(&self) -> Revision {
-        Revision(self.revision())
+        self.revision
     }
 
     /// `compact_revision`, with its type.
     pub(crate) fn compacted(&self) -> Revision {
-        Revision(self.compact_revision())
+        self.compaction.revision()
     }
 
     /// Opens the main revision `revision() + 1`.
@@ -142,21 +142,23 @@ impl Mvcc {
 
     /// The point after the changes that the open revision has so far.
     pub(crate) fn point(&self) -> Point {
-        Point { next: Rev { main: self.revision + 1, sub: self.changes() } }
+        Point { next: Rev { main: self.revision.next(), sub: self.changes() } }
     }
 
     /// Closes the open revision. Returns true if it contains changes. Otherwise it is not used, and the next one gets
     /// its number.
     pub fn end(&mut self) -> bool {
         let changes = self.open.take().expect("a revision is open");
-        self.revision += i64::from(changes > 0);
+        if changes > 0 {
+            self.revision = self.revision.next();
+        }
         changes > 0
     }
 
     /// Sets `key`, which must be writable, and returns its previous record if the key existed.
     pub fn put(&mut self, key: &[u8], value: &[u8], lease: LeaseId) -> Option<RecordRef<'_>> {
         assert!(self.is_writable(key), "a put follows the tombstone of its key");
-        let Rev { main, sub } = self.next_rev();
+        let Rev { main: Revision(main), sub } = self.next_rev();
         let position = self.index.locate(key, &self.history);
         let before = self.newest_at(&position);
         let (create, version) = before.map_or((main, 1), |old| (old.create, old.version + 1));
@@ -176,7 +178,7 @@ impl Mvcc {
 
     /// The record of `key` at revision `rev`, if the key existed then.
     pub fn get(&self, key: &[u8], rev: i64) -> Option<RecordRef<'_>> {
-        let point = Point::after(rev);
+        let point = Point::after(Revision(rev));
         let change = self.index.get(key, &self.history)?.live_at(point)?;
         (!self.is_hidden(key, point)).then(|| self.record(change))
     }
@@ -192,7 +194,7 @@ impl Mvcc {
         work: &mut u32,
         visit: &mut dyn FnMut(RecordRef) -> ControlFlow<()>,
     ) -> Option<Resume> {
-        self.scan_at(range, Point::after(rev), from, work, visit)
+        self.scan_at(range, Point::after(Revision(rev)), from, work, visit)
     }
 
     /// Like `scan`, at a point that may be inside a revision.
@@ -234,7 +236,7 @@ impl Mvcc {
         work: &mut u32,
         total: &mut i64,
     ) -> Option<Resume> {
-        self.count_at(range, Point::after(rev), from, work, total)
+        self.count_at(range, Point::after(Revision(rev)), from, work, total)
     }
 
     /// Like `count`, at a point that may be inside a revision.
@@ -284,12 +286,12 @@ impl Mvcc {
     /// compacted ones.
     pub fn history(&self, from_main: i64, from_sub: u32) -> impl Iterator<Item = RecordRef<'_>> {
         let last = self.revision;
-        let from = Rev { main: from_main, sub: from_sub };
+        let from = Rev { main: Revision(from_main), sub: from_sub };
         let mut written = self.history.iter_from(from);
         let mut completed =
             self.deletion.as_ref().map(|deletion| Box::new(deletion.records_from(from, self)));
         let next = move || completed.as_mut().map_or_else(|| written.next(), Iterator::next);
-        std::iter::from_fn(next).take_while(move |record| record.main <= last)
+        std::iter::from_fn(next).take_while(move |record| record.revision() <= last)
     }
 
     /// Number of existing keys, including the changes of the open revision.
@@ -311,7 +313,7 @@ impl Mvcc {
     /// Counts the next change of the open revision, and returns its revision.
     fn next_rev(&mut self) -> Rev {
         let changes = self.open.as_mut().expect("a revision is open");
-        let rev = Rev { main: self.revision + 1, sub: *changes };
+        let rev = Rev { main: self.revision.next(), sub: *changes };
         *changes += 1;
         rev
     }
@@ -319,7 +321,7 @@ impl Mvcc {
     /// Adds the newest record of a key to both views, and returns the previous one if the key existed.
     fn add(&mut self, position: &IndexPosition, record: &RecordRef) -> Option<RecordRef<'_>> {
         let before = position.found.then(|| self.index.changes(position).newest()).filter(|old| old.live);
-        let change = Change { main: record.main, sub: record.sub, live: !record.is_tombstone() };
+        let change = Change { main: record.revision(), sub: record.sub, live: !record.is_tombstone() };
         self.history.push(record);
         if position.found {
             self.index.push(position, change)

@@ -8,7 +8,7 @@ mod sort;
 
 use std::ops::ControlFlow;
 
-use crate::base::KeyRange;
+use crate::base::{KeyRange, Revision};
 use crate::mvcc::{Mvcc, Point, RecordRef, Resume, ValueRef};
 use crate::request::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::status::Status;
@@ -17,11 +17,15 @@ use sort::{Order, Sorter};
 
 /// The revision that a range outside of a txn reads. 0 and negative numbers mean the current one.
 /// Errors: `FutureRev`, then `Compacted`; the client's fault.
-pub fn read_revision(revision: i64, current: i64, compact_revision: i64) -> Result<i64, Status> {
+pub fn read_revision(
+    revision: Revision,
+    current: Revision,
+    compact_revision: Revision,
+) -> Result<Revision, Status> {
     if revision > current {
         return Err(Status::FutureRev);
     }
-    let revision = if revision <= 0 { current } else { revision };
+    let revision = if revision <= Revision(0) { current } else { revision };
     if revision < compact_revision { Err(Status::Compacted) } else { Ok(revision) }
 }
 
@@ -93,7 +97,7 @@ enum Projection {
 
 impl RangeRun {
     /// Starts a range at `revision`, which `read_revision` has checked.
-    pub fn new(request: &RangeRequest, revision: i64) -> RangeRun {
+    pub fn new(request: &RangeRequest, revision: Revision) -> RangeRun {
         RangeRun::at(request, Point::after(revision))
     }
 
@@ -126,7 +130,7 @@ impl RangeRun {
     }
 
     /// The revision that is read.
-    pub fn revision(&self) -> i64 {
+    pub fn revision(&self) -> Revision {
         self.point.revision()
     }
 

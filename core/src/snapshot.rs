@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use std::ops::ControlFlow;
 
 use crate::auth::{decode_auth, encode_auth};
-use crate::base::{KeyRange, LeaseId, LogIndex, MemberId};
+use crate::base::{KeyRange, LeaseId, LogIndex, MemberId, Revision};
 use crate::checkpoint::{CheckpointStep, Header, Writer};
 use crate::cluster_version::Versions;
 use crate::codec::{DecodeError, Decoder, Encoder, take, take_slice};
@@ -43,11 +43,11 @@ const NO_META: DecodeError = DecodeError("a record before the meta record");
 pub struct StateEncoder {
     writer: Writer,
     index: LogIndex,
-    revision: i64,
+    revision: Revision,
     /// Header, meta, members, auth and leases, copied at the start.
     head: Option<Bytes>,
     /// The next history record to write.
-    next: (i64, u32),
+    next: (Revision, u32),
     record_bytes_max: usize,
     finished: bool,
 }
@@ -77,9 +77,9 @@ impl StateEncoder {
         StateEncoder {
             writer,
             index: state.applied,
-            revision: state.kv.revision(),
+            revision: state.kv.current(),
             head: Some(head.freeze()),
-            next: (0, 0),
+            next: (Revision(0), 0),
             record_bytes_max: sizes.record_bytes_max as usize,
             finished: false,
         }
@@ -107,12 +107,13 @@ impl StateEncoder {
     /// The history for one record; empty at the end.
     fn take_history(&mut self, kv: &Mvcc) -> BytesMut {
         let mut batch = BytesMut::new();
-        for record in kv.history(self.next.0, self.next.1) {
-            if record.main > self.revision || batch.len() >= self.record_bytes_max {
+        let (main, sub) = self.next;
+        for record in kv.history(main.0, sub) {
+            if record.revision() > self.revision || batch.len() >= self.record_bytes_max {
                 break;
             }
             encode_record(record, &mut batch);
-            self.next = (record.main, record.sub + 1);
+            self.next = (record.revision(), record.sub + 1);
         }
         batch
     }
@@ -182,7 +183,7 @@ pub struct StateDecoder {
     version_max: u32,
     state: Option<State>,
     /// Position of the previous history record, to check the order.
-    last: Option<(i64, u32)>,
+    last: Option<(Revision, u32)>,
     /// Whether the previous history record was not full, and so was the last one.
     has_all_history: bool,
 }
@@ -245,8 +246,8 @@ impl StateDecoder {
         let is_full = bytes.len() >= Sizes::default().record_bytes_max as usize;
         while !bytes.is_empty() {
             let record = decode_record(&mut bytes)?;
-            let at = (record.main, record.sub);
-            if self.last.is_some_and(|last| last >= at) || record.main > state.kv.revision() {
+            let at = (record.revision(), record.sub);
+            if self.last.is_some_and(|last| last >= at) || record.revision() > state.kv.current() {
                 return Err(DecodeError("history is out of order"));
             }
             self.last = Some(at);
@@ -264,11 +265,11 @@ impl StateDecoder {
             return Decoded::All;
         }
         // The next record may have more changes of the last revision.
-        let revision = last - 1;
-        if revision < state.kv.compact_revision().max(1) {
+        let revision = last.previous();
+        if revision < state.kv.compacted().max(Revision(1)) {
             Decoded::TooLittle
         } else {
-            Decoded::Through { revision }
+            Decoded::Through { revision: revision.0 }
         }
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::auth::{Auth, encode_auth};
-use crate::base::{Alarm, Header, LogIndex, MemberId, Term};
+use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
 use crate::lease::{LeaseRecord, Leases};
 use crate::members::Members;
@@ -93,13 +93,13 @@ impl State {
     }
 
     /// Starts the hash that a client receives for a revision.
-    pub(crate) fn hash_of_revision(&self, revision: i64) -> HashRun {
+    pub(crate) fn hash_of_revision(&self, revision: Revision) -> HashRun {
         let start = if self.version >= ETCD_SINCE { HashRun::as_etcd } else { HashRun::new };
-        start(revision, self.kv.compact_revision())
+        start(revision, self.kv.compacted())
     }
 
     /// Starts the hash of a compaction at `revision`, after one at `before`.
-    pub(crate) fn hash_of_compaction(&self, revision: i64, before: i64) -> HashRun {
+    pub(crate) fn hash_of_compaction(&self, revision: Revision, before: Revision) -> HashRun {
         let start = if self.version >= ETCD_SINCE { HashRun::as_etcd_compaction } else { HashRun::new };
         start(revision, before)
     }
@@ -107,7 +107,7 @@ impl State {
     /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything, for tests.
     pub fn hash(&self) -> u64 {
         let mut hash = Fnv::new();
-        let mut kv = HashRun::part(self.kv.revision(), self.kv.compact_revision());
+        let mut kv = HashRun::part(self.kv.current(), self.kv.compacted());
         let mut work = u32::MAX;
         let kv_hash = loop {
             work = work.max(1 << 20);

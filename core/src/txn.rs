@@ -110,7 +110,7 @@ impl TxnRun {
         loop {
             match &mut self.phase {
                 Phase::Plan(planner) => {
-                    let steps = planner.step(mvcc, mvcc.revision(), work)?;
+                    let steps = planner.step(mvcc, mvcc.current(), work)?;
                     self.phase = Phase::Check(PlanChecker::new(steps));
                 }
                 Phase::Check(checker) => match checker.step(mvcc, leases, work)? {
@@ -127,7 +127,7 @@ impl TxnRun {
                 Phase::Execute(executor) => {
                     executor.step(mvcc, leases, work)?;
                     mvcc.end();
-                    let written = executor.outline.take(mvcc.revision());
+                    let written = executor.outline.take(mvcc.current());
                     self.phase = Phase::Done;
                     return Some(Ok(written));
                 }

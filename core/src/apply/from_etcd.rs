@@ -43,7 +43,7 @@ pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -
     for op in txn.success.iter().chain(&txn.failure) {
         if let RequestOp::Range(range) = op {
             permit::check_range(&state.auth, principal, range)?;
-            check_range_revision(range, state.kv.revision(), state.kv.compact_revision())?;
+            check_range_revision(range, state.kv.current(), state.kv.compacted())?;
         }
     }
     Ok(())

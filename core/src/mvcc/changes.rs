@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use super::record::{Point, Rev};
+use crate::base::Revision;
 
 /// One change: its revision, and whether the key existed afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    pub main: i64,
+    pub main: Revision,
     pub sub: u32,
     /// False for a tombstone.
     pub live: bool,
@@ -70,7 +71,7 @@ impl Changes {
     }
 
     /// Whether a compaction at `target` removes any of the changes.
-    pub fn has_obsolete(&self, target: i64) -> bool {
+    pub fn has_obsolete(&self, target: Revision) -> bool {
         match self {
             Changes::One(_) => self.is_obsolete(target),
             Changes::Many(list) => {
@@ -81,13 +82,13 @@ impl Changes {
     }
 
     /// Whether a compaction at `target` removes the only change, and so the key.
-    pub fn is_obsolete(&self, target: i64) -> bool {
+    pub fn is_obsolete(&self, target: Revision) -> bool {
         matches!(self, Changes::One(change) if change.main <= target && !is_kept(*change, true, target))
     }
 
     /// Removes at most `count_max` of the changes that a compaction at `target` removes, oldest first, and adds their
     /// revisions to `removed`. Always keeps the last change.
-    pub fn trim(&mut self, target: i64, count_max: usize, removed: &mut Vec<Rev>) {
+    pub fn trim(&mut self, target: Revision, count_max: usize, removed: &mut Vec<Rev>) {
         let Changes::Many(list) = self else { return };
         let mut count = list.partition_point(|change| change.main <= target);
         let mut at = 0;
@@ -119,7 +120,7 @@ impl Changes {
 
 /// Whether a compaction at `target` keeps a change at or before `target`: the `newest` one if it is a put, and a
 /// tombstone at `target` itself, which a watch from that revision has to deliver.
-fn is_kept(change: Change, newest: bool, target: i64) -> bool {
+fn is_kept(change: Change, newest: bool, target: Revision) -> bool {
     if change.live { newest } else { change.main == target }
 }
 
@@ -128,7 +129,7 @@ mod tests {
     use super::*;
 
     fn change(main: i64, sub: u32, live: bool) -> Change {
-        Change { main, sub, live }
+        Change { main: Revision(main), sub, live }
     }
 
     #[test]
@@ -137,12 +138,12 @@ mod tests {
         changes.push(change(5, 0, true));
         changes.push(change(5, 4, false));
         changes.push(change(9, 1, true));
-        assert_eq!(changes.at(Point::after(2)), None);
-        assert_eq!(changes.at(Point::after(4)), Some(change(3, 0, true)));
-        assert_eq!(changes.at(Point::after(5)), Some(change(5, 4, false)));
-        assert_eq!(changes.live_at(Point::after(8)), None);
-        assert_eq!(changes.live_at(Point::after(9)), Some(change(9, 1, true)));
-        let inside = Point { next: Rev { main: 5, sub: 4 } };
+        assert_eq!(changes.at(Point::after(Revision(2))), None);
+        assert_eq!(changes.at(Point::after(Revision(4))), Some(change(3, 0, true)));
+        assert_eq!(changes.at(Point::after(Revision(5))), Some(change(5, 4, false)));
+        assert_eq!(changes.live_at(Point::after(Revision(8))), None);
+        assert_eq!(changes.live_at(Point::after(Revision(9))), Some(change(9, 1, true)));
+        let inside = Point { next: Rev { main: Revision(5), sub: 4 } };
         assert_eq!(changes.at(inside), Some(change(5, 0, true)));
     }
 
@@ -151,14 +152,14 @@ mod tests {
         let mut changes = Changes::One(change(3, 0, true));
         (4..9).for_each(|main| changes.push(change(main, 0, main != 8)));
         let mut removed = Vec::new();
-        changes.trim(7, 2, &mut removed);
-        assert_eq!((removed.len(), changes.to_vec().len(), changes.has_obsolete(7)), (2, 4, true));
-        changes.trim(7, 9, &mut removed);
-        assert_eq!(removed.iter().map(|rev| rev.main).collect::<Vec<_>>(), [3, 4, 5, 6]);
+        changes.trim(Revision(7), 2, &mut removed);
+        assert_eq!((removed.len(), changes.to_vec().len(), changes.has_obsolete(Revision(7))), (2, 4, true));
+        changes.trim(Revision(7), 9, &mut removed);
+        assert_eq!(removed.iter().map(|rev| rev.main.0).collect::<Vec<_>>(), [3, 4, 5, 6]);
         assert_eq!(changes.to_vec(), [change(7, 0, true), change(8, 0, false)]);
-        changes.trim(9, 9, &mut removed);
-        assert!(matches!(changes, Changes::One(Change { main: 8, .. })));
-        assert_eq!((changes.is_obsolete(8), changes.is_obsolete(9)), (false, true));
+        changes.trim(Revision(9), 9, &mut removed);
+        assert!(matches!(changes, Changes::One(Change { main: Revision(8), .. })));
+        assert_eq!((changes.is_obsolete(Revision(8)), changes.is_obsolete(Revision(9))), (false, true));
     }
 
     #[test]
@@ -168,7 +169,7 @@ mod tests {
             changes.push(change(5, sub as u32, live));
         }
         let mut removed = Vec::new();
-        changes.trim(5, 9, &mut removed);
+        changes.trim(Revision(5), 9, &mut removed);
         let remaining = [change(5, 1, false), change(5, 3, false), change(5, 4, true)];
         assert_eq!((changes.to_vec(), removed.len()), (remaining.to_vec(), 3));
     }

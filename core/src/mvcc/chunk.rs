@@ -242,7 +242,7 @@ impl Chunk {
             return self.slots.len();
         }
         let wanted = Distance::at_least(first, rev);
-        let span = (last.main - first.main) as u64;
+        let span = last.main.since(first.main) as u64;
         let mut guess = estimate::guess(wanted.mains(), span, self.slots.len() - 1);
         // The changes of one revision follow each other, unless some were removed.
         let guessed = self.slots[guess].distance();
@@ -279,7 +279,7 @@ mod tests {
     use super::super::record::ValueRef;
     use super::super::slot::{SPAN_MAX, SUB_MAX};
     use super::*;
-    use crate::base::LeaseId;
+    use crate::base::{LeaseId, Revision};
 
     const LONG: &[u8] = &[b'v'; 1000];
 
@@ -306,12 +306,12 @@ mod tests {
         for revs in [even, skewed, one_main, mixed, late, high_subs] {
             let chunk = chunk(&revs);
             for (at, &(main, sub)) in revs.iter().enumerate() {
-                assert_eq!(chunk.position(Rev { main, sub }), at);
-                assert_eq!(chunk.position(Rev { main, sub: sub + 1 }), at + 1);
-                assert_eq!(chunk.get(Rev { main, sub }), Some(record(main, sub)));
+                assert_eq!(chunk.position(Rev { main: Revision(main), sub }), at);
+                assert_eq!(chunk.position(Rev { main: Revision(main), sub: sub + 1 }), at + 1);
+                assert_eq!(chunk.get(Rev { main: Revision(main), sub }), Some(record(main, sub)));
             }
-            assert_eq!(chunk.position(Rev { main: 0, sub: 0 }), 0);
-            assert_eq!(chunk.position(Rev { main: i64::MAX, sub: 0 }), revs.len());
+            assert_eq!(chunk.position(Rev { main: Revision(0), sub: 0 }), 0);
+            assert_eq!(chunk.position(Rev { main: Revision::MAX, sub: 0 }), revs.len());
         }
     }
 
@@ -324,7 +324,7 @@ mod tests {
         assert!(front.has_space(&record(6, SUB_MAX)) && !front.has_space(&record(6, SUB_MAX + 1)));
         assert!(!front.has_space_for(&chunk(&[(7, SUB_MAX), (7, SUB_MAX + 1), (8, 0)])));
         front.pack(chunk(&[(7, 0), (5 + SPAN_MAX, 0)]));
-        assert_eq!(front.get(Rev { main: 5 + SPAN_MAX, sub: 0 }), Some(record(5 + SPAN_MAX, 0)));
+        assert_eq!(front.get(Rev { main: Revision(5 + SPAN_MAX), sub: 0 }), Some(record(5 + SPAN_MAX, 0)));
     }
 
     #[test]
@@ -353,12 +353,12 @@ mod tests {
         let shared = LONG.len() as u64;
         let before = front.memory_bytes(2);
         assert!(before > shared);
-        assert_eq!(front.remove(Rev { main: 3, sub: 1 }), Some(before));
+        assert_eq!(front.remove(Rev { main: Revision(3), sub: 1 }), Some(before));
         assert!(front.shared[1].is_empty());
-        assert_eq!(front.remove(Rev { main: 3, sub: 1 }), None);
-        assert_eq!(front.get(Rev { main: 3, sub: 1 }), None);
+        assert_eq!(front.remove(Rev { main: Revision(3), sub: 1 }), None);
+        assert_eq!(front.get(Rev { main: Revision(3), sub: 1 }), None);
         assert_eq!((front.slots.len(), front.record_count()), (4, 3));
-        front.drop_lease(Rev { main: 3, sub: 0 });
+        front.drop_lease(Rev { main: Revision(3), sub: 0 });
         front.pack(chunk(&[(10, 0), (12, 0)]));
         assert_eq!((front.slots.len(), front.slots.capacity()), (5, 5));
         assert_eq!((front.bytes.len(), front.shared.len()), (front.bytes.capacity(), 3));

@@ -9,15 +9,15 @@ use super::node::NODE_MAX;
 use super::record::{Point, RecordRef, Rev};
 use super::walk::WalkItem;
 use super::{Mvcc, Resume};
-use crate::base::{Key, KeyRange};
+use crate::base::{Key, KeyRange, Revision};
 
 /// The compact revision, and how far the removal of older records is.
 #[derive(Debug)]
 pub(super) struct Compaction {
     /// -1 if there was never a compaction.
-    revision: i64,
+    revision: Revision,
     /// The revision of the last compaction whose records have all been removed.
-    finished: i64,
+    finished: Revision,
     pass: Option<Pass>,
     /// Number of records that this process has removed.
     removed: u64,
@@ -27,7 +27,7 @@ pub(super) struct Compaction {
 /// compactions could keep it from ever reaching the last keys.
 #[derive(Debug)]
 struct Pass {
-    target: i64,
+    target: Revision,
     stage: Stage,
 }
 
@@ -41,16 +41,16 @@ enum Stage {
 
 impl Compaction {
     /// Compacted at `revision`, with all old records removed.
-    pub fn finished(revision: i64) -> Compaction {
+    pub fn finished(revision: Revision) -> Compaction {
         Compaction { revision, finished: revision, pass: None, removed: 0 }
     }
 
-    pub fn revision(&self) -> i64 {
+    pub fn revision(&self) -> Revision {
         self.revision
     }
 
     /// Whether the removed records are exactly those that a compaction at `revision` removes.
-    pub fn is_finished_at(&self, revision: i64) -> bool {
+    pub fn is_finished_at(&self, revision: Revision) -> bool {
         self.finished == revision && self.pass.is_none()
     }
 }
@@ -58,12 +58,13 @@ impl Compaction {
 impl Mvcc {
     /// The oldest readable revision; -1 if there was never a compaction.
     pub fn compact_revision(&self) -> i64 {
-        self.compaction.revision
+        self.compaction.revision.0
     }
 
     /// Compacts at `rev`, which must be after the last compact revision and not after the current one. Older revisions
     /// become unreadable immediately; `compact_step` removes their records.
     pub fn compact(&mut self, rev: i64) {
+        let rev = Revision(rev);
         assert!(rev > self.compaction.revision, "compact revisions ascend");
         assert!(rev <= self.revision, "a future revision cannot be compacted");
         self.compaction.revision = rev;
@@ -80,14 +81,14 @@ impl Mvcc {
     }
 
     /// Whether the removed records are exactly those that a compaction at `compact_revision` removes.
-    pub fn is_compacted_at(&self, compact_revision: i64) -> bool {
+    pub(crate) fn is_compacted_at(&self, compact_revision: Revision) -> bool {
         self.compaction.is_finished_at(compact_revision)
     }
 
     /// Whether `record` counts as kept after a compaction at `compact_revision`. A tombstone at that very revision does
     /// not, because earlier releases removed it. `is_clean`: the result of `is_compacted_at`.
-    pub(crate) fn is_kept(&self, record: &RecordRef, compact_revision: i64, is_clean: bool) -> bool {
-        if record.main > compact_revision {
+    pub(crate) fn is_kept(&self, record: &RecordRef, compact_revision: Revision, is_clean: bool) -> bool {
+        if record.revision() > compact_revision {
             return true;
         }
         let point = Point::after(compact_revision);
@@ -131,7 +132,7 @@ impl Mvcc {
     }
 
     /// Finds the next key that has records to remove; `None` if there is none. Also stops when `work` is used up.
-    fn find_obsolete(&self, target: i64, resume: Option<Resume>, work: &mut u32) -> Option<Resume> {
+    fn find_obsolete(&self, target: Revision, resume: Option<Resume>, work: &mut u32) -> Option<Resume> {
         let range = KeyRange::all();
         let (bound, after) = super::bound_of(resume.as_ref());
         let mut walk = self.index.walk(&range, bound, after, &self.history);
@@ -149,7 +150,13 @@ impl Mvcc {
 
     /// Removes the records that a compaction at `target` removes, from the key at `position` on, of at most `count_max`
     /// keys in its leaf. So a key is only read where this ends: it returns where the compaction continues.
-    fn trim(&mut self, position: &IndexPosition, count_max: usize, target: i64, work: &mut u32) -> Resume {
+    fn trim(
+        &mut self,
+        position: &IndexPosition,
+        count_max: usize,
+        target: Revision,
+        work: &mut u32,
+    ) -> Resume {
         let Mvcc { index, history, compaction, .. } = self;
         let mut removed: Vec<Rev> = Vec::new();
         let mut emptied = None;

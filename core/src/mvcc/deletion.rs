@@ -7,7 +7,7 @@
 use super::Mvcc;
 use super::record::{Point, RecordRef, Rev};
 use super::walk::WalkItem;
-use crate::base::{Key, KeyRange};
+use crate::base::{Key, KeyRange, Revision};
 
 /// Keys that are found before their tombstones are written.
 const BATCH_KEYS_MAX: u32 = 1024;
@@ -31,9 +31,9 @@ impl Mvcc {
         if range.is_single() || self.is_deleting() {
             return None;
         }
-        let next = Rev { main: self.revision + 1, sub: self.changes() };
+        let next = Rev { main: self.revision.next(), sub: self.changes() };
         let mut count = 0;
-        self.count(range, next.main, None, &mut u32::MAX.clone(), &mut count);
+        self.count(range, next.main.0, None, &mut u32::MAX.clone(), &mut count);
         let count = u32::try_from(count).ok().filter(|count| *count > count_min)?;
         self.open = Some(next.sub + count);
         self.history.leave_gap_before(Rev { sub: next.sub + count, ..next });
@@ -48,7 +48,7 @@ impl Mvcc {
 
     /// Whether `key` may be put: it is not in a range with missing tombstones.
     pub fn is_writable(&self, key: &[u8]) -> bool {
-        !self.is_hidden(key, Point::after(i64::MAX))
+        !self.is_hidden(key, Point::after(Revision::MAX))
     }
 
     /// Writes missing tombstones, one for each unit of `work`, and passes the previous record of each key to `visit`.

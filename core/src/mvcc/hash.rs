@@ -3,6 +3,7 @@
 use super::Mvcc;
 use super::changes::Changes;
 use super::record::{Point, RecordRef, Rev};
+use crate::base::Revision;
 use crate::work::spend_bytes;
 
 /// Computes the hash of all changes up to a revision, in slices.
@@ -12,8 +13,8 @@ use crate::work::spend_bytes;
 /// caller must not call `compact_step` for a compaction after `compact`.
 #[derive(Clone, Debug)]
 pub struct HashRun {
-    revision: i64,
-    compact_revision: i64,
+    revision: Revision,
+    compact_revision: Revision,
     next: Rev,
     crc: u32,
     formula: Formula,
@@ -35,12 +36,12 @@ const EMPTY: u32 = u32::MAX;
 
 impl HashRun {
     /// Starts the hash at revision `rev` with the compact revision `compact` (-1: never compacted).
-    pub fn new(rev: i64, compact: i64) -> HashRun {
+    pub fn new(rev: Revision, compact: Revision) -> HashRun {
         HashRun { crc: EMPTY, ..HashRun::part(rev, compact) }
     }
 
     /// Starts a hash that becomes part of another one.
-    pub fn part(rev: i64, compact: i64) -> HashRun {
+    pub fn part(rev: Revision, compact: Revision) -> HashRun {
         HashRun {
             revision: rev,
             compact_revision: compact,
@@ -51,21 +52,21 @@ impl HashRun {
     }
 
     /// Starts the hash that etcd returns for a revision.
-    pub fn as_etcd(rev: i64, compact: i64) -> HashRun {
+    pub fn as_etcd(rev: Revision, compact: Revision) -> HashRun {
         let crc = crc32c::crc32c(b"key");
         HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev, compact) }
     }
 
     /// Starts the hash that etcd records for a compaction at `rev`. A deletion at that revision counts as a key there.
-    pub fn as_etcd_compaction(rev: i64, before: i64) -> HashRun {
+    pub fn as_etcd_compaction(rev: Revision, before: Revision) -> HashRun {
         HashRun { formula: Formula::Etcd { without_keys: None }, ..HashRun::as_etcd(rev, before) }
     }
 
     /// Continues, and returns the hash when it is complete. `work`: one unit for each record, and more for long ones.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<u32> {
         let is_clean = mvcc.is_compacted_at(self.compact_revision);
-        for record in mvcc.history(self.next.main, self.next.sub) {
-            if record.main > self.revision {
+        for record in mvcc.history(self.next.main.0, self.next.sub) {
+            if record.revision() > self.revision {
                 break;
             }
             self.next = record.rev();
@@ -89,7 +90,7 @@ impl HashRun {
             self.crc = crc_of(record, self.crc);
             return;
         };
-        let is_compacted = record.main <= self.compact_revision;
+        let is_compacted = record.revision() <= self.compact_revision;
         let is_current =
             (is_compacted || without_keys.is_some()) && is_current_for_etcd(mvcc, record, self.revision);
         *without_keys = without_keys.filter(|_| !is_current).map(|crc| etcd_crc_of(record, crc));
@@ -101,13 +102,14 @@ impl HashRun {
 
 /// etcd overlooks a key that the hashed revision deletes and then puts again.
 /// Source: etcd 3.7.4 server/storage/mvcc/key_index.go (doCompact).
-fn is_current_for_etcd(mvcc: &Mvcc, record: &RecordRef, revision: i64) -> bool {
+fn is_current_for_etcd(mvcc: &Mvcc, record: &RecordRef, revision: Revision) -> bool {
     let was_deleted = |changes: &Changes| {
         let before = |next| changes.at(Point { next }).filter(|change| change.main == revision);
         std::iter::successors(before(record.rev()), |change| before(change.rev())).any(|change| !change.live)
     };
     mvcc.is_kept(record, revision, false)
-        && !(record.create == revision && mvcc.index.get(record.key, &mvcc.history).is_some_and(was_deleted))
+        && !(record.create == revision.0
+            && mvcc.index.get(record.key, &mvcc.history).is_some_and(was_deleted))
 }
 
 /// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone. The

@@ -126,7 +126,7 @@ impl History {
     /// The position of the chunk that contains `rev` if any does.
     fn chunk_at(&self, rev: Rev) -> Option<usize> {
         let (first, last) = (self.starts.first()?, self.starts.last()?);
-        let distance = |to: Rev| to.main.saturating_sub(first.main).max(0) as u64;
+        let distance = |to: Rev| to.main.0.saturating_sub(first.main.0).max(0) as u64;
         let guess = if rev.main >= last.main {
             self.starts.len()
         } else {
@@ -219,7 +219,7 @@ impl<'a> Iterator for Iter<'a> {
 mod tests {
     use super::super::record::ValueRef;
     use super::*;
-    use crate::base::LeaseId;
+    use crate::base::{LeaseId, Revision};
 
     /// About 200 of them fill a chunk.
     fn record(main: i64) -> RecordRef<'static> {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     fn mains_from(history: &History, main: i64) -> Vec<i64> {
-        history.iter_from(Rev { main, sub: 0 }).map(|record| record.main).collect()
+        history.iter_from(Rev { main: Revision(main), sub: 0 }).map(|record| record.main).collect()
     }
 
     #[test]
@@ -241,8 +241,8 @@ mod tests {
             let expected: Vec<_> = (1..=2000).map(|main| 2 * main).filter(|&main| main >= from).collect();
             assert_eq!(mains_from(&history, from), expected);
         }
-        assert_eq!(history.get(Rev { main: 1024, sub: 0 }), Some(record(1024)));
-        assert_eq!(history.get(Rev { main: 1025, sub: 0 }), None);
+        assert_eq!(history.get(Rev { main: Revision(1024), sub: 0 }), Some(record(1024)));
+        assert_eq!(history.get(Rev { main: Revision(1025), sub: 0 }), None);
     }
 
     #[test]
@@ -252,7 +252,7 @@ mod tests {
         (1..=count).for_each(|main| history.push(&record(main)));
         let before = history.check().0;
         for main in (1..=count).filter(|main| main % 64 != 0) {
-            assert!(history.remove(Rev { main, sub: 0 }));
+            assert!(history.remove(Rev { main: Revision(main), sub: 0 }));
         }
         assert_eq!(history.check().0, before, "no record is copied until all are removed");
         while !history.pack(&mut 1) {}
@@ -266,8 +266,8 @@ mod tests {
     fn emptied_history_accepts_records() {
         let mut history = History::default();
         (1..=1000).for_each(|main| history.push(&record(main)));
-        (1..=1000).for_each(|main| assert!(history.remove(Rev { main, sub: 0 })));
-        assert!(!history.remove(Rev { main: 7, sub: 0 }));
+        (1..=1000).for_each(|main| assert!(history.remove(Rev { main: Revision(main), sub: 0 })));
+        assert!(!history.remove(Rev { main: Revision(7), sub: 0 }));
         assert_eq!((history.check(), history.bytes()), ((0, 0), 0));
         history.push(&record(1001));
         assert_eq!(mains_from(&history, 0), [1001]);

@@ -9,7 +9,7 @@ use super::history::History;
 use super::node::{Child, HEIGHT_MAX, Node, child_position, guessed_child_position};
 use super::sorted::Sorted;
 use super::walk::Walk;
-use crate::base::{Key, KeyRange};
+use crate::base::{Key, KeyRange, Revision};
 
 /// All keys of which the history contains a change. Methods that may read keys get the history, which must contain the
 /// newest change of each key.
@@ -47,7 +47,12 @@ impl IndexPosition {
 
 impl Default for Index {
     fn default() -> Index {
-        let root = Child { first: Key::from([]), live: 0, main_max: 0, node: Node::Leaf(Sorted::default()) };
+        let root = Child {
+            first: Key::from([]),
+            live: 0,
+            main_max: Revision(0),
+            node: Node::Leaf(Sorted::default()),
+        };
         Index { root, height: 0, last_steps: [0; HEIGHT_MAX] }
     }
 }

@@ -3,7 +3,7 @@
 use super::changes::{Change, Changes};
 use super::history::History;
 use super::sorted::{Keyed, Sorted};
-use crate::base::Key;
+use crate::base::{Key, Revision};
 
 /// Maximum number of keys in a leaf, or of children in an inner node.
 pub(super) const NODE_MAX: usize = 128;
@@ -45,7 +45,7 @@ pub(super) struct Child {
     pub live: u64,
     /// Highest main revision of a change in the subtree. It may belong to a change that was compacted, until the node
     /// is split or joined. This does no harm, because no revision before such a change can be read.
-    pub main_max: i64,
+    pub main_max: Revision,
     pub node: Node,
 }
 
@@ -84,7 +84,7 @@ impl Child {
             Node::Leaf(keys) => Key::from(history.key_of(&keys.items()[0])),
             Node::Inner(children) => children.items()[0].first.clone(),
         };
-        let mut child = Child { first, live: 0, main_max: 0, node };
+        let mut child = Child { first, live: 0, main_max: Revision(0), node };
         child.recount();
         child
     }
@@ -158,18 +158,20 @@ impl Child {
     }
 
     /// Updates the sums after a change at revision `main` that added `live` existing keys.
-    pub fn add(&mut self, live: u64, main: i64) {
+    pub fn add(&mut self, live: u64, main: Revision) {
         self.live += live;
         self.main_max = self.main_max.max(main);
     }
 
     fn recount(&mut self) {
         let of_key = |change: Change| (u64::from(change.live), change.main);
-        let sum = |(live, max): (u64, i64), (more, main): (u64, i64)| (live + more, max.max(main));
+        let sum = |(live, max): (u64, Revision), (more, main): (u64, Revision)| (live + more, max.max(main));
         (self.live, self.main_max) = match &self.node {
-            Node::Leaf(keys) => keys.items().iter().map(|changes| of_key(changes.newest())).fold((0, 0), sum),
+            Node::Leaf(keys) => {
+                keys.items().iter().map(|changes| of_key(changes.newest())).fold((0, Revision(0)), sum)
+            }
             Node::Inner(children) => {
-                children.items().iter().map(|child| (child.live, child.main_max)).fold((0, 0), sum)
+                children.items().iter().map(|child| (child.live, child.main_max)).fold((0, Revision(0)), sum)
             }
         };
     }

@@ -52,7 +52,7 @@ pub(super) fn decode<'a>(rev: Rev, encoded: &'a [u8], shared: Option<&'a [Value]
         let (bytes, after) = rest.split_first_chunk().expect(WHOLE);
         (lease, rest) = (LeaseId(i64::from_le_bytes(*bytes)), after);
     }
-    let create = rev.main.wrapping_sub(take_number(&mut rest) as i64);
+    let create = rev.main.0.wrapping_sub(take_number(&mut rest) as i64);
     let version = take_number(&mut rest) as i64;
     let key_len = take_number(&mut rest) as usize;
     let (key, value) = rest.split_at(key_len);
@@ -60,7 +60,7 @@ pub(super) fn decode<'a>(rev: Rev, encoded: &'a [u8], shared: Option<&'a [Value]
         None => ValueRef::Copied(value),
         Some(shared) => ValueRef::Shared(&shared[shared_number(value)]),
     };
-    RecordRef { main: rev.main, sub: rev.sub, key, value, create, version, lease }
+    RecordRef { main: rev.main.0, sub: rev.sub, key, value, create, version, lease }
 }
 
 const WHOLE: &str = "records are encoded as a whole";

@@ -2,12 +2,12 @@
 
 use std::ops::Deref;
 
-use crate::base::{Key, KeyValue, LeaseId, Value};
+use crate::base::{Key, KeyValue, LeaseId, Revision, Value};
 
 /// The revision of a change: the main revision, and the number of the change within it, from 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rev {
-    pub main: i64,
+    pub main: Revision,
     pub sub: u32,
 }
 
@@ -20,13 +20,13 @@ pub(crate) struct Point {
 
 impl Point {
     /// The end of a main revision.
-    pub fn after(revision: i64) -> Point {
-        Point { next: Rev { main: revision.saturating_add(1), sub: 0 } }
+    pub fn after(revision: Revision) -> Point {
+        Point { next: Rev { main: Revision(revision.0.saturating_add(1)), sub: 0 } }
     }
 
     /// The last revision whose changes are all seen. A reader needs the history from there on.
-    pub fn revision(self) -> i64 {
-        self.next.main - 1
+    pub fn revision(self) -> Revision {
+        self.next.main.previous()
     }
 }
 
@@ -90,7 +90,7 @@ impl Record {
 
 impl<'a> RecordRef<'a> {
     pub(super) fn tombstone(Rev { main, sub }: Rev, key: &'a [u8]) -> RecordRef<'a> {
-        RecordRef { main, sub, key, value: ValueRef::EMPTY, create: 0, version: 0, lease: LeaseId(0) }
+        RecordRef { main: main.0, sub, key, value: ValueRef::EMPTY, create: 0, version: 0, lease: LeaseId(0) }
     }
 
     /// Whether the change was a deletion.
@@ -128,8 +128,12 @@ impl<'a> RecordRef<'a> {
         }
     }
 
+    pub(crate) fn revision(&self) -> Revision {
+        Revision(self.main)
+    }
+
     pub(super) fn rev(&self) -> Rev {
-        Rev { main: self.main, sub: self.sub }
+        Rev { main: self.revision(), sub: self.sub }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The revision of a record in a chunk and where its encoding starts, in eight bytes.
 
 use super::record::Rev;
+use crate::base::Revision;
 
 const SUB_BITS: u32 = 22;
 const STATE_SHIFT: u32 = u16::BITS;
@@ -62,20 +63,20 @@ impl Slot {
 impl Distance {
     /// The distance of `rev` from `first`, which is not after it; `None` if it does not fit in a slot.
     pub fn between(first: Rev, rev: Rev) -> Option<Distance> {
-        let fits = rev.main - first.main <= SPAN_MAX && relative_sub(first, rev) <= SUB_MAX;
+        let fits = rev.main.since(first.main) <= SPAN_MAX && relative_sub(first, rev) <= SUB_MAX;
         fits.then(|| Distance::at_least(first, rev))
     }
 
     /// The smallest distance of a revision that is not before `rev`, which must be within `SPAN_MAX` after `first`.
     pub fn at_least(first: Rev, rev: Rev) -> Distance {
         let sub = relative_sub(first, rev).min(SUB_MAX + 1);
-        Distance((((rev.main - first.main) as u64) << SUB_BITS) + u64::from(sub))
+        Distance(((rev.main.since(first.main) as u64) << SUB_BITS) + u64::from(sub))
     }
 
     /// The revision at this distance from `first`.
     pub fn after(self, first: Rev) -> Rev {
         let first_sub = if self.mains() == 0 { first.sub } else { 0 };
-        Rev { main: first.main + self.mains() as i64, sub: first_sub + self.sub() }
+        Rev { main: Revision(first.main.0 + self.mains() as i64), sub: first_sub + self.sub() }
     }
 
     /// The difference of the main revisions.
@@ -98,9 +99,9 @@ mod tests {
 
     #[test]
     fn slots_keep_the_extreme_values_of_each_field() {
-        let first = Rev { main: 1 << 50, sub: u32::MAX - SUB_MAX };
-        let last = Rev { main: first.main + SPAN_MAX, sub: SUB_MAX };
-        let revs = [first, Rev { sub: u32::MAX, ..first }, Rev { main: first.main + 1, sub: 0 }, last];
+        let first = Rev { main: Revision(1 << 50), sub: u32::MAX - SUB_MAX };
+        let last = Rev { main: Revision(first.main.0 + SPAN_MAX), sub: SUB_MAX };
+        let revs = [first, Rev { sub: u32::MAX, ..first }, Rev { main: first.main.next(), sub: 0 }, last];
         let distances = revs.map(|rev| Distance::between(first, rev).expect("it fits"));
         assert!(distances.is_sorted_by(|earlier, later| earlier < later));
         for (rev, distance) in revs.into_iter().zip(distances) {
@@ -113,6 +114,6 @@ mod tests {
             }
         }
         assert_eq!(Distance::between(first, Rev { sub: SUB_MAX + 1, ..last }), None);
-        assert_eq!(Distance::between(first, Rev { main: last.main + 1, sub: 0 }), None);
+        assert_eq!(Distance::between(first, Rev { main: last.main.next(), sub: 0 }), None);
     }
 }

@@ -6,7 +6,7 @@ use super::quota::Quota;
 use super::replay::Replay;
 use super::{Config, Proposals, Turn};
 use crate::apply::{Applied, Applier, Change, Unreadable};
-use crate::base::{Instant, Revision};
+use crate::base::Instant;
 use crate::boundary::{EndedLease, Note};
 use crate::entry_report::EntryReport;
 use crate::mvcc::{CompactionHash, CompactionHashes};
@@ -115,10 +115,14 @@ impl StateMachine {
     /// Continues a compaction: first computes the hash of the compacted history, and then removes it if `may_remove`.
     pub fn compact(&mut self, turn: &mut Turn<'_>, work: &mut u32, may_remove: bool) {
         if let Some(compaction) = self.hashes.step(&self.state.kv, work)
-            && !self.replay.has_compacted(Revision(compaction.revision))
+            && !self.replay.has_compacted(compaction.revision)
         {
             let CompactionHash { revision, compact_revision, hash } = compaction;
-            turn.note(Note::CompactionHash { revision, compact_revision, hash });
+            turn.note(Note::CompactionHash {
+                revision: revision.0,
+                compact_revision: compact_revision.0,
+                hash,
+            });
         }
         if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(work) {
             let revision = self.state.kv.compacted();
@@ -163,7 +167,7 @@ impl StateMachine {
 
     pub fn assert_invariants(&self, config: &Config) {
         let kv = &self.state.kv;
-        assert!(kv.compact_revision() <= kv.revision(), "no future revision is compacted");
+        assert!(kv.compacted() <= kv.current(), "no future revision is compacted");
         assert!(self.state.version <= config.state_version_max, "this release supports the state");
         assert!(
             !self.replay.is_done() || self.db_size_bytes() >= kv.bytes(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Query, Read, ReadContext, auth, listing};
 use crate::auth::Right;
 use crate::backup::{Backup, read_history};
-use crate::base::{Key, KeyRange, LeaseId};
+use crate::base::{Key, KeyRange, LeaseId, Revision};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::{Deadlines, Renewal};
 use crate::mvcc::{CompactionHash, HashRun};
@@ -45,7 +45,7 @@ pub(super) struct WriteJob {
     /// The response without the keys of `ranges`.
     outline: Response,
     ranges: Ranges,
-    oldest_revision: i64,
+    oldest_revision: Revision,
     /// Whether the state was replaced, so that it may lack that revision.
     is_on_other_state: bool,
 }
@@ -56,12 +56,12 @@ enum Run {
     Txn(Box<ReadTxnRun>),
     HashKv {
         run: HashRun,
-        compact_revision: i64,
-        revision: i64,
+        compact_revision: Revision,
+        revision: Revision,
     },
     Hash {
         run: HashRun,
-        compact_revision: i64,
+        compact_revision: Revision,
     },
     Keys(Box<KeysRun>),
     /// The response was copied in one step. `copied_bytes`: its cost, as `listing::cost_bytes` counts it.
@@ -121,7 +121,7 @@ impl Job {
     }
 
     /// The oldest revision that the job needs. Compactions must not remove it.
-    pub fn revision(&self) -> Option<i64> {
+    pub fn revision(&self) -> Option<Revision> {
         match self {
             Job::Query(job) => job.run.revision(),
             Job::Write(job) => Some(job.oldest_revision),
@@ -180,7 +180,7 @@ impl Job {
 
 impl WriteJob {
     fn step(&mut self, state: &State, work: &mut u32) -> Progress {
-        if std::mem::take(&mut self.is_on_other_state) && self.oldest_revision < state.kv.compact_revision() {
+        if std::mem::take(&mut self.is_on_other_state) && self.oldest_revision < state.kv.compacted() {
             // The client gets the same error as if this member had never applied the write itself.
             return Progress::Done(Err(Status::Timeout));
         }
@@ -267,7 +267,7 @@ fn start(
             Err(Progress::Done(auth::respond(query, principal, state, header)))
         }
         Query::Range(range) => {
-            let revision = revision_of(range.revision, state)?;
+            let revision = revision_of(Revision(range.revision), state)?;
             Ok(Run::Range(Box::new(RangeRun::new(range, revision))))
         }
         Query::Txn(txn) => Ok(Run::Txn(Box::new(ReadTxnRun::new(txn.clone(), &state.kv)))),
@@ -292,7 +292,7 @@ fn start(
         Query::HashKv { revision } => hash_for_client(*revision, ctx),
         Query::DataHash { revision } => {
             // Members may differ in whether they have applied a new state version, so they use their own formula.
-            start_hash(*revision, state, |revision| HashRun::new(revision, state.kv.compact_revision()))
+            start_hash(*revision, state, |revision| HashRun::new(revision, state.kv.compacted()))
         }
         Query::Downgrade(target) => Err(Progress::Done(check_downgrade(*target, state))),
         Query::Backup => done(Response::Backup { header, backup: Box::new(Backup::of(state)) }),
@@ -300,8 +300,8 @@ fn start(
             Err(Progress::Done(read_history(&state.kv, request, sizes).map(Response::BackupHistory)))
         }
         Query::Hash => {
-            let compact_revision = state.kv.compact_revision();
-            Ok(Run::Hash { run: HashRun::new(state.kv.revision(), compact_revision), compact_revision })
+            let compact_revision = state.kv.compacted();
+            Ok(Run::Hash { run: HashRun::new(state.kv.current(), compact_revision), compact_revision })
         }
     }
 }
@@ -336,17 +336,22 @@ fn time_to_live(
 }
 
 /// Hashes as etcd does: the hash recorded at a compaction also covers the revisions that it removed.
-fn hash_for_client(revision: i64, ctx: &ReadContext<'_>) -> Result<Run, Progress> {
+fn hash_for_client(revision: Revision, ctx: &ReadContext<'_>) -> Result<Run, Progress> {
     let state = ctx.state;
     let hashes = ctx.hashes;
     let of_revision = || start_hash(revision, state, |revision| state.hash_of_revision(revision));
     // 0 means the current revision, never a compaction at revision 0.
-    if revision <= 0 {
+    if revision <= Revision(0) {
         return of_revision();
     }
     if let Some(CompactionHash { revision: hash_revision, compact_revision, hash }) = hashes.at(revision) {
         let header = state.header();
-        return Err(Progress::Done(Ok(Response::HashKv { header, hash, compact_revision, hash_revision })));
+        return Err(Progress::Done(Ok(Response::HashKv {
+            header,
+            hash,
+            compact_revision: compact_revision.0,
+            hash_revision: hash_revision.0,
+        })));
     }
     match hashes.under_way(revision).zip(hashes.run_of(revision)) {
         Some((compact_revision, run)) => {
@@ -357,9 +362,13 @@ fn hash_for_client(revision: i64, ctx: &ReadContext<'_>) -> Result<Run, Progress
 }
 
 /// Negative revisions mean the current one.
-fn start_hash(revision: i64, state: &State, start: impl Fn(i64) -> HashRun) -> Result<Run, Progress> {
-    let revision = revision_of(revision.max(0), state)?;
-    Ok(Run::HashKv { run: start(revision), compact_revision: state.kv.compact_revision(), revision })
+fn start_hash(
+    revision: Revision,
+    state: &State,
+    start: impl Fn(Revision) -> HashRun,
+) -> Result<Run, Progress> {
+    let revision = revision_of(revision.max(Revision(0)), state)?;
+    Ok(Run::HashKv { run: start(revision), compact_revision: state.kv.compacted(), revision })
 }
 
 /// Checks whether the cluster can be downgraded to `target`, and returns the current version.
@@ -370,9 +379,9 @@ fn check_downgrade(target: Option<ClusterVersion>, state: &State) -> Result<Resp
     Ok(Response::Downgrade { header: state.header(), version: state.versions.cluster })
 }
 
-fn revision_of(requested: i64, state: &State) -> Result<i64, Progress> {
-    let current = state.kv.revision();
-    let compacted = state.kv.compact_revision();
+fn revision_of(requested: Revision, state: &State) -> Result<Revision, Progress> {
+    let current = state.kv.current();
+    let compacted = state.kv.compacted();
     read_revision(requested, current, compacted).map_err(|status| Progress::Done(Err(status)))
 }
 
@@ -380,7 +389,7 @@ fn revision_of(requested: i64, state: &State) -> Result<i64, Progress> {
 type Completed = Result<Response, Status>;
 
 impl Run {
-    fn revision(&self) -> Option<i64> {
+    fn revision(&self) -> Option<Revision> {
         match self {
             Run::Range(run) => Some(run.revision()),
             Run::Txn(run) => Some(run.oldest_revision()),
@@ -407,8 +416,8 @@ impl Run {
             })),
             Run::HashKv { run, compact_revision, revision } => {
                 let hash = run.step(&state.kv, work)?;
-                let compact_revision = *compact_revision;
-                let hash_revision = *revision;
+                let compact_revision = compact_revision.0;
+                let hash_revision = revision.0;
                 Some(Ok(Response::HashKv { header, hash, compact_revision, hash_revision }))
             }
             Run::Hash { run, .. } => Some(Ok(Response::Hash { header, hash: run.step(&state.kv, work)? })),

@@ -8,7 +8,7 @@ use super::fair_queue::FairQueue;
 use super::job::{Job, Progress};
 use super::memory::{Hold, Memory, MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use super::{Query, Read, ReadContext, ReadReply, ReadResult};
-use crate::base::{Instant, WaiterId};
+use crate::base::{Instant, Revision, WaiterId};
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
@@ -86,7 +86,7 @@ impl Jobs {
         self.queues.iter().any(|queue| !queue.is_empty()) || (may_resume && !self.waiting.is_empty())
     }
 
-    pub fn pinned_revision(&self) -> Option<i64> {
+    pub fn pinned_revision(&self) -> Option<Revision> {
         let waiting = self.waiting.iter().map(|waiting| &waiting.job);
         self.queues.iter().flat_map(FairQueue::iter).chain(waiting).filter_map(Job::revision).min()
     }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-use crate::base::KeyRange;
+use crate::base::{KeyRange, Revision};
 use crate::mvcc::{Mvcc, RecordRef, Resume};
 use crate::request::{Compare, CompareResult, CompareTarget, CompareUnion};
 
@@ -26,17 +26,17 @@ impl CompareRun {
 
     /// Whether the compare is true for all keys of the range at `revision`; `None` if `work` is used up before that is
     /// known.
-    pub fn step(&mut self, mvcc: &Mvcc, revision: i64, work: &mut u32) -> Option<bool> {
+    pub fn step(&mut self, mvcc: &Mvcc, revision: Revision, work: &mut u32) -> Option<bool> {
         if *work == 0 {
             return None;
         }
         if self.range.is_single() {
             *work -= 1;
-            return Some(is_true(&self.compare, mvcc.get(&self.range.start, revision)));
+            return Some(is_true(&self.compare, mvcc.get(&self.range.start, revision.0)));
         }
         let mut all_true = true;
         let CompareRun { compare, range, from, has_key } = self;
-        let rest = mvcc.scan(range, revision, from.as_ref(), work, &mut |record| {
+        let rest = mvcc.scan(range, revision.0, from.as_ref(), work, &mut |record| {
             *has_key = true;
             all_true = is_true(compare, Some(record));
             if all_true { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

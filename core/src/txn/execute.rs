@@ -5,6 +5,7 @@ use std::vec::IntoIter;
 use super::plan::TxnStep;
 use super::response::Outline;
 use super::write::{DeleteRun, complete_deletion, put_key};
+use crate::base::Revision;
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;
 use crate::request::{DeleteRangeRequest, RangeRequest, ResponseOp};
@@ -69,6 +70,6 @@ impl Executor {
 
 /// The revision that a step sees and returns in its header: the open one after the first change, the previous one
 /// before. As in etcd.
-pub(super) fn visible_revision(mvcc: &Mvcc) -> i64 {
-    mvcc.revision() + i64::from(mvcc.changes() > 0)
+pub(super) fn visible_revision(mvcc: &Mvcc) -> Revision {
+    if mvcc.changes() > 0 { mvcc.current().next() } else { mvcc.current() }
 }

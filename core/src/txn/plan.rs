@@ -3,6 +3,7 @@
 use std::vec::IntoIter;
 
 use super::compare::CompareRun;
+use crate::base::Revision;
 use crate::mvcc::Mvcc;
 use crate::request::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
@@ -74,7 +75,7 @@ impl Planner {
     }
 
     /// Continues, and returns the plan when it is complete. `revision` must be the same in each call.
-    pub fn step(&mut self, mvcc: &Mvcc, revision: i64, work: &mut u32) -> Option<Vec<TxnStep>> {
+    pub fn step(&mut self, mvcc: &Mvcc, revision: Revision, work: &mut u32) -> Option<Vec<TxnStep>> {
         loop {
             if let Some(branches) = &mut self.undecided {
                 let succeeded = branches.step(mvcc, revision, work)?;
@@ -109,7 +110,7 @@ impl Branches {
     }
 
     /// Whether all compares are true. True if there are none.
-    fn step(&mut self, mvcc: &Mvcc, revision: i64, work: &mut u32) -> Option<bool> {
+    fn step(&mut self, mvcc: &Mvcc, revision: Revision, work: &mut u32) -> Option<bool> {
         loop {
             if let Some(compare) = &mut self.current {
                 if !compare.step(mvcc, revision, work)? {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::plan::TxnStep;
-use crate::base::{KeyRange, LeaseId};
+use crate::base::{KeyRange, LeaseId, Revision};
 use crate::keyset::KeySet;
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;
@@ -40,9 +40,7 @@ impl PlanChecker {
         while let Some(step) = self.steps.get(self.next) {
             *work = work.checked_sub(1)?;
             let checked = match step {
-                TxnStep::Range(range) => {
-                    check_range_revision(range, mvcc.revision(), mvcc.compact_revision())
-                }
+                TxnStep::Range(range) => check_range_revision(range, mvcc.current(), mvcc.compacted()),
                 TxnStep::Put(put) => check_put(put, mvcc, leases, self.changes.as_ref()),
                 TxnStep::Enter { .. } | TxnStep::DeleteRange(_) | TxnStep::Leave => Ok(()),
             };
@@ -66,11 +64,11 @@ impl PlanChecker {
 /// compaction. (Outside of a txn, it means the current revision.)
 pub(crate) fn check_range_revision(
     range: &RangeRequest,
-    current: i64,
-    compact_revision: i64,
+    current: Revision,
+    compact_revision: Revision,
 ) -> Result<(), Status> {
-    match range.revision {
-        0 => Ok(()),
+    match Revision(range.revision) {
+        Revision(0) => Ok(()),
         revision if revision > current => Err(Status::FutureRev),
         revision if revision < compact_revision => Err(Status::Compacted),
         _ => Ok(()),

@@ -5,6 +5,7 @@ use std::vec::IntoIter;
 use super::plan::{Planner, TxnStep};
 use super::precheck::check_range_revision;
 use super::response::{Outline, Ranges};
+use crate::base::Revision;
 use crate::mvcc::{Mvcc, Point};
 use crate::request::{RequestOp, Response, TxnRequest, TxnResponse};
 use crate::status::Status;
@@ -13,10 +14,10 @@ use crate::status::Status;
 /// `oldest_revision()` on must stay, so later compactions wait.
 #[derive(Debug)]
 pub struct ReadTxnRun {
-    revision: i64,
+    revision: Revision,
     /// The compact revision at the start. Compactions during the txn do not affect it.
-    compact_revision: i64,
-    oldest_revision: i64,
+    compact_revision: Revision,
+    oldest_revision: Revision,
     phase: Phase,
     ranges: Ranges,
 }
@@ -32,24 +33,24 @@ enum Phase {
 impl ReadTxnRun {
     /// Starts the txn on the current state of the store.
     pub fn new(request: TxnRequest, mvcc: &Mvcc) -> ReadTxnRun {
-        let revision = mvcc.revision();
-        let compact_revision = mvcc.compact_revision();
+        let revision = mvcc.current();
+        let compact_revision = mvcc.compacted();
         let revisions = request.success.iter().chain(&request.failure).filter_map(|op| match op {
-            RequestOp::Range(range) if range.revision > 0 => Some(range.revision),
+            RequestOp::Range(range) if range.revision > 0 => Some(Revision(range.revision)),
             _ => None,
         });
-        let oldest_revision = revisions.fold(revision, i64::min);
+        let oldest_revision = revisions.fold(revision, Revision::min);
         let phase = Phase::Plan(Planner::new(request));
         ReadTxnRun { revision, compact_revision, oldest_revision, phase, ranges: Ranges::default() }
     }
 
     /// The revision at which the txn is executed.
-    pub fn revision(&self) -> i64 {
+    pub fn revision(&self) -> Revision {
         self.revision
     }
 
     /// The oldest revision that any of its ranges may read.
-    pub fn oldest_revision(&self) -> i64 {
+    pub fn oldest_revision(&self) -> Revision {
         self.oldest_revision
     }
 

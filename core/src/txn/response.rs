@@ -3,7 +3,7 @@
 //! The keys can take thousands of times the memory of the request, and only the member with the client needs them. So
 //! applying a write only records where in the history each range is to be read.
 
-use crate::base::Header;
+use crate::base::{Header, Revision};
 use crate::mvcc::{Mvcc, Point};
 use crate::range::RangeRun;
 use crate::request::{RangeRequest, RangeResponse, Response, ResponseOp, TxnResponse};
@@ -41,10 +41,10 @@ impl Outline {
     }
 
     /// Adds a range that is read at `current`, unless it names a revision. `revision`: that of its header.
-    pub fn add_range(&mut self, request: RangeRequest, current: Point, revision: i64) {
-        let point = if request.revision > 0 { Point::after(request.revision) } else { current };
+    pub fn add_range(&mut self, request: RangeRequest, current: Point, revision: Revision) {
+        let point = if request.revision > 0 { Point::after(Revision(request.revision)) } else { current };
         self.read_keys_of_next(request, point);
-        let header = Header { revision, ..Default::default() };
+        let header = Header { revision: revision.0, ..Default::default() };
         self.add(ResponseOp::Range(RangeResponse { header, ..Default::default() }));
     }
 
@@ -55,14 +55,14 @@ impl Outline {
 
     /// Returns the response of the outermost step, and the ranges that complete it. As in etcd, the `revision` after a
     /// txn is only in the outermost header.
-    pub fn take(&mut self, revision: i64) -> (Response, Ranges) {
+    pub fn take(&mut self, revision: Revision) -> (Response, Ranges) {
         assert!(self.open.is_empty(), "each `Enter` has its `Leave`");
         let response = match self.root.take().expect("a plan has one outermost step") {
             ResponseOp::Put(put) => Response::Put(put),
             ResponseOp::DeleteRange(delete) => Response::DeleteRange(delete),
             ResponseOp::Range(_) => unreachable!("a range is part of a txn"),
             ResponseOp::Txn(mut txn) => {
-                txn.header.revision = revision;
+                txn.header.revision = revision.0;
                 Response::Txn(txn)
             }
         };
@@ -95,7 +95,7 @@ impl Ranges {
         self.reads.is_empty()
     }
 
-    pub fn oldest_revision(&self) -> Option<i64> {
+    pub fn oldest_revision(&self) -> Option<Revision> {
         self.reads.iter().map(|read| read.point.revision()).min()
     }
 

@@ -102,7 +102,7 @@ impl DeleteRun {
                 self.deleted += 1;
             }
             if self.is_all_found {
-                let header = Header { revision: visible_revision(mvcc), ..Default::default() };
+                let header = Header { revision: visible_revision(mvcc).0, ..Default::default() };
                 return Some(DeleteRangeResponse { header, deleted: self.deleted, prev_kvs: Vec::new() });
             }
             self.find(mvcc, work)?;

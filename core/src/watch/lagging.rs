@@ -105,15 +105,15 @@ impl WatchHub {
         let mut stop = end;
         for record in store.history(main.0, sub).take_while(|record| record.main < end.0) {
             // A batch must contain whole revisions.
-            if Revision(record.main) > self.pass.position.0 && self.pass.groups.has_full(limits) {
-                stop = Revision(record.main);
+            if record.revision() > self.pass.position.0 && self.pass.groups.has_full(limits) {
+                stop = record.revision();
                 break;
             }
             if *work == 0 {
                 return;
             }
             *work -= 1;
-            self.pass.position = (Revision(record.main), record.sub + 1);
+            self.pass.position = (record.revision(), record.sub + 1);
             for (id, next) in self.pass.groups.collect(record, store, limits, work) {
                 self.drop_from_pass(id, next);
                 self.runnable.push_back(id);

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::base::{Key, KeyRange, LeaseId};
+use crate::base::{Key, KeyRange, LeaseId, Revision};
 use crate::mvcc::changes::{Change, Changes};
 use crate::mvcc::history::History;
 use crate::mvcc::index::Index;
@@ -60,7 +60,7 @@ fn check_child(
                 subtree.last = Some(Key::from(key));
                 subtree.keys += 1;
                 subtree.live += u64::from(changes.newest().live);
-                subtree.main_max = subtree.main_max.max(changes.newest().main);
+                subtree.main_max = subtree.main_max.max(changes.newest().main.0);
             }
         }
         Node::Inner(children) => {
@@ -77,9 +77,9 @@ fn check_child(
         }
     }
     assert_eq!(subtree.live, child.live);
-    assert!(subtree.main_max <= child.main_max, "no change is later than `main_max`");
+    assert!(subtree.main_max <= child.main_max.0, "no change is later than `main_max`");
     assert!(
-        subtree.main_max.max(compacted) >= child.main_max,
+        subtree.main_max.max(compacted) >= child.main_max.0,
         "`main_max` is exact except for removed changes"
     );
     total.keys += subtree.keys;
@@ -116,7 +116,7 @@ impl Indexed {
     }
 
     fn set(&mut self, key: &[u8], main: i64, live: bool) {
-        let change = Change { main, sub: self.count, live };
+        let change = Change { main: Revision(main), sub: self.count, live };
         self.count += 1;
         let value = ValueRef::EMPTY;
         let create = main;
@@ -158,12 +158,12 @@ impl Indexed {
         let mut walk = self.index.walk(range, &[], false, &self.history);
         let mut live = 0;
         let mut steps = 0;
-        while let Some(item) = walk.next(|child| child.main_max <= rev) {
+        while let Some(item) = walk.next(|child| child.main_max.0 <= rev) {
             steps += 1;
             live += match item {
                 WalkItem::Subtree(child) => child.live,
                 WalkItem::Key(changes) => {
-                    u64::from(changes.live_at(crate::mvcc::Point::after(rev)).is_some())
+                    u64::from(changes.live_at(crate::mvcc::Point::after(Revision(rev))).is_some())
                 }
             };
         }
