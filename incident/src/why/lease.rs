@@ -16,12 +16,18 @@ use crate::words::{self, date_and_time, duration, time};
 #[derive(Clone, Copy)]
 struct Share(i64);
 
+const WHOLE_TTL: Share = Share(100);
+
 /// Most clients renew after a third of the TTL, and some after a half.
 const USUAL_INTERVAL: Share = Share(33);
 const LONGEST_INTERVAL: Share = Share(50);
 
 /// Limit for the time by which a renewal is late, and by which two members' records of it differ.
 const TOLERANCE: Share = Share(10);
+
+/// A change of leader delays an expiry. So if the last renewal is unknown, the search for a cause covers this many
+/// election timeouts in addition to the TTL.
+const EXPIRY_DELAY_ELECTIONS: i64 = 3;
 
 /// What the members together have seen of the holder of a lease.
 #[derive(Clone, Debug)]
@@ -128,7 +134,8 @@ pub fn lease_end(incident: &Incident, id: i64, index_max: u64) -> Answer {
     let mut expiry = Expiry { incident, end, ended_ms, ttl_ms, election_ms, troubles: Vec::new() };
     let holder = expiry.holder().filter(|holder| !expiry.is_outdated(holder));
     let renewed_ms = holder.as_ref().filter(|holder| holder.is_exact).map(|holder| holder.renewed_ms);
-    let from_ms = renewed_ms.unwrap_or(ended_ms - ttl_ms - 3 * election_ms).min(ended_ms);
+    let from_ms =
+        renewed_ms.unwrap_or(ended_ms - ttl_ms - EXPIRY_DELAY_ELECTIONS * election_ms).min(ended_ms);
     expiry.troubles = trouble::find(incident, from_ms, ended_ms);
     let blamed = match &holder {
         Some(holder) => expiry.explain(holder, &mut answer),
@@ -150,7 +157,7 @@ struct Expiry<'a> {
 
 impl Expiry<'_> {
     fn ms(&self, share: Share) -> i64 {
-        self.ttl_ms * share.0 / 100
+        self.ttl_ms * share.0 / WHOLE_TTL.0
     }
 
     /// `None`: no member has seen the holder.
@@ -360,7 +367,7 @@ impl Expiry<'_> {
             time(late_ms)
         ));
         // The next pause may begin just before a renewal is due.
-        let ttl_ms = (late_ms - renewed_ms) * 100 / (100 - USUAL_INTERVAL.0);
+        let ttl_ms = (late_ms - renewed_ms) * WHOLE_TTL.0 / (WHOLE_TTL.0 - USUAL_INTERVAL.0);
         answer.advise(&format!(
             "Check the holder for pauses, such as garbage collection, and its network. \
              A client that renews after a third of its TTL needs a TTL above {} to outlast such a silence.",
