@@ -1,7 +1,7 @@
 //! Applies committed entries to the state, in log order.
 //!
-//! Only `StateMachine` changes the state otherwise: it completes an applied deletion or compaction, which readers cannot
-//! observe, and replaces the state with a leader's snapshot.
+//! Only `StateMachine` changes the state otherwise: it completes an applied deletion or compaction, which readers
+//! cannot observe, and replaces the state with a leader's snapshot.
 //!
 //! The result depends only on the state and the entry. An entry that affects many keys takes several turns, and its
 //! changes become visible at the end. A crash in between does no harm, since the state is in memory.

@@ -4,8 +4,8 @@
 //! union is derived from the user's roles whenever they change, and is not part of checkpoints.
 //!
 //! Cost: a new permission takes one insertion for each user with the role, and a new role of a user one for each of its
-//! permissions. After a revocation, the unions of these users are rebuilt (in etcd, those of all users), which takes a few
-//! milliseconds for 10,000 permissions.
+//! permissions. After a revocation, the unions of these users are rebuilt (in etcd, those of all users), which takes a
+//! few milliseconds for 10,000 permissions.
 //!
 //! Source: etcd 3.7.4 `server/auth/store.go`, `range_perm_cache.go`.
 

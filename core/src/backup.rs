@@ -116,8 +116,8 @@ impl Restore {
 
     /// Starts with the database of an etcd member whose cluster continues, with its members and its log.
     ///
-    /// The members convert their databases at different entries, and must reach the same state. etcd stores the remaining
-    /// time of leases only with some flags, so it is dropped; a lease then lasts longer, but never shorter.
+    /// The members convert their databases at different entries, and must reach the same state. etcd stores the
+    /// remaining time of leases only with some flags, so it is dropped; a lease then lasts longer, but never shorter.
     pub fn from_etcd(mut backup: Backup, cluster: ClusterVersion) -> Result<Restore, RestoreError> {
         let term = backup.term;
         let members = std::mem::take(&mut backup.members);
@@ -138,8 +138,8 @@ impl Restore {
         Ok(())
     }
 
-    /// Like `record`, but also accepts the record without a key that etcd's `--bump-revision` leaves. No request can reach
-    /// it, but it is part of all later hashes.
+    /// Like `record`, but also accepts the record without a key that etcd's `--bump-revision` leaves. No request can
+    /// reach it, but it is part of all later hashes.
     pub fn record_of_etcd(&mut self, record: Record) -> Result<(), RestoreError> {
         if !record.key.is_empty() {
             return self.record(record);

@@ -164,16 +164,16 @@ pub enum EtcdDifference {
     Data,
 }
 
-/// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before the
-/// next turn. A program receives only those that it has asked for with a [`FurtherInput`].
+/// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before
+/// the next turn. A program receives only those that it has asked for with a [`FurtherInput`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FurtherOutput {
     /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
     /// [`Input::Abandon`] for it.
     ResponseHeld(WaiterId),
-    /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and neither
-    /// are leases that a snapshot lacks.
+    /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and
+    /// neither are leases that a snapshot lacks.
     LeaseEnded(Box<EndedLease>),
     /// This member has applied an entry. Entries that it replays after a restart are not reported.
     #[doc(hidden)]

@@ -154,8 +154,8 @@ impl Command {
         buffer.freeze()
     }
 
-    /// Slightly more than the length of an encoded write, unless it has nested txns. If the buffer had to grow, it would
-    /// be copied, and the log would keep up to twice the memory that it counts.
+    /// Slightly more than the length of an encoded write, unless it has nested txns. If the buffer had to grow, it
+    /// would be copied, and the log would keep up to twice the memory that it counts.
     fn size_hint(&self) -> usize {
         let parts = match &self.action {
             Action::Txn(txn) => txn.compare.len() + txn.success.len() + txn.failure.len(),

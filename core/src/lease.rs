@@ -20,8 +20,8 @@ pub const TTL_MAX_S: i64 = 9_000_000_000;
 /// Default time between two checkpoints of a lease, if lease checkpoints are enabled. As in etcd.
 pub const CHECKPOINT_INTERVAL_NS: u64 = 300 * NS_PER_S;
 
-/// Renewals of one stream that a program should pass to the node before the first has its response, so that they share a
-/// round. With rounds of half a second, these keep 50,000 leases of 10 s alive.
+/// Renewals of one stream that a program should pass to the node before the first has its response, so that they share
+/// a round. With rounds of half a second, these keep 50,000 leases of 10 s alive.
 pub const STREAM_RENEWALS_MAX: usize = 8_192;
 
 const NS_PER_S: u64 = 1_000_000_000;

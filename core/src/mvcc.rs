@@ -3,11 +3,11 @@
 //! There are two views of the same changes. `history` contains the records in the order of the changes, packed into
 //! chunks; `index` finds the changes of a key and counts keys. Readers copy keys and short values, and share long ones.
 //!
-//! Cost with a million keys of 35 bytes and values of 256: a record takes 16 bytes besides them, and the index 23, so 330
-//! bytes a key. A put makes no allocation here, unless its value is long. It searches the index once and reads the
+//! Cost with a million keys of 35 bytes and values of 256: a record takes 16 bytes besides them, and the index 23, so
+//! 330 bytes a key. A put makes no allocation here, unless its value is long. It searches the index once and reads the
 //! previous record of the key. A count, or a page with its count, takes O(log keys) if nothing in the range has changed
-//! after the revision that is read. A compaction visits the parts of the index that have changed since the previous one,
-//! and reads each record that it removes.
+//! after the revision that is read. A compaction visits the parts of the index that have changed since the previous
+//! one, and reads each record that it removes.
 
 mod changes;
 mod chunk;
@@ -264,7 +264,8 @@ impl Mvcc {
         })
     }
 
-    /// Passes `read` a walk over each part of `range` that is not hidden at `point`, until it returns where to continue.
+    /// Passes `read` a walk over each part of `range` that is not hidden at `point`, until it returns where to
+    /// continue.
     fn walk_visible(
         &self,
         range: &KeyRange,

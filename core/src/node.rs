@@ -138,7 +138,8 @@ impl Node {
             });
             // 12. Send the state to followers that lag too far.
             self.send_snapshots(turn);
-            // 13. Return the log frames of this turn as one append, and the Raft messages that need not wait for the disk.
+            // 13. Return the log frames of this turn as one append, and the Raft messages that need not wait for the
+            //     disk.
             self.emit(turn);
         }
         self.collect_outputs(turn.effects);
@@ -256,8 +257,8 @@ impl Node {
         self.halt_if_removed(turn);
     }
 
-    /// Serves clients from now on, because the boot record is durable. The replayed log entries are then durable too, so
-    /// responses may depend on them.
+    /// Serves clients from now on, because the boot record is durable. The replayed log entries are then durable too,
+    /// so responses may depend on them.
     fn start_serving(&mut self, turn: &mut Turn<'_>) {
         self.detect_newer_run(turn);
         if turn.is_halted {

@@ -324,7 +324,7 @@ impl Consensus {
         }
     }
 
-    /// The transfer of the state to `member` has ended. Reported once for each member in `RaftOutput::needing_snapshot`.
+    /// The snapshot transfer to `member` has ended. Reported once for each member in `RaftOutput::needing_snapshot`.
     pub fn report_snapshot(&mut self, member: MemberId, is_complete: bool) {
         if !self.detached {
             let status = if is_complete { SnapshotStatus::Finish } else { SnapshotStatus::Failure };

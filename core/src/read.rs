@@ -200,8 +200,8 @@ impl Reads {
         }
     }
 
-    /// The requests that a follower sends to the leader, with their numbers: one for the read index of all waiting reads,
-    /// and one for each query that only the leader can execute.
+    /// The requests that a follower sends to the leader, with their numbers: one for the read index of all waiting
+    /// reads, and one for each query that only the leader can execute.
     pub fn take_requests(&mut self) -> Vec<(u64, PeerRequest)> {
         let (for_leader, reads): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.queued).into_iter().partition(|read| read.query.needs_leader());

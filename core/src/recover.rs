@@ -115,8 +115,8 @@ impl Recovered {
         Recovered::read_and_apply(listing, version_max, &limits, source)
     }
 
-    /// Like `read_from`, but if the log is longer than `log_tail_bytes_max`, applies its committed entries while it reads
-    /// them, and returns only that much of it. So the memory of a start does not grow with the log.
+    /// Like `read_from`, but if the log is longer than `log_tail_bytes_max`, applies its committed entries while it
+    /// reads them, and returns only that much of it. So the memory of a start does not grow with the log.
     pub fn read_and_apply<S: Source>(
         listing: &[Listed],
         version_max: u32,

@@ -34,7 +34,8 @@ sizes! {
     record_leases_max = 4096,
     /// Bytes of history after which a record of a checkpoint ends. `StateDecoder::decoded` relies on the default.
     record_bytes_max = 64 << 10,
-    /// Snapshots that a leader sends at the same time. Further ones are reported to raft-rs as failed, which tries again.
+    /// Snapshots that a leader sends at the same time. Further ones are reported to raft-rs as failed, which tries
+    /// again.
     transfers_max = 2,
     /// Chunks of a snapshot in flight.
     transfer_chunks_max = 4,
@@ -48,8 +49,8 @@ sizes! {
     pending_revokes_max = 16,
     /// With this many leases or more, a new leader spreads their deadlines, so that they do not all expire together.
     spread_leases_min = 1_000,
-    /// Deadlines in one second when they are spread: three quarters of the revocations that are possible in a second, so
-    /// that other leases can expire too.
+    /// Deadlines in one second when they are spread: three quarters of the revocations that are possible in a second,
+    /// so that other leases can expire too.
     spread_leases_per_s = 750,
     /// Leases in one `LeaseCheckpoint` command. As in etcd. At most one such command is proposed in a turn.
     checkpointed_leases_max = 1_000,

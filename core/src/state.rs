@@ -26,8 +26,8 @@ pub const DOWNGRADES_SINCE: u32 = 3;
 /// The first state version in which members can request hashes from each other.
 pub const HASHES_SINCE: u32 = 3;
 
-/// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd member
-/// gets this version in all releases, since each member converts its own.
+/// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd
+/// member gets this version in all releases, since each member converts its own.
 pub const ETCD_SINCE: u32 = 4;
 
 /// The version before the first entry.

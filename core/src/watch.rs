@@ -4,8 +4,8 @@
 //! the new history once and finds the watchers of each changed key (`Intervals`). Watchers with the same range and
 //! options form a group and share one batch of events. These watchers are *synced*: their position is that of the hub.
 //! A watcher that starts in the past is *lagging*, and so is one whose stream has no credit when events arrive. Such
-//! watchers share a second pass over the history, and join the hub when they have caught up. A watcher with a future start
-//! revision waits.
+//! watchers share a second pass over the history, and join the hub when they have caught up. A watcher with a future
+//! start revision waits.
 //!
 //! Cost: a put without a watcher on its key takes one look-up in O(log groups). With n watchers of one group, it takes
 //! one batch, and n deliveries of an `Arc`. If a revision has too many events for all groups together, some of their
@@ -66,8 +66,8 @@ pub struct WatchHub {
     position: (Revision, u32),
     /// Watchers with a start revision in the future.
     future: BTreeSet<(Revision, u64)>,
-    /// Lagging watchers that are neither in the pass nor known to wait for credit or memory. Some may have been removed;
-    /// `catch_up` skips them.
+    /// Lagging watchers that are neither in the pass nor known to wait for credit or memory. Some may have been
+    /// removed; `catch_up` skips them.
     runnable: VecDeque<u64>,
     pass: Pass,
     /// Number of lagging watchers.

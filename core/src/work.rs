@@ -32,7 +32,8 @@ pub(crate) fn count<T>(done: &mut u64, work_max: u32, part: impl FnOnce(&mut u32
     result
 }
 
-/// Subtracts the work for `bytes` from `work`. A key cannot be split, so the last one of a slice may cost more than is left.
+/// Subtracts the work for `bytes` from `work`. A key cannot be split, so the last one of a slice may cost more than is
+/// left.
 pub(crate) fn spend_bytes(work: &mut u32, bytes: u64) {
     *work = work.saturating_sub(u32::try_from(bytes / BYTES_PER_UNIT).unwrap_or(u32::MAX));
 }

@@ -189,8 +189,8 @@ impl Event {
         }
     }
 
-    /// The name of the state that the event sets, if it sets one. When old entries are dropped, the latest one with each
-    /// name is kept, because later entries cannot be understood without it.
+    /// The name of the state that the event sets, if it sets one. When old entries are dropped, the latest one with
+    /// each name is kept, because later entries cannot be understood without it.
     pub fn state(&self) -> Option<String> {
         match self {
             Event::Started(_) => Some("run".to_owned()),

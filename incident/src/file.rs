@@ -79,8 +79,8 @@ pub fn write(incident: &Incident) -> String {
         .collect()
 }
 
-/// Reads a file as far as it is whole. The member at which it is cut counts as missing, since its timeline would suggest
-/// that nothing has happened to it afterwards.
+/// Reads a file as far as it is whole. The member at which it is cut counts as missing, since its timeline would
+/// suggest that nothing has happened to it afterwards.
 pub fn read(bytes: &[u8]) -> Result<(Incident, Damage), FileError> {
     let text = String::from_utf8_lossy(bytes);
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(|line| serde_json::from_str(line).ok());

@@ -53,8 +53,8 @@ impl Missing {
 }
 
 impl Timeline {
-    /// Reads the lines that a member has stored, and converts their times to the clock of the reader. That clock is taken
-    /// to be right, and so is the member's since its last step.
+    /// Reads the lines that a member has stored, and converts their times to the clock of the reader. That clock is
+    /// taken to be right, and so is the member's since its last step.
     pub fn read(member: Id, lines: &str, clock_ahead_ms: Option<i64>) -> Timeline {
         let mut entries: Vec<Entry> = lines.lines().filter_map(Entry::from_line).collect();
         let mut correction_ms = -clock_ahead_ms.unwrap_or(0).clamp(-TIME_MS_MAX, TIME_MS_MAX);

@@ -62,7 +62,8 @@ fn section(incident: &Incident, answer: &Answer) -> String {
     let remedy = answer.remedy.as_ref().map(|text| format!("<p><b>What to do.</b> {}</p>\n", escape(text)));
     let (view, shapes) = picture::draw(incident, subject);
     let figure = format!(
-        "<figure>\n<svg viewBox=\"{view}\" role=\"img\" aria-label=\"The members over time\">\n{shapes}\n</svg>\n</figure>\n"
+        "<figure>\n<svg viewBox=\"{view}\" role=\"img\" aria-label=\"The members over time\">\n{shapes}\n</svg>\n\
+         </figure>\n"
     );
     let rows = answer.evidence.iter().map(|(at_ms, text)| vec![time(*at_ms), text.clone()]);
     format!(

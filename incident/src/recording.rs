@@ -2,8 +2,8 @@
 //! so a replay repeats each turn.
 //!
 //! Shape: `MAGIC`, then frames. A frame has its length and its CRC-32C, both u32 and little endian, and contains whole
-//! records. The records are an `Opening`, the chunks of the files, and then for each turn its inputs and a digest of its
-//! effects. The inputs are recorded before the turn, so the turn in which a node panics is the last record.
+//! records. The records are an `Opening`, the chunks of the files, and then for each turn its inputs and a digest of
+//! its effects. The inputs are recorded before the turn, so the turn in which a node panics is the last record.
 
 mod codec;
 mod digest;

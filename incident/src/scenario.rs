@@ -20,8 +20,8 @@ const MEMBERS_MAX: usize = 9;
 /// The time in the scenario before the first fault or renewal.
 const LEAD_MS: i64 = 1000;
 
-/// A timeline has the time at which a renewal has succeeded. The replay sends it this much earlier, so that a fault which
-/// has followed it at once does not hit it.
+/// A timeline has the time at which a renewal has succeeded. The replay sends it this much earlier, so that a fault
+/// which has followed it at once does not hit it.
 const RENEWAL_MS: i64 = 50;
 
 /// A fault that lasts longer after the subject is shortened to this, since it would only make the replay long.
@@ -230,8 +230,8 @@ impl Writer {
         }
     }
 
-    /// The steps of the faults of the network. A member that has lost all its links in a direction is cut off from `rest`,
-    /// so that the same happens in a larger cluster.
+    /// The steps of the faults of the network. A member that has lost all its links in a direction is cut off from
+    /// `rest`, so that the same happens in a larger cluster.
     fn cuts(&self, troubles: &[Trouble], spread_ms: i64) -> Vec<(i64, String)> {
         let link = |it: &Trouble| {
             let (from, to) = (self.number(it.member)?, self.number(it.peer?)?);

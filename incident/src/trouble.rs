@@ -1,7 +1,7 @@
 //! Finds the times at which members could not work, or could not reach each other.
 //!
-//! A silence alone says little, because a dead process, a paused one and a cut cable all sound the same. So it counts as
-//! a fault of the network only if the timelines of both members show that they were running.
+//! A silence alone says little, because a dead process, a paused one and a cut cable all sound the same. So it counts
+//! as a fault of the network only if the timelines of both members show that they were running.
 
 mod slow;
 
@@ -361,9 +361,9 @@ pub(crate) fn spread_ms(incident: &Incident, at_ms: i64) -> i64 {
 
 /// Determines the kind of a fault of the network; `None` if the silence only follows from one in the other direction.
 ///
-/// A follower only responds to its leader. If it hears none, it is silent too, until its election timeout of up to twice
-/// the configured time. A loss in one direction also stops the acknowledgements of TCP, so the other direction fails some
-/// seconds later. The beginning of a fault therefore decides its kind.
+/// A follower only responds to its leader. If it hears none, it is silent too, until its election timeout of up to
+/// twice the configured time. A loss in one direction also stops the acknowledgements of TCP, so the other direction
+/// fails some seconds later. The beginning of a fault therefore decides its kind.
 fn classify(
     incident: &Incident,
     silence: &Trouble,

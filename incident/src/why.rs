@@ -134,8 +134,8 @@ pub(crate) fn leader_at(incident: &Incident, at_ms: i64) -> Option<Id> {
     leader::leaderships(&without_forks(incident)).iter().find(|it| it.until_ms > at_ms).map(|it| it.member)
 }
 
-/// The answers that an incident has: about a lease, or else the one that has most probably mattered, and about the latest
-/// loss of a leader. The one that an operator is most likely to need comes first.
+/// The answers that an incident has: about a lease, or else the one that has most probably mattered, and about the
+/// latest loss of a leader. The one that an operator is most likely to need comes first.
 pub fn all(incident: &Incident, lease_id: Option<i64>) -> Vec<Answer> {
     let about_leader = leader(incident, incident.until_ms);
     let Some(id) = lease_id.or_else(|| latest_expiry(incident)) else { return vec![about_leader] };

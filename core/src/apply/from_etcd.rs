@@ -34,8 +34,9 @@ pub fn prepare(state: &mut State, command: &mut Command) {
     }
 }
 
-/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the others
-/// apply (etcd #18667). Holdfast follows the others, so it has to refuse such a transaction before it proposes it.
+/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the
+/// others apply (etcd #18667). Holdfast follows the others, so it has to refuse such a transaction before it proposes
+/// it.
 pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
     if state.versions.cluster >= CHECKS_RANGES {
         return Ok(());

@@ -58,8 +58,8 @@ impl Auth {
         auth
     }
 
-    /// A copy with only the user `name`, whose permissions without a key start at the first key. `None`: the user has no
-    /// such permission.
+    /// A copy with only the user `name`, whose permissions without a key start at the first key. `None`: the user has
+    /// no such permission.
     ///
     /// Earlier releases read these permissions in this way, and a log entry must have the same result in all releases.
     /// Otherwise acknowledged writes would vanish in a replay, and members would diverge during an upgrade. So entries
@@ -74,7 +74,8 @@ impl Auth {
     }
 
     /// Whether an entry of this user would be applied with `widened` rights.
-    /// Errors: `AuthOldRevision` if that is unknown, because this member has not reached the auth revision of the token.
+    /// Errors: `AuthOldRevision` if that is unknown, because this member has not reached the auth revision of the
+    /// token.
     pub(crate) fn is_widened(&self, principal: Principal<'_>) -> Result<bool, Status> {
         if principal.auth_revision > self.revision
             && self.roles.values().any(|granted| begins_keyless(granted))

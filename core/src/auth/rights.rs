@@ -37,8 +37,8 @@ impl Rights {
         rights
     }
 
-    /// A permission without a key allows nothing, because the empty key is the last of all keys in etcd's interval tree.
-    /// Only backups of old clusters contain such permissions.
+    /// A permission without a key allows nothing, because the empty key is the last of all keys in etcd's interval
+    /// tree. Only backups of old clusters contain such permissions.
     pub fn add(&mut self, permission: &Permission) {
         if permission.key.is_empty() {
             self.has_keyless = true;

@@ -108,7 +108,8 @@ fn error_contains_the_offset_of_a_damaged_record() {
     }
 }
 
-/// The damage that a scrub reports in two checkpoints, of which the older one is intact. `None`: the newer one is missing.
+/// The damage that a scrub reports in two checkpoints, of which the older one is intact. `None`: the newer one is
+/// missing.
 fn scrub(newer: Option<&[u8]>, chunk_bytes: u64) -> Vec<String> {
     let older = file();
     let newer_path = checkpoint_file(HEADER.index);

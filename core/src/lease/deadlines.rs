@@ -159,8 +159,8 @@ impl Deadlines {
         Renewal::Ok(deadline.ttl_s)
     }
 
-    /// Gives a lease its full TTL from `now`, because a renewal has arrived that `renew` will confirm later. The renewal
-    /// may have arrived at any time after `since`, which must not be before the last call of `expired`.
+    /// Gives a lease its full TTL from `now`, because a renewal has arrived that `renew` will confirm later. The
+    /// renewal may have arrived at any time after `since`, which must not be before the last call of `expired`.
     pub(crate) fn on_renewal_arrived(&mut self, id: LeaseId, since: Instant, now: Instant, leases: &Leases) {
         if let Some(Deadline { ttl_s, expires, .. }) = self.find(id, leases)
             && since < expires

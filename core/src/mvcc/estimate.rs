@@ -1,7 +1,7 @@
 //! Searches sorted items whose positions can be estimated. Most searches look at two or three items.
 
-/// Returns the number of items for which `is_before` is true. They precede all others. `guess`: the estimate, from which
-/// the search moves away in doubled steps.
+/// Returns the number of items for which `is_before` is true. They precede all others. `guess`: the estimate, from
+/// which the search moves away in doubled steps.
 pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bool) -> usize {
     // The result is at least `low` and at most `high`, after the loops.
     let (mut low, mut high) = (guess.min(len), guess.min(len));

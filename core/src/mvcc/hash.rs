@@ -24,8 +24,9 @@ pub struct HashRun {
 enum Formula {
     /// That of all releases of Holdfast, which their members can therefore compare.
     Own,
-    /// Of the changes up to the compact revision, etcd hashes only those that are still current at the hashed revision. If
-    /// no key exists at that revision, it hashes all that it has: `without_keys` is that result, until a key is found.
+    /// Of the changes up to the compact revision, etcd hashes only those that are still current at the hashed revision.
+    /// If no key exists at that revision, it hashes all that it has: `without_keys` is that result, until a key is
+    /// found.
     /// Source: etcd 3.7.4 server/storage/mvcc/hash.go (kvHasher), key_index.go (keep).
     Etcd { without_keys: Option<u32> },
 }
@@ -112,8 +113,8 @@ fn is_current_for_etcd(mvcc: &Mvcc, record: &RecordRef, revision: Revision) -> b
             && mvcc.index.get(record.key, &mvcc.history).is_some_and(was_deleted))
 }
 
-/// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone. The
-/// value is the message `mvccpb.KeyValue`, which for a tombstone contains only the key, and is empty without a key.
+/// Shape: the key and the value of the record in etcd's database. The key is the revision, with a mark for a tombstone.
+/// The value is the message `mvccpb.KeyValue`, which for a tombstone contains only the key, and is empty without a key.
 fn etcd_crc_of(record: &RecordRef, crc: u32) -> u32 {
     let mut fields = Fields { crc, buffer: [0; 64], len: 0 };
     fields.push(&record.main.to_be_bytes());

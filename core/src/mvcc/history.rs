@@ -1,9 +1,9 @@
 //! The history: all changes in the order of their revisions.
 //!
 //! Cost: a record takes about 16 bytes besides its key and value, in a chunk of 64 KiB. An append writes into a chunk
-//! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few neighbors,
-//! and then reads the record. A long value is freed when its record is removed, and a chunk with its last record. After a
-//! compaction, each chunk of which an eighth is unused is packed, by copying its other records.
+//! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few
+//! neighbors, and then reads the record. A long value is freed when its record is removed, and a chunk with its last
+//! record. After a compaction, each chunk of which an eighth is unused is packed, by copying its other records.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! The key index: finds the changes of a key, and counts keys.
 //!
 //! It is a B+tree with the number of keys in each subtree. Cost: 20 bytes a key in the leaves, a little more with
-//! unused capacity, and about 200 bytes for each leaf. The leaves contain no keys: the history has them. With a million keys, a
-//! look-up passes three levels and reads one key in each. The lower two are not in the cache.
+//! unused capacity, and about 200 bytes for each leaf. The leaves contain no keys: the history has them. With a million
+//! keys, a look-up passes three levels and reads one key in each. The lower two are not in the cache.
 
 use super::changes::{Change, Changes};
 use super::history::History;

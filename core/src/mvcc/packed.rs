@@ -1,7 +1,7 @@
 //! The encoding of one record in a chunk of the history. Most records take seven bytes besides their key and value.
 //!
-//! Shape: 1 and the lease as i64, or 0 if there is none; then, in groups of seven bits, the main revision minus `create`,
-//! `version`, and the length of the key; the key; and the value, or the number of a shared value as u32.
+//! Shape: 1 and the lease as i64, or 0 if there is none; then, in groups of seven bits, the main revision minus
+//! `create`, `version`, and the length of the key; the key; and the value, or the number of a shared value as u32.
 
 use super::record::{RecordRef, Rev, ValueRef};
 use crate::base::{LeaseId, Value};

@@ -28,8 +28,8 @@ pub(super) enum SlotState {
 }
 
 /// How far a revision is after the first one of a chunk. Distances have the order of their revisions.
-/// Shape: the difference of the main revisions; then `SUB_BITS` for the number of the change, which counts from the first
-/// one of the chunk if their main revisions are equal.
+/// Shape: the difference of the main revisions; then `SUB_BITS` for the number of the change, which counts from the
+/// first one of the chunk if their main revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Distance(u64);
 

@@ -105,7 +105,8 @@ impl<'a> Walk<'a> {
         self.depth += 1;
     }
 
-    /// Continues with the keys of a leaf from position `from` to the end of the range. `upper`: a key after all of them.
+    /// Continues with the keys of a leaf from position `from` to the end of the range. `upper`: a key after all of
+    /// them.
     fn enter_leaf(&mut self, keys: &'a Sorted<Changes>, from: usize, upper: Option<&[u8]>) {
         let mut to = keys.len();
         if let RangeEnd::Before(end) = &self.range.end

@@ -23,8 +23,9 @@ pub(super) struct Checkpointing {
     newest: LogIndex,
     /// Bytes of the log after the newest checkpoint, as of the last tick.
     log_bytes: u64,
-    /// The size of the state, with which the log is compared. It does not fall until a compaction is complete. Otherwise
-    /// most checkpoints would start just after one has begun, hold it up, and copy what it is about to remove.
+    /// The size of the state, with which the log is compared. It does not fall until a compaction is complete.
+    /// Otherwise most checkpoints would start just after one has begun, hold it up, and copy what it is about to
+    /// remove.
     state_bytes: u64,
     /// After a failure: when to try again.
     retry_at: Instant,

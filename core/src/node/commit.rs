@@ -1,5 +1,5 @@
-//! Applies committed entries and received snapshots, and updates what depends on them: waiting callers, lease deadlines,
-//! connections.
+//! Applies committed entries and received snapshots, and updates what depends on them: waiting callers, lease
+//! deadlines, connections.
 
 use super::{Node, Turn};
 use crate::apply::{Applied, Change};

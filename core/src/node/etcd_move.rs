@@ -72,7 +72,8 @@ impl EtcdMove {
         }
     }
 
-    /// Whether this message hands over a leadership that this member cannot win. Its campaign would depose etcd's leader.
+    /// Whether this message hands over a leadership that this member cannot win. Its campaign would depose etcd's
+    /// leader.
     pub fn declines(&self, now: Instant, view: &View<'_>, message: &Message) -> bool {
         if message.get_msg_type() != MessageType::MsgTimeoutNow {
             return false;
@@ -92,7 +93,8 @@ impl EtcdMove {
             && matches!(message.get_msg_type(), MessageType::MsgRequestPreVote | MessageType::MsgRequestVote)
     }
 
-    /// Whether this member may be unable to win any election. Without a pre-vote, it would raise the term again and again.
+    /// Whether this member may be unable to win any election. Without a pre-vote, it would raise the term again and
+    /// again.
     pub fn needs_pre_vote(&self, view: &View<'_>) -> bool {
         view.state.follows_etcd() || self.difference.is_some()
     }

@@ -21,8 +21,8 @@ impl Leadership {
         }
     }
 
-    /// Moves the deadlines for the renewals that have arrived since the previous turn. Their responses wait for a quorum,
-    /// but neither that wait nor a long turn may cost a client its lease.
+    /// Moves the deadlines for the renewals that have arrived since the previous turn. Their responses wait for a
+    /// quorum, but neither that wait nor a long turn may cost a client its lease.
     pub fn on_renewals(&mut self, renewals: &[(LeaseId, Option<Identity>)], ctx: &ReadContext<'_>) {
         let since = std::mem::replace(&mut self.renewed_at, ctx.now);
         for (id, _) in renewals.iter().filter(|(id, identity)| may_renew(*id, identity.as_ref(), ctx)) {

@@ -163,7 +163,8 @@ impl fmt::Display for BootError {
             }
             BootError::BootstrapChanged { member_id } => write!(
                 f,
-                "the data directory was created by member {member_id:x} of another initial cluster or token and contains nothing yet: remove it"
+                "the data directory was created by member {member_id:x} of another initial cluster or token and \
+                 contains nothing yet: remove it"
             ),
             BootError::Removed { member_id } => {
                 write!(f, "the member has been permanently removed from the cluster (member {member_id:x})")
@@ -180,7 +181,8 @@ impl fmt::Display for BootError {
             }
             BootError::CommittedLost { committed, found } => write!(
                 f,
-                "entry {committed} is committed, but checkpoint and log end at entry {found}: a newer checkpoint is damaged or missing"
+                "entry {committed} is committed, but checkpoint and log end at entry {found}: a newer checkpoint is \
+                 damaged or missing"
             ),
         }
     }
@@ -242,8 +244,8 @@ impl Node {
     }
 }
 
-/// The state and log that the member starts with. `boot_nonce`: a random number that makes the first log frame of this run
-/// unique.
+/// The state and log that the member starts with. `boot_nonce`: a random number that makes the first log frame of this
+/// run unique.
 fn start_from(boot: Boot, id: MemberId, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
     match boot {
         Boot::Fresh(start) => fresh(&start, FrameWriter::new(Lsn(0), 0), boot_nonce),

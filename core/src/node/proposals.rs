@@ -5,8 +5,8 @@
 //! is applied once (`AppliedRequests`). If the deadline passes first, the client gets a timeout, and the write may
 //! still take effect.
 //!
-//! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows the
-//! takeover, so a proposal that has not been applied by then can safely be repeated.
+//! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows
+//! the takeover, so a proposal that has not been applied by then can safely be repeated.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -30,8 +30,8 @@ impl Quota {
         Quota { size_bytes, due: None }
     }
 
-    /// An entry was applied that needs `needed_bytes`, whichever member proposed it. It takes effect on every member even
-    /// if it exceeds the quota, which only raises the alarm.
+    /// An entry was applied that needs `needed_bytes`, whichever member proposed it. It takes effect on every member
+    /// even if it exceeds the quota, which only raises the alarm.
     /// Source: etcd 3.7.4 server/etcdserver/apply/quota.go, server/etcdserver/server.go (applyEntryNormal).
     pub fn on_applied(&mut self, needed_bytes: u64, quota_bytes: Option<u64>, data_bytes: u64) {
         if needed_bytes > 0 && quota_bytes.is_some_and(|quota| needed_bytes >= quota) {

@@ -137,8 +137,8 @@ impl Requests {
         self.reads.linearizable(read);
     }
 
-    /// Refuses a request that needs more space than this member has, as soon as its alarm is in the state. A client that
-    /// then lists the alarms has to find this one: tools disarm the alarms that they find.
+    /// Refuses a request that needs more space than this member has, as soon as its alarm is in the state. A client
+    /// that then lists the alarms has to find this one: tools disarm the alarms that they find.
     /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/quota.go (check).
     pub fn refuse_for_space(&mut self, turn: &Turn<'_>, view: &View<'_>, caller: Caller) {
         if !is_full(view.state, view.config.id()) {
@@ -200,8 +200,8 @@ impl Requests {
         self.reply_all(turn, view.state, results);
     }
 
-    /// Repeats the requests and proposals that the old leader may have lost, and responds to the callers that waited for
-    /// the new one.
+    /// Repeats the requests and proposals that the old leader may have lost, and responds to the callers that waited
+    /// for the new one.
     pub fn on_leader_changed(&mut self, turn: &mut Turn<'_>, state: &State, leader: Option<MemberId>) {
         if state.follows_etcd() {
             self.proposals.await_takeover();

@@ -37,8 +37,8 @@ impl StateMachine {
         }
     }
 
-    /// Continues with the partly applied entry, or with the next one of `committed`. Returns it with the ranges that its
-    /// response lacks; `None` when `work` is used up or there are no more entries.
+    /// Continues with the partly applied entry, or with the next one of `committed`. Returns it with the ranges that
+    /// its response lacks; `None` when `work` is used up or there are no more entries.
     pub fn apply_next(
         &mut self,
         config: &Config,

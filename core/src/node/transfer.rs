@@ -45,8 +45,8 @@ struct Transfer {
     resend: ResendTimer,
 }
 
-/// Decides when chunks are sent again. The delay doubles with each repetition, and shrinks slowly: on a slow link, repeated
-/// chunks delay the new ones, which would then be repeated too.
+/// Decides when chunks are sent again. The delay doubles with each repetition, and shrinks slowly: on a slow link,
+/// repeated chunks delay the new ones, which would then be repeated too.
 struct ResendTimer {
     delay_ticks: u32,
     waited_ticks: u32,
@@ -95,8 +95,8 @@ impl SnapshotSenders {
         senders.any(|sender| !sender.snapshot.is_finished())
     }
 
-    /// Starts a transfer to a member, unless there is one. `started_count`: the transfers that this member has started in
-    /// this run. Returns false if the member has to wait for other transfers.
+    /// Starts a transfer to a member, unless there is one. `started_count`: the transfers that this member has started
+    /// in this run. Returns false if the member has to wait for other transfers.
     pub fn start(
         &mut self,
         turn: &Turn<'_>,
@@ -265,8 +265,8 @@ impl SnapshotSender {
     }
 }
 
-/// The id of a transfer: the term in the high bits, and the number of the transfer in the low ones. So the transfers of a
-/// later leader have higher ids.
+/// The id of a transfer: the term in the high bits, and the number of the transfer in the low ones. So the transfers of
+/// a later leader have higher ids.
 pub fn transfer_id(term: Term, number: u64) -> u64 {
     const NUMBER_BITS: u32 = 24;
     (term.0 << NUMBER_BITS) | (number % (1 << NUMBER_BITS))

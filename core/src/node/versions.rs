@@ -154,8 +154,8 @@ impl MemberVersions {
     }
 }
 
-/// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new cluster
-/// serves clients some ticks before it raises its version.
+/// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new
+/// cluster serves clients some ticks before it raises its version.
 pub(super) fn delay_for_state_version(turn: &Turn<'_>, view: &View<'_>, input: &Input) -> Option<Until> {
     let version = match input {
         Input::Client { request: Request::Downgrade { action: DowngradeAction::Enable, .. }, .. } => {

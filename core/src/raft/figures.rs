@@ -54,8 +54,8 @@ impl Consensus {
 
     /// Whether this member can serve linearizable reads from what it has applied: the entry `applied` of term
     /// `applied_term`. Only a sole voter can: no other member has acknowledged writes that are not applied here, so a
-    /// read need not wait for later entries, for instance for a DeleteRange of a million keys. `conf_committed` excludes
-    /// entries that other members, or an earlier run of this one, may have acknowledged.
+    /// read need not wait for later entries, for instance for a DeleteRange of a million keys. `conf_committed`
+    /// excludes entries that other members, or an earlier run of this one, may have acknowledged.
     pub fn can_read_alone(&self, applied: LogIndex, applied_term: Term) -> bool {
         self.is_sole_voter() && applied_term == self.term() && applied >= self.conf_committed
     }

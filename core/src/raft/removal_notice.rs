@@ -31,8 +31,8 @@ pub(super) struct RemovalNotice {
     /// Whether no member was known to lead. This one may then be the only member that knows of the commit: a leader
     /// that removed itself, and was started again before it had notified the others.
     was_leaderless: bool,
-    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so it
-    /// cannot ask for confirmations, and stays for as long as a leader that receives none.
+    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so
+    /// it cannot ask for confirmations, and stays for as long as a leader that receives none.
     may_have_led: bool,
 }
 

@@ -1,8 +1,8 @@
 //! Shares the work of a turn, and the memory for responses, among the reads that are ready.
 //!
 //! Renewals, new reads and long reads each have their own queue and their own work in a turn, so that short requests do
-//! not wait behind scans. Within each queue, clients take turns. A read that finds no memory drops its keys, waits without
-//! any, and then starts again.
+//! not wait behind scans. Within each queue, clients take turns. A read that finds no memory drops its keys, waits
+//! without any, and then starts again.
 
 use super::fair_queue::FairQueue;
 use super::job::{Job, Progress};
@@ -124,8 +124,8 @@ impl Jobs {
         }
     }
 
-    /// Lets one waiting read try again if the budget has room for twice what it had reached, and refuses those that have
-    /// waited too long.
+    /// Lets one waiting read try again if the budget has room for twice what it had reached, and refuses those that
+    /// have waited too long.
     pub fn on_tick(&mut self, now: Instant, results: &mut Vec<ReadReply>) {
         let Some(memory) = &self.memory else { return };
         if let Some(waiting) = self.waiting.pop_where(|waiting| memory.fits(2 * waiting.reached_bytes)) {
@@ -140,8 +140,8 @@ impl Jobs {
         });
     }
 
-    /// Executes each queue in slices, until it is empty or has done `work_max`. Passes each job that leaves the queues to
-    /// `on_end`, with the reason.
+    /// Executes each queue in slices, until it is empty or has done `work_max`. Passes each job that leaves the queues
+    /// to `on_end`, with the reason.
     pub(super) fn step(
         &mut self,
         ctx: &ReadContext<'_>,

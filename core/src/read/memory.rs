@@ -11,7 +11,8 @@ use crate::status::Status;
 /// The error for a read that has not received the memory for its response. No other cause gives a read this error.
 pub const READ_WITHOUT_MEMORY: Status = Status::TooManyRequests;
 
-/// The error for a write that was applied, but has not received the memory for its response. Nothing else has this error.
+/// The error for a write that was applied, but has not received the memory for its response. Nothing else has this
+/// error.
 pub const WRITE_WITHOUT_MEMORY: Status = Status::Canceled;
 
 /// Responses up to this size are not counted, and never wait. A request costs about as much anyway.

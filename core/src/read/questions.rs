@@ -151,8 +151,8 @@ impl Questions {
         self.open.values().map(reads_of).sum()
     }
 
-    /// Takes the reads that satisfy the condition: first those of rounds, then the others. A round is closed when no read
-    /// waits for it or for an earlier one.
+    /// Takes the reads that satisfy the condition: first those of rounds, then the others. A round is closed when no
+    /// read waits for it or for an earlier one.
     pub(super) fn take_reads(&mut self, condition: impl Fn(&Read) -> bool) -> Vec<Read> {
         let mut of_rounds = Vec::new();
         let mut is_awaited = false;

@@ -1,8 +1,8 @@
 //! Applies a long log while recovery reads it.
 //!
-//! The log after a checkpoint can be as large as the state. If all of it waited for the node, a start would need twice the
-//! memory of a running member. The node starts with the resulting state as if it came from a checkpoint, and receives only
-//! the end of the log, which followers may still need.
+//! The log after a checkpoint can be as large as the state. If all of it waited for the node, a start would need twice
+//! the memory of a running member. The node starts with the resulting state as if it came from a checkpoint, and
+//! receives only the end of the log, which followers may still need.
 
 use std::collections::VecDeque;
 
@@ -75,8 +75,8 @@ impl CatchUp {
         while !kv.compact_step(&mut u32::MAX.clone()) {}
     }
 
-    /// Returns false, without a change, if only a node can handle the entry: it reports one that it does not support, and
-    /// notifies the other members of its own removal.
+    /// Returns false, without a change, if only a node can handle the entry: it reports one that it does not support,
+    /// and notifies the other members of its own removal.
     fn apply_entry(&mut self, entry: &Entry, member: MemberId) -> bool {
         let is_own_removal = entry.kind == EntryKind::Conf
             && ConfCommand::decode(entry.data.clone())

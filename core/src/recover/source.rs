@@ -19,8 +19,8 @@ pub trait Source {
     /// Reads exactly these bytes of a file.
     fn read(&mut self, path: &str, offset: u64, len: u64) -> Result<Bytes, Self::Error>;
 
-    /// Reads a file in chunks. Passes each of them through `parse` to `take`, in order, and at the end `None`. Ends early
-    /// if `take` returns false. `parse` may run on another thread, ahead of `take`.
+    /// Reads a file in chunks. Passes each of them through `parse` to `take`, in order, and at the end `None`. Ends
+    /// early if `take` returns false. `parse` may run on another thread, ahead of `take`.
     fn pipe<T: Send + 'static>(
         &mut self,
         file: &Listed,

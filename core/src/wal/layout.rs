@@ -164,14 +164,15 @@ impl Layout {
         ops
     }
 
-    /// The watermark of the last append, which may be written when the operations of that append are complete. `epochs`:
-    /// the values that `EarlierRuns::served_epoch` can have after this run: its own epoch, and the value at its start.
+    /// The watermark of the last append, which may be written when the operations of that append are complete.
+    /// `epochs`: the values that `EarlierRuns::served_epoch` can have after this run: its own epoch, and the value at
+    /// its start.
     pub fn watermark(&self, epochs: [u64; 2]) -> Option<Watermark> {
         self.planned.map(|append| Watermark { identity: self.identity, append, epochs })
     }
 
-    /// Operations that create the log and the watermark for a checkpoint that was made without them. The log records that
-    /// `index` is committed, so a start without the checkpoint is refused. `boot_nonce`: a random number.
+    /// Operations that create the log and the watermark for a checkpoint that was made without them. The log records
+    /// that `index` is committed, so a start without the checkpoint is refused. `boot_nonce`: a random number.
     pub fn begin_after(&mut self, index: LogIndex, term: Term, boot_nonce: u64) -> Vec<DiskOp> {
         self.begin_with(HardState { term, vote: MemberId(0), commit: index }, Vec::new(), boot_nonce)
     }

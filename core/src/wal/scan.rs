@@ -80,8 +80,8 @@ impl SegmentScan {
         self.unread.push(chunk);
     }
 
-    /// The frame whose number and checksum continue `chain`, or the padding before it. `None`: more bytes are needed, or
-    /// the chain has ended.
+    /// The frame whose number and checksum continue `chain`, or the padding before it. `None`: more bytes are needed,
+    /// or the chain has ended.
     pub fn next(&mut self, chain: FrameWriter) -> Option<Scanned> {
         let lsn = Lsn(chain.last().0 + 1);
         if self.end.is_none() {
@@ -124,8 +124,8 @@ impl SegmentScan {
         self.take_part(bytes.len() as u64, bytes);
     }
 
-    /// The last frame of an append is followed by padding, or by the torn rest of an append that a later run dropped. In
-    /// both cases, the next append starts on the next block.
+    /// The last frame of an append is followed by padding, or by the torn rest of an append that a later run dropped.
+    /// In both cases, the next append starts on the next block.
     fn take_padding(&mut self, end: End) -> Option<Scanned> {
         let bytes = end.resume - end.offset;
         let rest = self.peek(bytes as usize)?;

@@ -1,13 +1,14 @@
 //! The watermark: a small file outside of the log, which records a position that the log has reached.
 //!
-//! A log cannot show that its end is missing, or that it was replaced by an older copy or by the log of an earlier cluster
-//! with the same ids. A start finds that out by comparing the log with the watermark (`recover::check_not_older`).
+//! A log cannot show that its end is missing, or that it was replaced by an older copy or by the log of an earlier
+//! cluster with the same ids. A start finds that out by comparing the log with the watermark
+//! (`recover::check_not_older`).
 //!
-//! The file is replaced as a whole, and only after the position is durable. So it is never ahead of an intact log, whenever
-//! the power fails, and it may be written late or not at all.
+//! The file is replaced as a whole, and only after the position is durable. So it is never ahead of an intact log,
+//! whenever the power fails, and it may be written late or not at all.
 //!
-//! Shape (little-endian): `magic 8 | cluster u64 | member u64 | segment u64 | offset u64 | frame_crc u32 | through u64 |
-//! epoch u64 | epoch u64 | crc u32`.
+//! Shape (little-endian): `magic 8 | cluster u64 | member u64 | segment u64 | offset u64 | frame_crc u32 | through u64
+//! | epoch u64 | epoch u64 | crc u32`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -57,8 +58,9 @@ impl Watermark {
         self.append.segment
     }
 
-    /// Whether the contents of that segment prove that it belongs to another log with the same ids: it has a whole frame at
-    /// the position of the append, but another one. Damage proves nothing, and neither do old frames in a reused file.
+    /// Whether the contents of that segment prove that it belongs to another log with the same ids: it has a whole
+    /// frame at the position of the append, but another one. Damage proves nothing, and neither do old frames in a
+    /// reused file.
     pub fn is_contradicted_by(&self, segment: &Bytes) -> bool {
         let Ok(header) = SegmentHeader::decode(segment) else { return false };
         let frame = RawFrame::read(&segment.slice(segment.len().min(self.append.offset as usize)..));

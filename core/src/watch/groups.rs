@@ -133,8 +133,8 @@ impl Groups {
         }
     }
 
-    /// Adds a change to the batches of the groups that watch it. Returns the watchers for whose events there is no room,
-    /// each with the first revision of its batch. The caller has to remove them.
+    /// Adds a change to the batches of the groups that watch it. Returns the watchers for whose events there is no
+    /// room, each with the first revision of its batch. The caller has to remove them.
     pub fn collect(
         &mut self,
         record: RecordRef,

@@ -1,7 +1,7 @@
 //! Lagging watchers share one pass over the history.
 //!
-//! The pass moves towards the hub. It picks up each watcher at its next revision, and drops one whose stream has no credit
-//! left. Without watchers, it jumps to the next one ahead, or else back to the oldest.
+//! The pass moves towards the hub. It picks up each watcher at its next revision, and drops one whose stream has no
+//! credit left. Without watchers, it jumps to the next one ahead, or else back to the oldest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,8 +40,8 @@ impl WatchHub {
     /// Continues the lagging watchers whose streams have credit, within the limit of `work`.
     pub(super) fn catch_up(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         self.cancel_compacted_in_pass(store, term);
-        // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half of
-        // the work is left for the pass.
+        // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half
+        // of the work is left for the pass.
         for _ in 0..self.runnable.len().min(work.div_ceil(2) as usize) {
             *work -= 1;
             let id = self.runnable.pop_front().expect("it was counted above");

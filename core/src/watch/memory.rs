@@ -78,8 +78,9 @@ impl WatchHub {
         }
     }
 
-    /// Continues the waiting watchers whose batches would fit, and one more if it can become exempt. Each has to collect
-    /// its batch again, so this is not done whenever some memory is freed, but on ticks and when an exemption ends.
+    /// Continues the waiting watchers whose batches would fit, and one more if it can become exempt. Each has to
+    /// collect its batch again, so this is not done whenever some memory is freed, but on ticks and when an exemption
+    /// ends.
     pub(crate) fn resume_waiting(&mut self) {
         let mut free_bytes = self.memory.budget_bytes.saturating_sub(self.memory.held_bytes);
         let mut may_exempt = self.memory.exempt.is_none();

@@ -74,7 +74,8 @@ impl Picture<'_> {
             return;
         }
         self.shapes.push(format!(
-            "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{BAR}\" rx=\"3\"><title>{}</title></rect>",
+            "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{BAR}\" \
+             rx=\"3\"><title>{}</title></rect>",
             escape(label)
         ));
         if label.chars().count() as f64 * CHARACTER + 10.0 < width {

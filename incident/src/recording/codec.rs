@@ -9,8 +9,8 @@ pub trait Codec: Sized {
     fn get(d: &mut Decoder) -> Result<Self, DecodeError>;
 }
 
-/// Implements `Codec` by the order of the fields, and for an enum by the position of the variant. The compiler refuses a
-/// list that lacks a field or a variant.
+/// Implements `Codec` by the order of the fields, and for an enum by the position of the variant. The compiler refuses
+/// a list that lacks a field or a variant.
 macro_rules! codec {
     ($(struct $type:ident { $($field:tt),* })*) => {$(
         impl Codec for $type {

@@ -148,8 +148,8 @@ impl<R: Read> Replay<R> {
         })
     }
 
-    /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has panicked
-    /// in this turn, so does this function.
+    /// Repeats the next turn, unless it is later than `until`. Returns whether it has. If the recorded node has
+    /// panicked in this turn, so does this function.
     pub fn step(&mut self, until: Instant) -> io::Result<Result<bool, Ending>> {
         loop {
             let taken = match self.records.peek()? {

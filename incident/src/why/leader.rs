@@ -221,8 +221,8 @@ fn succession(
     format!("{elected}, {} {since}.", duration((next.from_ms - began_ms).max(0)))
 }
 
-/// Adds the cause to the answer, and returns the troubles that it consists of. `notable_ms`: a shorter pause cannot start
-/// an election.
+/// Adds the cause to the answer, and returns the troubles that it consists of. `notable_ms`: a shorter pause cannot
+/// start an election.
 fn explain(
     incident: &Incident,
     lost: Leadership,

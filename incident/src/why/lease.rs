@@ -46,8 +46,8 @@ pub struct Holder {
     client: String,
 }
 
-/// The lease that an incident is probably about: the latest expired one that had keys and was renewed, or else the latest
-/// expired one.
+/// The lease that an incident is probably about: the latest expired one that had keys and was renewed, or else the
+/// latest expired one.
 pub fn latest_expiry(incident: &Incident) -> Option<i64> {
     let incident = &*without_forks(incident);
     let renewed = incident.entries().filter_map(|(_, entry)| match &entry.event {
