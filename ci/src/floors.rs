@@ -1,12 +1,28 @@
-//! Checks that each module of the server imports only from lower floors. ARCHITECTURE.md explains the floors.
+//! Checks that each top-level module imports only from lower floors. ARCHITECTURE.md explains the floors.
 
 use crate::source;
 use crate::tree::{Finding, Tree};
 
-const SERVER: &str = "server/src/";
+/// The top-level modules of a crate, lowest floor first.
+type Floors = &'static [&'static [&'static str]];
 
-/// The top-level modules of the server, lowest floor first.
-const FLOORS: [&[&str]; 9] = [
+const FOLDERS: &[(&str, Floors)] = &[("core/src/", CORE), ("server/src/", SERVER)];
+
+const CORE: Floors = &[
+    &["base", "byte_queue", "codec", "disk", "sizes", "status", "url", "work"],
+    &["cluster_version", "keyset", "wal"],
+    &["auth", "checkpoint", "lease", "members", "mvcc", "raft", "seen"],
+    &["request", "state"],
+    &["check", "command", "range"],
+    &["conf", "peer", "permit", "txn"],
+    &["entry_report", "etcd_peer", "snapshot"],
+    &["backup", "boundary"],
+    &["apply", "past", "read"],
+    &["admit", "recover", "watch"],
+    &["node"],
+];
+
+const SERVER: Floors = &[
     &["config"],
     &["event", "host", "relay", "users"],
     &["logs", "tls"],
@@ -19,58 +35,32 @@ const FLOORS: [&[&str]; 9] = [
 ];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
+    FOLDERS.iter().flat_map(|(folder, floors)| check_folder(tree, folder, floors)).collect()
+}
+
+fn check_folder(tree: &Tree, folder: &str, floors: Floors) -> Vec<Finding> {
+    let floor_of = |module: &str| floors.iter().position(|modules| modules.contains(&module));
     let mut findings = Vec::new();
-    for (path, text) in tree.sources(SERVER) {
-        let mut names = path[SERVER.len()..].trim_end_matches(".rs").split('/');
-        let module = names.next().unwrap_or_default();
-        let is_top = names.clone().next().is_none();
-        if ["bin", "earlier_names", "lib"].contains(&module) || names.any(|name| name == "tests") {
+    for (path, code) in tree.code_without_tests(folder) {
+        let names: Vec<&str> = path[folder.len()..].trim_end_matches(".rs").split('/').collect();
+        let module = names[0];
+        if ["bin", "earlier_names", "lib"].contains(&module) {
             continue;
         }
         let Some(floor) = floor_of(module) else {
             findings.push(Finding::new(path, 1, format!("{module} has no floor in ci/src/floors.rs")));
             continue;
         };
-        let code = source::code_without_tests(text);
-        let roots: &[&str] = if is_top { &["crate::", "super::"] } else { &["crate::"] };
-        for (at, root) in roots.iter().flat_map(|root| code.match_indices(root)) {
-            for other in first_names(&code[at + root.len()..]) {
-                if other != module && floor_of(other).is_some_and(|other| other >= floor) {
-                    let line = 1 + code[..at].matches('\n').count();
-                    findings.push(Finding::new(path, line, format!("{module} may not use {other}")));
-                }
+        let root = "super::".repeat(names.len());
+        for (at, other) in source::names_after(&code, "crate::").chain(source::names_after(&code, &root)) {
+            // A type that the root re-exports may come from any floor.
+            let is_reexport = other.starts_with(char::is_uppercase) && code[at..].starts_with("crate");
+            if is_reexport || (other != module && floor_of(other) >= Some(floor)) {
+                findings.push(Finding::at(path, &code, at, format!("{module} may not use crate::{other}")));
             }
         }
     }
     findings
-}
-
-fn floor_of(module: &str) -> Option<usize> {
-    FLOORS.iter().position(|modules| modules.contains(&module))
-}
-
-/// The first name of the path at the start of `code`, or of each path in its braces.
-fn first_names(code: &str) -> Vec<&str> {
-    let mut starts = Vec::new();
-    let mut depth = 0;
-    for (at, c) in code.char_indices() {
-        match c {
-            '{' => depth += 1,
-            '}' => depth -= 1,
-            _ if depth == 0 => starts.push(at),
-            _ => {}
-        }
-        if depth == 0 {
-            break;
-        }
-        if depth == 1 && matches!(c, '{' | ',') {
-            starts.push(at + 1);
-        }
-    }
-    starts
-        .into_iter()
-        .filter_map(|at| code[at..].trim_start().split(|c| !source::is_word(c)).next())
-        .collect()
 }
 
 #[cfg(test)]
@@ -80,6 +70,7 @@ mod tests {
 
     #[test]
     fn imports_from_the_same_or_a_higher_floor_are_found() {
+        let floors: Floors = &[&["config", "host"], &["disk", "http"], &["lab", "logs", "member", "peers"]];
         let tree = Tree::of(&[
             (
                 "server/src/config/file.rs",
@@ -91,11 +82,11 @@ mod tests {
             ("server/src/host.rs", "#[cfg(test)]\nmod tests { use crate::member; }\n"),
         ]);
         assert_eq!(
-            lines(&check(&tree)),
+            lines(&check_folder(&tree, "server/src/", floors)),
             [
-                "server/src/config/file.rs:3: config may not use lab",
-                "server/src/disk.rs:1: disk may not use http",
-                "server/src/disk.rs:2: disk may not use peers",
+                "server/src/config/file.rs:3: config may not use crate::lab",
+                "server/src/disk.rs:1: disk may not use crate::http",
+                "server/src/disk.rs:2: disk may not use crate::peers",
                 "server/src/extra.rs:1: extra has no floor in ci/src/floors.rs",
             ]
         );

@@ -1,187 +1,117 @@
 //! Checks which packages depend on which.
 
-use std::path::Path;
+use serde_json::Value;
 
-use crate::manifest;
 use crate::source;
 use crate::tree::{Finding, Tree};
 
-/// The dependencies that a package of the workspace may have.
-struct Rule {
-    folder: &'static str,
-    /// Packages of the workspace, without the prefix `holdfast-`.
-    may: &'static [&'static str],
-    /// Packages of the workspace that are allowed only under `cfg(madsim)`.
-    may_under_madsim: &'static [&'static str],
-}
+/// Each package, and the packages that it may import. The names lack the prefix `holdfast-`.
+const IMPORTS: &[(&str, &[&str])] = &[
+    ("core", &[]),
+    ("incident", &["core"]),
+    ("scenarios", &["core"]),
+    ("net", &["core"]),
+    ("ctl", &["net", "incident", "core"]),
+    ("server", &["ctl", "net", "scenarios", "incident", "core"]),
+    ("sim", &["scenarios", "incident", "core"]),
+    ("sim-tools", &["sim", "scenarios", "incident", "core"]),
+    ("madsim", &["server", "net", "sim", "scenarios", "core"]),
+    ("tests", &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
+    (REPORT, &[]),
+    ("lab", &[]),
+    ("ci", &[]),
+];
 
-impl Rule {
-    /// The name of its crate, without the prefix `holdfast_`.
-    fn name(&self) -> &'static str {
-        match self.folder {
-            "sim/tools" => "sim_tools",
-            "sim/madsim" => "madsim",
-            "tests/report" => REPORT,
-            folder => folder,
-        }
-    }
-}
+/// The imports that are allowed only under `cfg(madsim)`.
+const ONLY_UNDER_MADSIM: &[(&str, &str)] = &[("madsim", "server")];
 
 /// The package that the tests of all others may use.
 const REPORT: &str = "report";
 
-const RULES: [Rule; 13] = [
-    Rule { folder: "core", may: &[], may_under_madsim: &[] },
-    Rule { folder: "incident", may: &["core"], may_under_madsim: &[] },
-    Rule { folder: "scenarios", may: &["core"], may_under_madsim: &[] },
-    Rule { folder: "net", may: &["core"], may_under_madsim: &[] },
-    Rule { folder: "server", may: &["ctl", "net", "scenarios", "incident", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim", may: &["scenarios", "incident", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim/tools", may: &["sim", "scenarios", "incident", "core"], may_under_madsim: &[] },
-    Rule { folder: "sim/madsim", may: &["sim", "scenarios", "core", "net"], may_under_madsim: &["server"] },
-    Rule {
-        folder: "tests",
-        may: &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT],
-        may_under_madsim: &[],
-    },
-    Rule { folder: "tests/report", may: &[], may_under_madsim: &[] },
-    Rule { folder: "ctl", may: &["net", "incident", "core"], may_under_madsim: &[] },
-    Rule { folder: "lab/rust", may: &[], may_under_madsim: &[] },
-    Rule { folder: "ci", may: &[], may_under_madsim: &[] },
-];
-
-/// All external dependencies that the core may have. None of them does I/O, waits, starts threads or reads a clock.
-const CORE_MAY: [&str; 8] = ["bytes", "crc32c", "protobuf", "raft", "rand", "rand_chacha", "sha1", "slog"];
+/// All libraries that the core may use. None of them does I/O, waits, starts threads or reads a clock.
+const CORE_LIBRARIES: &[&str] =
+    &["bytes", "crc32c", "protobuf", "raft", "rand", "rand_chacha", "sha1", "slog"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in &tree.files {
-        let Some(folder) = path.strip_suffix("/Cargo.toml") else { continue };
-        match RULES.iter().find(|rule| rule.folder == folder) {
-            Some(rule) => {
-                check_manifest(rule, path, text, &mut findings);
-                check_sources(rule, tree, &mut findings);
+    for path in tree.files.keys().filter(|path| path.ends_with("/Cargo.toml")) {
+        let package = tree.packages.get(path).unwrap_or(&Value::Null);
+        let Some((name, allowed)) = IMPORTS.iter().find(|(name, _)| short_name(package) == Some(name)) else {
+            findings.push(Finding::new(
+                path,
+                1,
+                "add this package to the workspace and to ci/src/imports.rs",
+            ));
+            continue;
+        };
+        for dependency in package["dependencies"].as_array().into_iter().flatten() {
+            if !is_allowed(name, allowed, dependency) {
+                findings.push(Finding::new(
+                    path,
+                    1,
+                    format!("ci/src/imports.rs forbids {}", dependency["name"]),
+                ));
             }
-            None => {
-                findings.push(Finding::new(path, 1, format!("{folder} has no rule in ci/src/imports.rs")))
+        }
+    }
+    // The re-export of a whole crate would let other packages import it without a dependency.
+    for (path, text) in tree.sources("").filter(|(_, text)| text.contains("pub use holdfast_")) {
+        let code = source::code(text);
+        for (at, start) in code.match_indices("pub use holdfast_") {
+            if code[at + start.len()..].trim_start_matches(source::is_word).starts_with(';') {
+                findings.push(Finding::at(path, &code, at, "re-export items, not a whole crate"));
             }
         }
     }
     findings
 }
 
-fn check_manifest(rule: &Rule, path: &str, text: &str, findings: &mut Vec<Finding>) {
-    for dependency in manifest::dependencies(text) {
-        let name = dependency.name;
-        if !dependency.is_from_workspace() {
-            let text =
-                format!("{name}: the version belongs into the workspace table (`{name}.workspace = true`)");
-            findings.push(Finding::new(path, dependency.line, text));
-        }
-        let refusal = match name.strip_prefix("holdfast-") {
-            Some(REPORT) if dependency.is_dev() => continue,
-            Some(package) if rule.may.contains(&package) => continue,
-            Some(package) if rule.may_under_madsim.contains(&package) && dependency.is_madsim() => continue,
-            Some(package) if rule.may_under_madsim.contains(&package) => {
-                format!("{} may depend on {name} only under cfg(madsim)", rule.folder)
-            }
-            Some(_) => format!("{} may not depend on {name}", rule.folder),
-            None if rule.folder == "core" && !dependency.is_dev() && !CORE_MAY.contains(&name) => {
-                format!("core may not depend on {name} (see ci/src/imports.rs)")
-            }
-            None => continue,
-        };
-        findings.push(Finding::new(path, dependency.line, refusal));
-    }
-}
-
-/// Checks the paths in sources, because a package can also reach another one through a re-export.
-fn check_sources(rule: &Rule, tree: &Tree, findings: &mut Vec<Finding>) {
-    let prefix = format!("{}/", rule.folder);
-    for (path, text) in tree.sources(&prefix).filter(|(path, _)| folder_of(path) == Some(rule.folder)) {
-        for (at, line) in source::code(text).lines().enumerate() {
-            for part in line.split("holdfast_").skip(1) {
-                let package: String = part.chars().take_while(|c| source::is_word(*c)).collect();
-                let package = package.as_str();
-                let is_package = RULES.iter().any(|other| other.name() == package);
-                let may = package == rule.name()
-                    || package == REPORT
-                    || rule.may.contains(&package)
-                    || rule.may_under_madsim.contains(&package);
-                if is_package && !may {
-                    findings.push(Finding::new(
-                        path,
-                        at + 1,
-                        format!("{} may not use holdfast_{package}", rule.folder),
-                    ));
-                }
-            }
+fn is_allowed(name: &str, allowed: &[&str], dependency: &Value) -> bool {
+    let is_for_tests = dependency["kind"] == "dev";
+    match short_name(dependency) {
+        Some(REPORT) if is_for_tests => true,
+        Some(other) if ONLY_UNDER_MADSIM.contains(&(name, other)) => dependency["target"] == "cfg(madsim)",
+        Some(other) => allowed.contains(&other),
+        None => {
+            name != "core"
+                || is_for_tests
+                || CORE_LIBRARIES.iter().any(|library| dependency["name"] == *library)
         }
     }
 }
 
-/// The folder of the package that contains a file. Packages can be inside the folders of others.
-fn folder_of(path: &str) -> Option<&'static str> {
-    let folders = RULES.iter().map(|rule| rule.folder);
-    folders.filter(|folder| Path::new(path).starts_with(folder)).max_by_key(|folder| folder.len())
+/// The name of a package or a dependency in `IMPORTS`; `None` if it is not ours.
+fn short_name(package: &Value) -> Option<&str> {
+    match package["name"].as_str()? {
+        "holdfast" => Some("server"),
+        name => name.strip_prefix("holdfast-"),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
-    use crate::tree::lines;
 
     #[test]
     fn forbidden_dependencies_are_found() {
-        let tree = Tree::of(&[
-            ("Cargo.toml", "[workspace.dependencies]\nanything = \"1\"\n"),
-            (
-                "core/Cargo.toml",
-                "[dependencies]\nbytes.workspace = true\ntokio.workspace = true\n[dev-dependencies]\ninsta.workspace = true\n",
-            ),
-            (
-                "net/Cargo.toml",
-                "[dependencies]\nholdfast-core.workspace = true\nholdfast-server.workspace = true\n",
-            ),
-            (
-                "sim/madsim/Cargo.toml",
-                "[dependencies]\nholdfast-server.workspace = true\n[target.'cfg(madsim)'.dependencies]\nholdfast-server.workspace = true\n",
-            ),
-            ("server/Cargo.toml", "[dependencies]\nserde = \"1\"\nholdfast-ci.workspace = true\n"),
-            ("extra/Cargo.toml", ""),
-        ]);
+        for (name, dependency, finding_count) in [
+            ("holdfast-core", json!({"name": "bytes"}), 0),
+            ("holdfast-core", json!({"name": "tokio"}), 1),
+            ("holdfast-core", json!({"name": "holdfast-report", "kind": "dev"}), 0),
+            ("holdfast-core", json!({"name": "holdfast-report"}), 1),
+            ("holdfast-madsim", json!({"name": "holdfast", "target": "cfg(madsim)"}), 0),
+            ("holdfast-madsim", json!({"name": "holdfast"}), 1),
+            ("holdfast-unknown", json!({"name": "bytes"}), 1),
+        ] {
+            let mut tree = Tree::of(&[("a/Cargo.toml", "")]);
+            tree.packages.insert("a/Cargo.toml".into(), json!({"name": name, "dependencies": [dependency]}));
+            assert_eq!(check(&tree).len(), finding_count, "{name}: {dependency}");
+        }
         assert_eq!(
-            lines(&check(&tree)),
-            [
-                "core/Cargo.toml:3: core may not depend on tokio (see ci/src/imports.rs)",
-                "extra/Cargo.toml:1: extra has no rule in ci/src/imports.rs",
-                "net/Cargo.toml:3: net may not depend on holdfast-server",
-                "server/Cargo.toml:2: serde: the version belongs into the workspace table (`serde.workspace = true`)",
-                "server/Cargo.toml:3: server may not depend on holdfast-ci",
-                "sim/madsim/Cargo.toml:2: sim/madsim may depend on holdfast-server only under cfg(madsim)",
-            ]
-        );
-    }
-
-    #[test]
-    fn forbidden_imports_are_found() {
-        let tree = Tree::of(&[
-            ("net/Cargo.toml", ""),
-            (
-                "net/src/lib.rs",
-                "use holdfast_core::Node;\n// holdfast_server\nuse holdfast_server::config;\nlet holdfast_x = holdfast_net::y;\n",
-            ),
-            ("sim/Cargo.toml", ""),
-            ("sim/src/lib.rs", "use holdfast_sim_tools::demo;\n"),
-            ("sim/madsim/Cargo.toml", ""),
-            ("sim/madsim/src/lib.rs", "use holdfast_net::proto;\n"),
-        ]);
-        assert_eq!(
-            lines(&check(&tree)),
-            [
-                "net/src/lib.rs:3: net may not use holdfast_server",
-                "sim/src/lib.rs:1: sim may not use holdfast_sim_tools"
-            ]
+            check(&Tree::of(&[("a.rs", "pub use holdfast_net;\npub use holdfast_net::tls;")])).len(),
+            1
         );
     }
 }

@@ -1,37 +1,44 @@
-//! Finds files and functions that are too long.
+//! Finds files, functions and lines that are too long.
 
 use crate::source;
 use crate::tree::{Finding, Tree};
-use std::collections::BTreeMap;
 
-pub const FILE_LINES_MAX: usize = 600;
-pub const FUNCTION_LINES_MAX: usize = 70;
+const FILE_LINES_MAX: usize = 600;
+const FUNCTION_LINES_MAX: usize = 70;
+const COLUMNS_MAX: usize = 120;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.sources("") {
-        let lines = text.lines().count();
-        if lines > FILE_LINES_MAX {
-            let text = format!("a file of {lines} lines (at most {FILE_LINES_MAX}): split it");
-            findings.push(Finding::new(path, 1, text).excused_by(format!("file {path}"), Some(lines)));
+        if text.lines().count() > FILE_LINES_MAX {
+            findings.push(Finding::new(path, 1, format!("a file of more than {FILE_LINES_MAX} lines")));
         }
-        // Functions with the same name in one file share an exception, which must allow the longest of them.
-        let mut longest: BTreeMap<String, Finding> = BTreeMap::new();
-        for function in source::functions(&source::code(text)) {
-            if function.lines <= FUNCTION_LINES_MAX {
-                continue;
-            }
-            let text =
-                format!("fn {} of {} lines (at most {FUNCTION_LINES_MAX})", function.name, function.lines);
-            let key = format!("function {path} {}", function.name);
-            let finding =
-                Finding::new(path, function.line, text).excused_by(key.clone(), Some(function.lines));
-            let size = |finding: &Finding| finding.excuse.as_ref().and_then(|excuse| excuse.size);
-            if longest.get(&key).is_none_or(|other| size(other) < size(&finding)) {
-                longest.insert(key, finding);
+        // Clippy limits all other functions, but does not see the code for ring 2.
+        if path.starts_with("sim/madsim/") || path.contains("/simulated") || text.contains("madsim") {
+            let code = source::code(text);
+            for (at, _) in code.match_indices("fn ") {
+                if source::item(&code[at..]).lines().count() > FUNCTION_LINES_MAX {
+                    let text = format!("a function of more than {FUNCTION_LINES_MAX} lines");
+                    findings.push(Finding::at(path, &code, at, text));
+                }
             }
         }
-        findings.extend(longest.into_values());
+    }
+    for (path, text) in tree.files.iter().filter(|(path, _)| !path.starts_with(".cargo/")) {
+        // The output of a program cannot be wrapped, so blocks of plain text in a page may be wider.
+        let mut is_output = false;
+        for (at, line) in text.lines().enumerate() {
+            if let Some(language) = line.trim_start().strip_prefix("```") {
+                is_output = language == "text";
+            }
+            if line.chars().count() > COLUMNS_MAX && !is_output {
+                findings.push(Finding::new(
+                    path,
+                    at + 1,
+                    format!("a line of more than {COLUMNS_MAX} columns"),
+                ));
+            }
+        }
     }
     findings
 }
@@ -42,29 +49,21 @@ mod tests {
     use crate::tree::lines;
 
     #[test]
-    fn long_files_and_functions_are_found() {
-        let long_file = "\n".repeat(601);
-        let body = "    x();\n".repeat(69);
-        let functions = format!("fn a() {{\n{body}}}\nfn b() {{\n}}\n// fn c() {{\n{body}\n");
-        let at_most = format!("fn a() {{\n{}}}\n", "    x();\n".repeat(68));
+    fn long_files_functions_and_lines_are_found() {
+        let long = "x".repeat(121);
         let tree = Tree::of(&[
-            ("core/src/f.rs", &long_file),
-            ("net/src/g.rs", &functions),
-            ("net/src/h.rs", &at_most),
+            ("a.md", &format!("{}\n```text\n{long}\n```\n{long}\n", "µ".repeat(120))),
+            ("a.rs", &("\n".repeat(600) + &long)),
+            ("sim/madsim/a.rs", &format!("fn a() {{{0}}}\nfn b() {{{0}\n}}", "\n".repeat(69))),
         ]);
         assert_eq!(
             lines(&check(&tree)),
             [
-                "core/src/f.rs:1: a file of 601 lines (at most 600): split it",
-                "net/src/g.rs:1: fn a of 71 lines (at most 70)",
+                "a.rs:1: a file of more than 600 lines",
+                "sim/madsim/a.rs:71: a function of more than 70 lines",
+                "a.md:5: a line of more than 120 columns",
+                "a.rs:601: a line of more than 120 columns",
             ]
         );
-    }
-
-    #[test]
-    fn the_longest_of_one_name_counts() {
-        let (short, long) = ("    x();\n".repeat(70), "    x();\n".repeat(80));
-        let text = format!("fn a() {{\n{short}}}\nmod m {{ fn a() {{\n{long}}}}}\n");
-        assert_eq!(lines(&check(&Tree::of(&[("a.rs", &text)]))), ["a.rs:73: fn a of 82 lines (at most 70)"]);
     }
 }

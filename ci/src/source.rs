@@ -93,99 +93,63 @@ pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Also replaces everything under `#[cfg(test)]` with spaces.
+/// Like `code`, but also removes everything under `#[cfg(test)]`, except for its line breaks.
 pub fn code_without_tests(text: &str) -> String {
-    let mut chars: Vec<char> = code(text).chars().collect();
-    let mut at = 0;
-    while let Some(start) = (at..chars.len()).find(|at| is_test_attribute(&chars[*at..])) {
-        let end = item_end(&chars, start);
-        for c in &mut chars[start..end] {
-            if *c != '\n' {
-                *c = ' ';
-            }
-        }
-        at = end;
+    let mut code = code(text);
+    while let Some(start) = code.find("#[cfg(test)]").or_else(|| code.find("#[cfg(all(test,")) {
+        let item = item(&code[start..]);
+        let line_breaks: String = item.matches('\n').collect();
+        code.replace_range(start..start + item.len(), &line_breaks);
     }
-    chars.into_iter().collect()
+    code
 }
 
-fn is_test_attribute(rest: &[char]) -> bool {
-    ["#[cfg(test)]", "#[cfg(all(test,"]
-        .iter()
-        .any(|text| rest.iter().copied().take(text.len()).eq(text.chars()))
-}
-
-/// The end of the item that begins at `start`: after its body or its semicolon.
-fn item_end(chars: &[char], start: usize) -> usize {
-    let mut depth = 0_i32;
-    for (offset, c) in chars[start..].iter().enumerate() {
+/// The item at the start of `code`, up to the end of its body or its semicolon.
+pub fn item(code: &str) -> &str {
+    let mut depth = 0;
+    let end = code.find(|c| {
         match c {
             '(' | '[' | '{' => depth += 1,
             ')' | ']' | '}' => depth -= 1,
             _ => {}
         }
-        if depth == 0 && matches!(c, ';' | '}') {
-            return start + offset + 1;
-        }
-    }
-    chars.len()
+        depth <= 0 && matches!(c, ';' | '}')
+    });
+    end.map_or(code, |end| &code[..=end])
 }
 
-/// Names of the test modules that are in files of their own: `#[cfg(test)] mod name;`.
-pub fn test_modules(text: &str) -> Vec<String> {
-    let chars: Vec<char> = code(text).chars().collect();
-    let items = (0..chars.len())
-        .filter(|at| is_test_attribute(&chars[*at..]))
-        .map(|at| &chars[at..item_end(&chars, at)]);
-    items
-        .filter_map(|item| {
-            let at = words(item, "mod").next()?;
-            let rest: String = item[at + "mod".len()..].iter().collect();
-            rest.strip_suffix(';').map(|name| name.trim().to_owned())
-        })
-        .collect()
-}
-
-/// A function with a body.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Function {
-    pub name: String,
-    /// The line of `fn`, counted from 1.
-    pub line: usize,
-    /// Number of lines from `fn` to the closing brace.
-    pub lines: usize,
-}
-
-/// All functions in `code`, including nested ones.
-pub fn functions(code: &str) -> Vec<Function> {
-    let chars: Vec<char> = code.chars().collect();
-    let mut found = Vec::new();
-    for at in words(&chars, "fn") {
-        let name: String =
-            chars[at + 2..].iter().skip_while(|c| c.is_whitespace()).take_while(|c| is_word(**c)).collect();
-        let end = item_end(&chars, at);
-        if name.is_empty() || chars.get(end.wrapping_sub(1)) != Some(&'}') {
-            continue;
-        }
-        let lines = chars[at..end].iter().filter(|c| **c == '\n').count() + 1;
-        found.push(Function { name, line: line_of(&chars, at), lines });
-    }
+/// Each occurrence of one of `words` as a whole word, with its offset.
+pub fn words<'a>(code: &'a str, words: &'a [&str]) -> impl Iterator<Item = (usize, &'a str)> {
+    let found = words.iter().flat_map(|word| code.match_indices(word));
     found
+        .filter(|(at, word)| !code[..*at].ends_with(is_word) && !code[at + word.len()..].starts_with(is_word))
 }
 
-/// The positions of `word` as a whole word.
-pub fn words<'a>(chars: &'a [char], word: &'a str) -> impl Iterator<Item = usize> + 'a {
-    let length = word.chars().count();
-    (0..chars.len()).filter(move |at| {
-        (*at == 0 || !is_word(chars[at - 1]))
-            && chars[*at..].iter().copied().take(length).eq(word.chars())
-            && chars.get(at + length).is_none_or(|c| !is_word(*c))
-    })
+/// The names that follow `root` in paths, each with the offset of that root.
+pub fn names_after<'a>(code: &'a str, root: &'a str) -> impl Iterator<Item = (usize, &'a str)> {
+    code.match_indices(root)
+        .flat_map(|(at, root)| first_names(&code[at + root.len()..]).into_iter().map(move |name| (at, name)))
 }
 
-/// The line of a position, counted from 1.
-pub fn line_of(chars: &[char], at: usize) -> usize {
-    chars[..at].iter().filter(|c| **c == '\n').count() + 1
+/// The first name of the path at the start of `code`, or of each path in its braces.
+fn first_names(code: &str) -> Vec<&str> {
+    let mut starts = Vec::new();
+    let mut depth = 0;
+    for (at, c) in code.char_indices() {
+        match c {
+            '{' => depth += 1,
+            '}' => depth -= 1,
+            _ if depth == 0 => starts.push(at),
+            _ => {}
+        }
+        if depth == 0 {
+            break;
+        }
+        if depth == 1 && matches!(c, '{' | ',') {
+            starts.push(at + 1);
+        }
+    }
+    starts.into_iter().filter_map(|at| code[at..].trim_start().split(|c| !is_word(c)).next()).collect()
 }
 
 #[cfg(test)]
@@ -204,17 +168,9 @@ mod tests {
 
     #[test]
     fn tests_are_not_code_either() {
-        let text = "use a;\n#[cfg(test)]\n#[path = \"x\"]\nmod tests {\n fn b() { [1] }\n}\nfn c() {}\n#[cfg(test)]\nmod d;\ne";
+        let text = "use a;\n#[cfg(test)]\n#[path = \"x\"]\nmod tests {\n fn b() { [1] }\n}\nfn c() {}\n#[cfg(test)]\n\
+            mod d;\ne";
         let words = code_without_tests(text);
         assert_eq!(words.split_whitespace().collect::<Vec<_>>().join(" "), "use a; fn c() {} e");
-        assert_eq!(test_modules(text), ["d"]);
-    }
-
-    #[test]
-    fn functions_are_measured() {
-        let text = "trait T { fn a(&self) -> [u8; 2]; }\nfn b<'a>(x: fn(u8)) -> [u8; 2]\nwhere\n{\n  fn c() {}\n  '{';\n}\n";
-        let found = functions(&code(text));
-        let b = Function { name: "b".into(), line: 2, lines: 6 };
-        assert_eq!(found, [b, Function { name: "c".into(), line: 5, lines: 1 }]);
     }
 }

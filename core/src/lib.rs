@@ -47,7 +47,8 @@
 //! # Ok::<(), holdfast_core::node::BootError>(())
 //! ```
 
-#![warn(missing_docs)]
+#![forbid(unsafe_code)]
+#![warn(missing_docs, clippy::print_stderr, clippy::print_stdout, clippy::unwrap_used)]
 
 #[doc(inline)]
 pub use admit::AdmitConfig;

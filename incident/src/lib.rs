@@ -7,6 +7,8 @@
 //! Like the core, this crate does no I/O and reads no clock. So the simulator runs the same code as the server, and can
 //! compare each answer with the fault that it has injected.
 
+#![warn(clippy::unwrap_used)]
+
 pub mod event;
 pub mod file;
 mod forced;

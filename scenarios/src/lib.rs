@@ -7,6 +7,8 @@
 //! (`Fields`). Programs that perform steps implement `Cluster`, which finds the members that a step refers to and
 //! checks its conditions.
 
+#![warn(clippy::unwrap_used)]
+
 mod action;
 pub mod fields;
 pub mod format;

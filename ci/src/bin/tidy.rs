@@ -1,8 +1,8 @@
 //! `cargo tidy`: checks the formatting, then runs `holdfast_ci::check`. The exit code is 1 if anything was found.
 
-use holdfast_ci::tree::Tree;
+use holdfast_ci::tree::{Tree, cargo};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let root = root();
@@ -36,8 +36,7 @@ fn root() -> PathBuf {
 
 /// Runs `cargo fmt --check`, which prints the file and line of each difference.
 fn is_formatted(root: &Path) -> bool {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    match Command::new(cargo).args(["fmt", "--all", "--check"]).current_dir(root).status() {
+    match cargo(root).args(["fmt", "--all", "--check"]).status() {
         Ok(status) => status.success(),
         Err(error) => {
             eprintln!("tidy: cannot run cargo fmt: {error}");

@@ -349,6 +349,7 @@ fn compaction_frees_the_memory_of_overwritten_values() {
             single = (mvcc.bytes(), mvcc.history.check().0);
         }
     }
+    #[expect(clippy::disallowed_types, reason = "the ratio is not part of a state")]
     let times = |bytes: u64| bytes as f64 / single.0 as f64;
     assert!((4.0..4.2).contains(&times(mvcc.bytes())), "{}", times(mvcc.bytes()));
     mvcc.compact(mvcc.revision());
