@@ -7,7 +7,7 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::apply::action_of;
-use crate::base::{LeaseId, MemberId, Revision};
+use crate::base::{LeaseId, MemberId};
 use crate::check::{RequestLimits, check_request};
 use crate::cluster_version::ClusterVersion;
 use crate::command::{Action, AuthChange};
@@ -110,7 +110,7 @@ pub fn admit(
         Request::MemberList { linearizable: true } => Admitted::Linearizable(Query::Members),
         Request::MemberList { linearizable: false } => Admitted::Local(Query::Members),
         Request::AlarmList { alarm } => Admitted::Linearizable(Query::Alarms(alarm)),
-        Request::HashKv { revision } => Admitted::Local(Query::HashKv { revision: Revision(revision) }),
+        Request::HashKv { revision } => Admitted::Local(Query::HashKv { revision }),
         Request::Hash => Admitted::Local(Query::Hash),
         Request::Backup => Admitted::Local(Query::Backup),
         Request::BackupHistory(request) => Admitted::Local(Query::BackupHistory(request)),

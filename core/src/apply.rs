@@ -15,7 +15,7 @@ pub(crate) use from_etcd::check_ranges as check_ranges_for_etcd;
 use std::collections::VecDeque;
 
 use crate::auth::{AuthEvent, Principal};
-use crate::base::{LeaseId, LogIndex, MemberId, Revision, Term};
+use crate::base::{LeaseId, LogIndex, MemberId, Term};
 use crate::boundary::EndedLease;
 use crate::cluster_version::ClusterVersion;
 use crate::codec::DecodeError;
@@ -67,8 +67,8 @@ pub enum Change {
     /// The history before `revision` was compacted; the previous compact revision was `before`. `is_clean`: that
     /// compaction had removed all of its records.
     Compacted {
-        revision: Revision,
-        before: Revision,
+        revision: i64,
+        before: i64,
         is_clean: bool,
     },
     /// An alarm was raised or disarmed.
@@ -370,7 +370,7 @@ fn check_permission(state: &State, header: &CommandHeader, action: &Action) -> R
 fn apply_small(state: &mut State, index: LogIndex, action: Action) -> (Result<Response, Status>, Change) {
     let header = Default::default();
     match action {
-        Action::Compact { revision } => match apply_compact(state, Revision(revision)) {
+        Action::Compact { revision } => match apply_compact(state, revision) {
             Ok(change) => (Ok(Response::Compact { header }), change),
             Err(status) => (Err(status), Change::None),
         },
@@ -455,16 +455,16 @@ fn apply_downgrade(state: &mut State, target: Option<ClusterVersion>) -> (Result
 }
 
 /// Compacts the history. As in etcd, a future revision is reported before a compacted one.
-fn apply_compact(state: &mut State, revision: Revision) -> Result<Change, Status> {
-    if revision > state.kv.current() {
+fn apply_compact(state: &mut State, revision: i64) -> Result<Change, Status> {
+    if revision > state.kv.revision() {
         return Err(Status::FutureRev);
     }
-    if revision <= state.kv.compacted() {
+    if revision <= state.kv.compact_revision() {
         return Err(Status::Compacted);
     }
-    let before = state.kv.compacted();
+    let before = state.kv.compact_revision();
     let is_clean = state.kv.is_compacted_at(before);
-    state.kv.compact(revision.0);
+    state.kv.compact(revision);
     Ok(Change::Compacted { revision, before, is_clean })
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn read_history(
     let mut chunk = HistoryChunk::default();
     let mut bytes = 0;
     let compacted = kv.compacted();
-    let is_clean = kv.is_compacted_at(compacted);
+    let is_clean = kv.is_compacted_at(compacted.0);
     let history =
         kv.history(request.from.0, request.from.1).take_while(|record| record.main <= request.revision);
     for (visited, record) in history.enumerate() {

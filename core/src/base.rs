@@ -68,8 +68,9 @@ id!(
     /// Main revision of the store; an empty store is at 1.
     ///
     /// The core stores and passes revisions in this type. They are `i64`, as in etcd's API, only in what it shares with
-    /// programs: requests, responses, notes, commands, messages, records, the journal, and the public methods of the
-    /// store. Code converts a revision once, where it reads or fills one of those. The conversion checks nothing, since
+    /// programs: requests, responses, notes, commands, messages, records, the journal, and the public signatures that
+    /// programs already use, including those in hidden modules. Code that only passes a revision between those leaves
+    /// it an `i64`; other code converts it where it reads or fills one of them. The conversion checks nothing, since
     /// requests give a meaning to 0 and to negative numbers.
     Revision(i64)
 );

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::base::{KeyValue, LeaseId, LogIndex, Revision};
+use crate::base::{KeyValue, LeaseId, LogIndex};
 use crate::check::{RequestLimits, check_request};
 use crate::lease::Leases;
 use crate::mvcc::Mvcc;
@@ -37,7 +37,7 @@ impl Kv {
     pub fn range(&mut self, request: RangeRequest) -> Result<RangeResponse, Status> {
         check_request(&Request::Range(request.clone()), &RequestLimits::default())?;
         let current = self.mvcc.revision();
-        let revision = read_revision(Revision(request.revision), Revision(current), self.mvcc.compacted())?;
+        let revision = read_revision(request.revision, current, self.mvcc.compact_revision())?;
         let mut run = RangeRun::new(&request, revision);
         loop {
             let mut work = self.slice();

@@ -74,7 +74,8 @@ pub mod request;
 pub mod status;
 pub mod wal;
 
-// Holdfast's own server and tools use these modules. Other programs do not need them.
+// Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need
+// them.
 #[doc(hidden)]
 pub mod admit;
 #[doc(hidden)]

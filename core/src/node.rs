@@ -313,8 +313,8 @@ impl Node {
         kv.is_compacting()
             && !self.checkpoint.reads_state()
             && !self.leadership.as_ref().is_some_and(|leadership| leadership.snapshots.reads_state())
-            && self.watch.pinned_revision(kv).is_none_or(|revision| revision > kv.compacted())
-            && self.requests.reads.pinned_revision().is_none_or(|revision| revision >= kv.compacted())
+            && self.watch.pinned_revision(kv).is_none_or(|revision| revision > kv.compact_revision())
+            && self.requests.reads.pinned_revision().is_none_or(|revision| revision >= kv.compact_revision())
     }
 
     fn view(&self) -> View<'_> {

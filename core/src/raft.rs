@@ -84,8 +84,8 @@ pub struct RaftBoot {
     /// Continues the frames of the log.
     pub writer: FrameWriter,
     pub start: LogStart,
-    /// Random number that makes the first frame of this run unique.
-    pub boot_nonce: u64,
+    /// The boot nonce: a random number that makes the first frame of this run unique.
+    pub life: u64,
 }
 
 /// What the first frames of this run have to contain besides its boot record.
@@ -185,12 +185,11 @@ enum Install {
 impl Consensus {
     /// Starts Raft with the contents of the log, and buffers the boot record, on which everything else waits.
     pub fn open(config: RaftConfig, boot: RaftBoot, seed: u64) -> Consensus {
-        let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce } =
-            boot;
+        let RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, life } = boot;
         let changes = Changes::of(&entries, hard.commit);
         let (LogIndex(last_applied), Term(its_term)) = truncated;
         let mut storage = RaftStorage::new((last_applied, its_term), to_raft_hard(&hard), conf);
-        let mut durability = DurabilityTracker::new(writer, frames, hard_at, boot_nonce);
+        let mut durability = DurabilityTracker::new(writer, frames, hard_at, life);
         let first = |snapshot, entries| Frame { kind: FrameKind::Ready, hard: Some(hard), snapshot, entries };
         match start {
             LogStart::Continues => {}

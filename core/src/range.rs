@@ -17,15 +17,11 @@ use sort::{Order, Sorter};
 
 /// The revision that a range outside of a txn reads. 0 and negative numbers mean the current one.
 /// Errors: `FutureRev`, then `Compacted`; the client's fault.
-pub fn read_revision(
-    revision: Revision,
-    current: Revision,
-    compact_revision: Revision,
-) -> Result<Revision, Status> {
+pub fn read_revision(revision: i64, current: i64, compact_revision: i64) -> Result<i64, Status> {
     if revision > current {
         return Err(Status::FutureRev);
     }
-    let revision = if revision <= Revision(0) { current } else { revision };
+    let revision = if revision <= 0 { current } else { revision };
     if revision < compact_revision { Err(Status::Compacted) } else { Ok(revision) }
 }
 
@@ -97,8 +93,8 @@ enum Projection {
 
 impl RangeRun {
     /// Starts a range at `revision`, which `read_revision` has checked.
-    pub fn new(request: &RangeRequest, revision: Revision) -> RangeRun {
-        RangeRun::at(request, Point::after(revision))
+    pub fn new(request: &RangeRequest, revision: i64) -> RangeRun {
+        RangeRun::at(request, Point::after(Revision(revision)))
     }
 
     /// Starts a range at a point that may be inside a revision.
@@ -130,8 +126,8 @@ impl RangeRun {
     }
 
     /// The revision that is read.
-    pub fn revision(&self) -> Revision {
-        self.point.revision()
+    pub fn revision(&self) -> i64 {
+        self.point.revision().0
     }
 
     /// The memory of the keys in the response so far.

@@ -21,7 +21,7 @@ pub use questions::{Promotion, Question, Questions};
 use std::collections::VecDeque;
 
 use crate::backup::HistoryRequest;
-use crate::base::{Instant, LeaseId, LogIndex, Revision, WaiterId};
+use crate::base::{Instant, LeaseId, LogIndex, WaiterId};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::Deadlines;
 use crate::mvcc::CompactionHashes;
@@ -50,11 +50,11 @@ pub enum Query {
     Members,
     Alarms(Alarm),
     HashKv {
-        revision: Revision,
+        revision: i64,
     },
     /// HashKV for another member, which compares the result with its own. Always uses the current compact revision.
     DataHash {
-        revision: Revision,
+        revision: i64,
     },
     Hash,
     /// Whether the cluster can be downgraded to this version, and the current cluster version.
@@ -269,8 +269,8 @@ impl Reads {
     }
 
     /// The lowest revision that a running read needs. Compactions must not remove it.
-    pub fn pinned_revision(&self) -> Option<Revision> {
-        self.jobs.pinned_revision()
+    pub fn pinned_revision(&self) -> Option<i64> {
+        self.jobs.pinned_revision().map(|revision| revision.0)
     }
 
     /// Whether `step` would make progress now.

@@ -94,20 +94,27 @@ impl State {
 
     /// Starts the hash that a client receives for a revision.
     pub(crate) fn hash_of_revision(&self, revision: Revision) -> HashRun {
-        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd } else { HashRun::new };
-        start(revision, self.kv.compacted())
+        let compacted = self.kv.compacted();
+        if self.version >= ETCD_SINCE {
+            HashRun::as_etcd(revision, compacted)
+        } else {
+            HashRun::new(revision.0, compacted.0)
+        }
     }
 
     /// Starts the hash of a compaction at `revision`, after one at `before`.
     pub(crate) fn hash_of_compaction(&self, revision: Revision, before: Revision) -> HashRun {
-        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd_compaction } else { HashRun::new };
-        start(revision, before)
+        if self.version >= ETCD_SINCE {
+            HashRun::as_etcd_compaction(revision, before)
+        } else {
+            HashRun::new(revision.0, before.0)
+        }
     }
 
     /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything, for tests.
     pub fn hash(&self) -> u64 {
         let mut hash = Fnv::new();
-        let mut kv = HashRun::part(self.kv.current(), self.kv.compacted());
+        let mut kv = HashRun::part(self.kv.revision(), self.kv.compact_revision());
         let mut work = u32::MAX;
         let kv_hash = loop {
             work = work.max(1 << 20);

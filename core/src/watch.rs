@@ -229,9 +229,9 @@ impl WatchHub {
     }
 
     /// The revision from which on the hub still needs history. Compactions must not remove it.
-    pub fn pinned_revision(&self, store: &Mvcc) -> Option<Revision> {
+    pub fn pinned_revision(&self, store: &Mvcc) -> Option<i64> {
         let (next, _) = self.position;
-        (!self.groups.is_empty() && next <= store.current()).then_some(next)
+        (!self.groups.is_empty() && next <= store.current()).then_some(next.0)
     }
 
     /// Numbers of streams, of watchers, and of lagging watchers.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::auth::AuthBackup;
-use crate::base::{Revision, Value};
+use crate::base::Value;
 use crate::mvcc::HashRun;
 use crate::request::{DeleteRangeRequest, Permission, PermissionKind, PutRequest};
 use crate::txn::TxnRun;
@@ -35,7 +35,7 @@ fn state(rng: &mut ChaCha8Rng, changes: u32) -> State {
 }
 
 fn hash(kv: &Mvcc) -> u32 {
-    let mut run = HashRun::new(kv.current(), kv.compacted());
+    let mut run = HashRun::new(kv.revision(), kv.compact_revision());
     run.step(kv, &mut u32::MAX.clone()).expect("enough work")
 }
 
@@ -73,7 +73,7 @@ fn restored_state_equals_the_original_at_any_stage_of_a_compaction() {
         state.kv.put(b"later", b"x", LeaseId(0));
         let before = {
             state.kv.end();
-            let mut run = HashRun::new(Revision(backup.revision), Revision(backup.compact_revision));
+            let mut run = HashRun::new(backup.revision, backup.compact_revision);
             run.step(&state.kv, &mut u32::MAX.clone()).expect("enough work")
         };
         let records = read_history(&mut state, &backup, rng.random_range(1..30));

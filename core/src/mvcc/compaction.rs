@@ -81,8 +81,8 @@ impl Mvcc {
     }
 
     /// Whether the removed records are exactly those that a compaction at `compact_revision` removes.
-    pub(crate) fn is_compacted_at(&self, compact_revision: Revision) -> bool {
-        self.compaction.is_finished_at(compact_revision)
+    pub fn is_compacted_at(&self, compact_revision: i64) -> bool {
+        self.compaction.is_finished_at(Revision(compact_revision))
     }
 
     /// Whether `record` counts as kept after a compaction at `compact_revision`. A tombstone at that very revision does

@@ -6,16 +6,15 @@
 use std::collections::VecDeque;
 
 use super::{HashRun, Mvcc};
-use crate::base::Revision;
 use crate::sizes::Sizes;
 
 /// The hash recorded at a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionHash {
     /// The revision of the compaction.
-    pub revision: Revision,
+    pub revision: i64,
     /// The compact revision before it.
-    pub compact_revision: Revision,
+    pub compact_revision: i64,
     pub hash: u32,
 }
 
@@ -31,12 +30,12 @@ pub struct CompactionHashes {
 impl CompactionHashes {
     /// Starts to compute the hash of a compaction at `revision`, after all records of the previous one, at `before`,
     /// have been removed. `Mvcc::compact_step` must wait until `step` returns the hash.
-    pub fn begin(&mut self, revision: Revision, before: Revision) {
+    pub fn begin(&mut self, revision: i64, before: i64) {
         self.begin_with(revision, before, HashRun::new(revision, before));
     }
 
     /// Like `begin`, with a hash that has just been started.
-    pub(crate) fn begin_with(&mut self, revision: Revision, before: Revision, run: HashRun) {
+    pub(crate) fn begin_with(&mut self, revision: i64, before: i64, run: HashRun) {
         let hash = CompactionHash { revision, compact_revision: before, hash: 0 };
         self.run = Some((hash, run));
     }
@@ -58,23 +57,23 @@ impl CompactionHashes {
     }
 
     /// The hash of the compaction at `revision`, if it is still kept.
-    pub fn at(&self, revision: Revision) -> Option<CompactionHash> {
+    pub fn at(&self, revision: i64) -> Option<CompactionHash> {
         self.hashes.iter().find(|hash| hash.revision == revision).copied()
     }
 
     /// The compact revision before the compaction at `revision`, while the hash of that is being computed.
-    pub fn under_way(&self, revision: Revision) -> Option<Revision> {
+    pub fn under_way(&self, revision: i64) -> Option<i64> {
         let (computed, _) = self.run.as_ref()?;
         (computed.revision == revision).then_some(computed.compact_revision)
     }
 
     /// The hash that is being computed for the compaction at `revision`, as far as it has come.
-    pub(crate) fn run_of(&self, revision: Revision) -> Option<HashRun> {
+    pub(crate) fn run_of(&self, revision: i64) -> Option<HashRun> {
         self.run.as_ref().filter(|(computed, _)| computed.revision == revision).map(|(_, run)| run.clone())
     }
 
     /// The newest compaction before `revision` and after `above`.
-    pub fn below(&self, revision: Revision, above: Revision) -> Option<CompactionHash> {
+    pub fn below(&self, revision: i64, above: i64) -> Option<CompactionHash> {
         let newest = self.hashes.iter().rev().find(|hash| hash.revision < revision);
         newest.filter(|hash| hash.revision > above).copied()
     }
@@ -105,7 +104,7 @@ mod tests {
         values.iter().for_each(|value| put(&mut kv, b"k", value));
         let mut hashes = CompactionHashes::default();
         kv.compact(revision);
-        hashes.begin(Revision(revision), Revision(-1));
+        hashes.begin(revision, -1);
         // Changes after the compacted revision do not count.
         put(&mut kv, b"later", b"v");
         loop {
@@ -129,26 +128,16 @@ mod tests {
     #[test]
     fn newest_hashes_are_kept() {
         let (mut hashes, first) = compacted(&[b"1", b"2"], 2, 100);
-        assert_eq!(
-            (hashes.at(Revision(2)), hashes.below(Revision(3), Revision(1))),
-            (Some(first), Some(first))
-        );
-        assert_eq!(
-            (
-                hashes.at(Revision(3)),
-                hashes.below(Revision(2), Revision(1)),
-                hashes.below(Revision(3), Revision(2))
-            ),
-            (None, None, None)
-        );
+        assert_eq!((hashes.at(2), hashes.below(3, 1)), (Some(first), Some(first)));
+        assert_eq!((hashes.at(3), hashes.below(2, 1), hashes.below(3, 2)), (None, None, None));
         let kv = Mvcc::new();
         for revision in 3..=2 + i64::from(Sizes::default().compaction_hashes_max) {
-            hashes.begin(Revision(revision), Revision(revision - 1));
+            hashes.begin(revision, revision - 1);
             hashes.step(&kv, &mut 100);
         }
-        assert_eq!(hashes.at(Revision(2)), None);
+        assert_eq!(hashes.at(2), None);
         assert_eq!(
-            hashes.below(Revision::MAX, Revision(2)).map(|computed| computed.revision.0),
+            hashes.below(i64::MAX, 2).map(|computed| computed.revision),
             Some(2 + i64::from(Sizes::default().compaction_hashes_max))
         );
     }

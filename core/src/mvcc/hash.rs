@@ -37,15 +37,15 @@ const EMPTY: u32 = u32::MAX;
 
 impl HashRun {
     /// Starts the hash at revision `rev` with the compact revision `compact` (-1: never compacted).
-    pub fn new(rev: Revision, compact: Revision) -> HashRun {
+    pub fn new(rev: i64, compact: i64) -> HashRun {
         HashRun { crc: EMPTY, ..HashRun::part(rev, compact) }
     }
 
     /// Starts a hash that becomes part of another one.
-    pub fn part(rev: Revision, compact: Revision) -> HashRun {
+    pub fn part(rev: i64, compact: i64) -> HashRun {
         HashRun {
-            revision: rev,
-            compact_revision: compact,
+            revision: Revision(rev),
+            compact_revision: Revision(compact),
             next: Rev::default(),
             crc: 0,
             formula: Formula::Own,
@@ -55,7 +55,7 @@ impl HashRun {
     /// Starts the hash that etcd returns for a revision.
     pub fn as_etcd(rev: Revision, compact: Revision) -> HashRun {
         let crc = crc32c::crc32c(b"key");
-        HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev, compact) }
+        HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev.0, compact.0) }
     }
 
     /// Starts the hash that etcd records for a compaction at `rev`. A deletion at that revision counts as a key there.
@@ -65,7 +65,7 @@ impl HashRun {
 
     /// Continues, and returns the hash when it is complete. `work`: one unit for each record, and more for long ones.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<u32> {
-        let is_clean = mvcc.is_compacted_at(self.compact_revision);
+        let is_clean = mvcc.is_compacted_at(self.compact_revision.0);
         for record in mvcc.history(self.next.main.0, self.next.sub) {
             if record.revision() > self.revision {
                 break;

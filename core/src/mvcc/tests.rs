@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use super::node::NODE_MAX;
 use super::{HashRun, Mvcc, RecordRef, ValueRef};
-use crate::base::{KeyRange, KeyValue, LeaseId, Revision, Value};
+use crate::base::{KeyRange, KeyValue, LeaseId, Value};
 
 const NO_LEASE: LeaseId = LeaseId(0);
 
@@ -45,7 +45,7 @@ fn scan(mvcc: &Mvcc, rev: i64) -> Vec<String> {
 }
 
 fn hash(mvcc: &Mvcc, rev: i64, compact: i64) -> u32 {
-    HashRun::new(Revision(rev), Revision(compact)).step(mvcc, &mut 1000).expect("enough work")
+    HashRun::new(rev, compact).step(mvcc, &mut 1000).expect("enough work")
 }
 
 fn put(main: i64, sub: u32, key: &str) -> (i64, u32, String, bool) {
@@ -450,7 +450,7 @@ fn hash_respects_its_work_limit() {
     for _ in 0..10 {
         write(&mut mvcc, &[("k", Some("v"))]);
     }
-    let mut run = HashRun::new(mvcc.current(), Revision(-1));
+    let mut run = HashRun::new(mvcc.revision(), -1);
     let slices = (1..20).find(|_| run.step(&mvcc, &mut 3).is_some());
     assert_eq!(slices, Some(4));
 }

@@ -170,7 +170,7 @@ impl Integrity {
             _ => return,
         };
         turn.note(Note::Comparing { check });
-        let newest = view.machine.hashes.below(Revision::MAX, self.agreed_revision);
+        let newest = view.machine.hashes.below(i64::MAX, self.agreed_revision.0);
         let stage = match (check, newest) {
             (IntegrityCheck::Compaction, Some(newest)) => Stage::Hashed(data_hash(newest)),
             _ => Stage::Hashing,
@@ -183,7 +183,7 @@ impl Integrity {
             return self.end_comparison(turn, 0);
         }
         if stage == Stage::Hashing {
-            requests.hash_data(turn, self.caller(), Revision(0));
+            requests.hash_data(turn, self.caller(), 0);
         }
     }
 
@@ -252,7 +252,7 @@ impl Integrity {
             self.agreed_revision = Revision(own.revision);
         }
         // If some members have no hash of this compaction, compare an older one, which more of them may have.
-        let older = view.machine.hashes.below(Revision(own.revision), self.agreed_revision);
+        let older = view.machine.hashes.below(own.revision, self.agreed_revision.0);
         match older.filter(|_| differing.is_empty() && compared + 1 < size) {
             Some(older) => {
                 let round = self.round.as_mut().expect("a comparison is running");
@@ -283,7 +283,7 @@ fn is_hash_request(question: &Question) -> bool {
 
 fn data_hash(compaction: CompactionHash) -> DataHash {
     let CompactionHash { revision, compact_revision, hash } = compaction;
-    DataHash { hash, revision: revision.0, compact_revision: compact_revision.0, newest: revision.0 }
+    DataHash { hash, revision, compact_revision, newest: revision }
 }
 
 /// The members whose hash differs from that of the majority of all `size` members. If there is no majority, the result

@@ -296,7 +296,18 @@ fn fresh(start: &Start, writer: FrameWriter, boot_nonce: u64) -> Result<(State, 
     let applied = Vec::new();
     Ok((
         State::new(),
-        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce },
+        RaftBoot {
+            truncated,
+            applied,
+            entries,
+            hard,
+            conf,
+            frames,
+            hard_at,
+            writer,
+            start,
+            life: boot_nonce,
+        },
     ))
 }
 
@@ -335,7 +346,18 @@ fn existing(found: Found, boot_nonce: u64) -> Result<(State, RaftBoot), BootErro
     let truncated = (index, term);
     Ok((
         state,
-        RaftBoot { truncated, applied, entries, hard, conf, frames, hard_at, writer, start, boot_nonce },
+        RaftBoot {
+            truncated,
+            applied,
+            entries,
+            hard,
+            conf,
+            frames,
+            hard_at,
+            writer,
+            start,
+            life: boot_nonce,
+        },
     ))
 }
 

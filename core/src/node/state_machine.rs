@@ -6,7 +6,7 @@ use super::quota::Quota;
 use super::replay::Replay;
 use super::{Config, Proposals, Turn};
 use crate::apply::{Applied, Applier, Change, Unreadable};
-use crate::base::Instant;
+use crate::base::{Instant, Revision};
 use crate::boundary::{EndedLease, Note};
 use crate::entry_report::EntryReport;
 use crate::mvcc::{CompactionHash, CompactionHashes};
@@ -47,7 +47,8 @@ impl StateMachine {
     ) -> Result<Option<(Applied, Ranges)>, Unreadable> {
         let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
         if let Change::Compacted { revision, before, is_clean: true } = applied.change {
-            self.hashes.begin_with(revision, before, self.state.hash_of_compaction(revision, before));
+            let run = self.state.hash_of_compaction(Revision(revision), Revision(before));
+            self.hashes.begin_with(revision, before, run);
         }
         self.track_size();
         if matches!(applied.result, Some(Ok(_))) {
@@ -115,14 +116,10 @@ impl StateMachine {
     /// Continues a compaction: first computes the hash of the compacted history, and then removes it if `may_remove`.
     pub fn compact(&mut self, turn: &mut Turn<'_>, work: &mut u32, may_remove: bool) {
         if let Some(compaction) = self.hashes.step(&self.state.kv, work)
-            && !self.replay.has_compacted(compaction.revision)
+            && !self.replay.has_compacted(Revision(compaction.revision))
         {
             let CompactionHash { revision, compact_revision, hash } = compaction;
-            turn.note(Note::CompactionHash {
-                revision: revision.0,
-                compact_revision: compact_revision.0,
-                hash,
-            });
+            turn.note(Note::CompactionHash { revision, compact_revision, hash });
         }
         if may_remove && !self.hashes.is_running() && self.state.kv.compact_step(work) {
             let revision = self.state.kv.compacted();

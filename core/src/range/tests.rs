@@ -1,8 +1,8 @@
 //! Ranges, with one test for each rule. A name like `q01_...` contains the number of a rule in docs/quirks.md.
 
 use super::*;
+use crate::base::KeyValue;
 use crate::base::LeaseId;
-use crate::base::{KeyValue, Revision};
 use crate::kv_fixture::{Kv, bytes, keys, put_of, range_of, text};
 use crate::request::PutRequest;
 
@@ -246,7 +246,7 @@ fn large_sort_is_correct_and_sliced() {
             limit,
             ..range_of("0", "\0")
         };
-        let mut run = RangeRun::new(&request, kv.mvcc.current());
+        let mut run = RangeRun::new(&request, kv.mvcc.revision());
         let mut steps = 0;
         let response = loop {
             let mut work = 500;
@@ -280,8 +280,8 @@ fn writes_between_the_steps_do_not_affect_a_range() {
     let request = RangeRequest { sort_order: SortOrder::Descend, ..range_of("a", "\0") };
     let pinned = kv.mvcc.revision();
     let expected = kv.range(request.clone()).expect("legal");
-    let mut run = RangeRun::new(&request, Revision(pinned));
-    assert_eq!(run.revision(), Revision(pinned));
+    let mut run = RangeRun::new(&request, pinned);
+    assert_eq!(run.revision(), pinned);
     let response = loop {
         if let Some(response) = run.step(&kv.mvcc, &mut 1) {
             break response;
@@ -298,7 +298,7 @@ fn writes_between_the_steps_do_not_affect_a_range() {
 fn step_without_work_does_nothing() {
     let kv = store();
     for request in [abc(), RangeRequest { count_only: true, ..abc() }, RangeRequest { limit: 1, ..abc() }] {
-        let mut run = RangeRun::new(&request, kv.mvcc.current());
+        let mut run = RangeRun::new(&request, kv.mvcc.revision());
         for _ in 0..5 {
             assert_eq!(run.step(&kv.mvcc, &mut 0), None);
         }
@@ -325,7 +325,7 @@ fn slices_of(mut step: impl FnMut(&mut u32) -> bool) -> usize {
 fn long_values_count_as_work() {
     let kv = long_values();
     let slices_of_range = |request| {
-        let mut run = RangeRun::new(&request, kv.mvcc.current());
+        let mut run = RangeRun::new(&request, kv.mvcc.revision());
         slices_of(|work| run.step(&kv.mvcc, work).is_some())
     };
     let all = range_of("0", "\0");
@@ -333,7 +333,7 @@ fn long_values_count_as_work() {
     assert_eq!(slices_of_range(RangeRequest { count_only: true, ..all.clone() }), 1);
     let by_value = RangeRequest { sort_order: SortOrder::Ascend, sort_target: SortTarget::Value, ..all };
     assert!(slices_of_range(by_value) >= 128, "each key enters and leaves the heap in a slice of its own");
-    let mut hash = crate::mvcc::HashRun::new(kv.mvcc.current(), Revision(-1));
+    let mut hash = crate::mvcc::HashRun::new(kv.mvcc.revision(), -1);
     assert_eq!(slices_of(|work| hash.step(&kv.mvcc, work).is_some()), 32);
 }
 
@@ -346,7 +346,7 @@ fn sort_keeps_no_more_keys_than_its_limit() {
         limit: 2,
         ..range_of("0", "\0")
     };
-    let mut run = RangeRun::new(&newest, kv.mvcc.current());
+    let mut run = RangeRun::new(&newest, kv.mvcc.revision());
     let response = loop {
         assert!(run.held_bytes() < 3 * (64 << 10), "{} bytes", run.held_bytes());
         if let Some(response) = run.step(&kv.mvcc, &mut 1) {

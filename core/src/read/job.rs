@@ -268,7 +268,7 @@ fn start(
         }
         Query::Range(range) => {
             let revision = revision_of(Revision(range.revision), state)?;
-            Ok(Run::Range(Box::new(RangeRun::new(range, revision))))
+            Ok(Run::Range(Box::new(RangeRun::new(range, revision.0))))
         }
         Query::Txn(txn) => Ok(Run::Txn(Box::new(ReadTxnRun::new(txn.clone(), &state.kv)))),
         Query::KeepAlive(id) => match deadlines.expect("checked above").renew(*id, now, &state.leases) {
@@ -289,10 +289,11 @@ fn start(
             let alarms = state.alarms.iter().filter(|(_, alarm)| matches(alarm)).copied().collect();
             done(Response::AlarmList { header, alarms })
         }
-        Query::HashKv { revision } => hash_for_client(*revision, ctx),
+        Query::HashKv { revision } => hash_for_client(Revision(*revision), ctx),
         Query::DataHash { revision } => {
             // Members may differ in whether they have applied a new state version, so they use their own formula.
-            start_hash(*revision, state, |revision| HashRun::new(revision, state.kv.compacted()))
+            let start = |Revision(revision)| HashRun::new(revision, state.kv.compact_revision());
+            start_hash(Revision(*revision), state, start)
         }
         Query::Downgrade(target) => Err(Progress::Done(check_downgrade(*target, state))),
         Query::Backup => done(Response::Backup { header, backup: Box::new(Backup::of(state)) }),
@@ -301,7 +302,7 @@ fn start(
         }
         Query::Hash => {
             let compact_revision = state.kv.compacted();
-            Ok(Run::Hash { run: HashRun::new(state.kv.current(), compact_revision), compact_revision })
+            Ok(Run::Hash { run: HashRun::new(state.kv.revision(), compact_revision.0), compact_revision })
         }
     }
 }
@@ -344,16 +345,11 @@ fn hash_for_client(revision: Revision, ctx: &ReadContext<'_>) -> Result<Run, Pro
     if revision <= Revision(0) {
         return of_revision();
     }
-    if let Some(CompactionHash { revision: hash_revision, compact_revision, hash }) = hashes.at(revision) {
+    if let Some(CompactionHash { revision: hash_revision, compact_revision, hash }) = hashes.at(revision.0) {
         let header = state.header();
-        return Err(Progress::Done(Ok(Response::HashKv {
-            header,
-            hash,
-            compact_revision: compact_revision.0,
-            hash_revision: hash_revision.0,
-        })));
+        return Err(Progress::Done(Ok(Response::HashKv { header, hash, compact_revision, hash_revision })));
     }
-    match hashes.under_way(revision).zip(hashes.run_of(revision)) {
+    match hashes.under_way(revision.0).map(Revision).zip(hashes.run_of(revision.0)) {
         Some((compact_revision, run)) => {
             Ok(Run::HashKv { run, compact_revision, revision: revision_of(revision, state)? })
         }
@@ -380,9 +376,9 @@ fn check_downgrade(target: Option<ClusterVersion>, state: &State) -> Result<Resp
 }
 
 fn revision_of(requested: Revision, state: &State) -> Result<Revision, Progress> {
-    let current = state.kv.current();
-    let compacted = state.kv.compacted();
-    read_revision(requested, current, compacted).map_err(|status| Progress::Done(Err(status)))
+    let current = state.kv.revision();
+    let compacted = state.kv.compact_revision();
+    read_revision(requested.0, current, compacted).map(Revision).map_err(|status| Progress::Done(Err(status)))
 }
 
 /// The result of a read, for its caller.
@@ -391,8 +387,8 @@ type Completed = Result<Response, Status>;
 impl Run {
     fn revision(&self) -> Option<Revision> {
         match self {
-            Run::Range(run) => Some(run.revision()),
-            Run::Txn(run) => Some(run.oldest_revision()),
+            Run::Range(run) => Some(Revision(run.revision())),
+            Run::Txn(run) => Some(Revision(run.oldest_revision())),
             // The hash covers what a compaction at this revision leaves, so no later compaction may start.
             Run::HashKv { compact_revision, .. } | Run::Hash { compact_revision, .. } => {
                 Some(*compact_revision)

@@ -45,13 +45,13 @@ impl ReadTxnRun {
     }
 
     /// The revision at which the txn is executed.
-    pub fn revision(&self) -> Revision {
-        self.revision
+    pub fn revision(&self) -> i64 {
+        self.revision.0
     }
 
     /// The oldest revision that any of its ranges may read.
-    pub fn oldest_revision(&self) -> Revision {
-        self.oldest_revision
+    pub fn oldest_revision(&self) -> i64 {
+        self.oldest_revision.0
     }
 
     /// The ranges of the chosen branch, once they are checked.

@@ -4,7 +4,6 @@
 mod model;
 
 use super::*;
-use crate::base::Revision;
 use crate::kv_fixture::*;
 use crate::request::ResponseOp;
 use crate::request::{
@@ -455,7 +454,7 @@ fn read_only_txn_reads_at_its_revision() {
     let at = |revision| RequestOp::Range(RangeRequest { revision, ..range_of("a", "") });
     let request = TxnRequest { success: vec![at(0), at(2)], failure: vec![at(9)], ..Default::default() };
     let mut run = ReadTxnRun::new(request.clone(), &kv.mvcc);
-    assert_eq!((run.revision(), run.oldest_revision()), (Revision(3), Revision(2)));
+    assert_eq!((run.revision(), run.oldest_revision()), (3, 2));
     let response = loop {
         if let Some(response) = run.step(&kv.mvcc, &mut 1) {
             break response.expect("retained");

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::base::{Key, KeyRange, LeaseId, Revision, Value};
+use crate::base::{Key, KeyRange, LeaseId, Value};
 use crate::mvcc::index::tests::check_index;
 use crate::mvcc::{HashRun, Mvcc, Record, RecordRef, Resume};
 
@@ -117,7 +117,7 @@ struct World {
 }
 
 fn hash(mvcc: &Mvcc, rev: i64, compact: i64, slice: u32) -> u32 {
-    let mut run = HashRun::new(Revision(rev), Revision(compact));
+    let mut run = HashRun::new(rev, compact);
     loop {
         if let Some(hash) = run.step(mvcc, &mut slice.clone()) {
             return hash;

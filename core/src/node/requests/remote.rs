@@ -2,7 +2,6 @@
 
 use super::{HashResult, Requests};
 use crate::auth::ROOT;
-use crate::base::Revision;
 use crate::conf::ConfChangeKind;
 use crate::mvcc::CompactionHash;
 use crate::node::{ClusterView, Turn, View};
@@ -28,9 +27,9 @@ impl Requests {
         request: PeerRequest,
     ) {
         let (query, identity) = match request {
-            PeerRequest::DataHash { revision } => return self.hash_data(turn, caller, Revision(revision)),
+            PeerRequest::DataHash { revision } => return self.hash_data(turn, caller, revision),
             PeerRequest::CompactionHash { revision } => {
-                return turn.reply(caller, compaction_hash(view, Revision(revision)));
+                return turn.reply(caller, compaction_hash(view, revision));
             }
             _ if !view.consensus.is_leader() => return turn.reply_to_read(caller, ReadResult::NotLeader),
             PeerRequest::ReadIndex => (Query::ReadIndex, None),
@@ -47,7 +46,7 @@ impl Requests {
     }
 
     /// Computes the hash of the data at a revision, or at the newest one if it is 0. This needs no permission.
-    pub fn hash_data(&mut self, turn: &Turn<'_>, caller: Caller, revision: Revision) {
+    pub fn hash_data(&mut self, turn: &Turn<'_>, caller: Caller, revision: i64) {
         let identity = Some(Identity { user: ROOT.to_owned(), auth_revision: None });
         let query = Query::DataHash { revision };
         self.reads.local(Read { caller, query, identity, deadline: turn.deadline });
@@ -150,13 +149,8 @@ impl Requests {
 }
 
 /// The hash that this member recorded at the compaction at `revision`. Errors: it has none.
-fn compaction_hash(view: &View<'_>, revision: Revision) -> Result<Response, Status> {
+fn compaction_hash(view: &View<'_>, revision: i64) -> Result<Response, Status> {
     let compaction = view.machine.hashes.at(revision).ok_or(Status::Compacted)?;
     let CompactionHash { revision: hash_revision, compact_revision, hash } = compaction;
-    Ok(Response::HashKv {
-        header: view.state.header(),
-        hash,
-        compact_revision: compact_revision.0,
-        hash_revision: hash_revision.0,
-    })
+    Ok(Response::HashKv { header: view.state.header(), hash, compact_revision, hash_revision })
 }

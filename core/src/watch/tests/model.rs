@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 
-use crate::base::{KeyRange, LeaseId, Revision};
+use crate::base::{KeyRange, LeaseId};
 use crate::boundary::{EventKind, WatchCreate};
 use crate::watch::*;
 
@@ -178,7 +178,7 @@ impl World {
     /// Removes compacted records under the same conditions as the node.
     fn compact_step(&mut self) {
         let compacted = self.store.compact_revision();
-        if self.hub.pinned_revision(&self.store).is_none_or(|revision| revision > Revision(compacted)) {
+        if self.hub.pinned_revision(&self.store).is_none_or(|revision| revision > compacted) {
             self.store.compact_step(&mut 20);
         }
     }
