@@ -12,7 +12,7 @@
 use std::ops::ControlFlow;
 
 use crate::auth::Auth;
-use crate::base::{Key, KeyRange, LeaseId, LogIndex, Term};
+use crate::base::{Key, KeyRange, LeaseId, LogIndex, Revision, Term};
 use crate::cluster_version::ClusterVersion;
 use crate::lease::LeaseRecord;
 use crate::members::Member;
@@ -60,7 +60,8 @@ pub(crate) fn read_history(
     }
     let mut chunk = HistoryChunk::default();
     let mut bytes = 0;
-    let is_clean = kv.is_compacted_at(request.compact_revision);
+    let compacted = kv.compacted();
+    let is_clean = kv.is_compacted_at(compacted.0);
     let history =
         kv.history(request.from.0, request.from.1).take_while(|record| record.main <= request.revision);
     for (visited, record) in history.enumerate() {
@@ -69,8 +70,7 @@ pub(crate) fn read_history(
             break;
         }
         // As in etcd, the deletions at the compact revision stay. Otherwise a backup could end before its revision.
-        if record.main == request.compact_revision || kv.is_kept(&record, request.compact_revision, is_clean)
-        {
+        if record.revision() == compacted || kv.is_kept(&record, compacted, is_clean) {
             bytes += record.key.len() + record.value.len();
             chunk.records.push(record.to_record());
         }
@@ -81,7 +81,7 @@ pub(crate) fn read_history(
 /// Builds the state of a new cluster from a backup.
 pub struct Restore {
     state: State,
-    last: Option<(i64, u32)>,
+    last: Option<(Revision, u32)>,
 }
 
 /// Why a backup cannot be restored: its contents are damaged.
@@ -116,8 +116,8 @@ impl Restore {
 
     /// Starts with the database of an etcd member whose cluster continues, with its members and its log.
     ///
-    /// The members convert their databases at different entries, and must reach the same state. etcd stores the remaining
-    /// time of leases only with some flags, so it is dropped; a lease then lasts longer, but never shorter.
+    /// The members convert their databases at different entries, and must reach the same state. etcd stores the
+    /// remaining time of leases only with some flags, so it is dropped; a lease then lasts longer, but never shorter.
     pub fn from_etcd(mut backup: Backup, cluster: ClusterVersion) -> Result<Restore, RestoreError> {
         let term = backup.term;
         let members = std::mem::take(&mut backup.members);
@@ -138,8 +138,8 @@ impl Restore {
         Ok(())
     }
 
-    /// Like `record`, but also accepts the record without a key that etcd's `--bump-revision` leaves. No request can reach
-    /// it, but it is part of all later hashes.
+    /// Like `record`, but also accepts the record without a key that etcd's `--bump-revision` leaves. No request can
+    /// reach it, but it is part of all later hashes.
     pub fn record_of_etcd(&mut self, record: Record) -> Result<(), RestoreError> {
         if !record.key.is_empty() {
             return self.record(record);
@@ -153,8 +153,9 @@ impl Restore {
     /// Checks the next record of the key history without storing it. So a backup that is only checked needs little
     /// memory.
     pub fn check_record(&mut self, record: &Record) -> Result<(), RestoreError> {
-        let at = (record.main, record.sub);
-        if self.last.is_some_and(|last| last >= at) || record.main > self.state.kv.revision() {
+        let revision = Revision(record.main);
+        let at = (revision, record.sub);
+        if self.last.is_some_and(|last| last >= at) || revision > self.state.kv.current() {
             return Err(RestoreError("its history is out of order"));
         }
         if record.key.is_empty() || record.main < 1 || record.version < 0 {

@@ -36,7 +36,6 @@ use crate::base::{
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::entry_report::EntryReport;
-use crate::node::PastSize;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
 use crate::status::Status;
@@ -82,6 +81,15 @@ pub struct PastRevision {
     pub age_ns: u64,
     /// The revision that the store had reached then.
     pub revision: i64,
+}
+
+/// The last size of the database that an earlier run reported, as in `Node::gauges`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PastSize {
+    /// `Node::epoch` of that run.
+    pub epoch: u64,
+    /// `Gauges::bytes` at the end of that run.
+    pub bytes: u64,
 }
 
 /// Something that the node requests from the program.
@@ -156,16 +164,16 @@ pub enum EtcdDifference {
     Data,
 }
 
-/// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before the
-/// next turn. A program receives only those that it has asked for with a [`FurtherInput`].
+/// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before
+/// the next turn. A program receives only those that it has asked for with a [`FurtherInput`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FurtherOutput {
     /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
     /// [`Input::Abandon`] for it.
     ResponseHeld(WaiterId),
-    /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and neither
-    /// are leases that a snapshot lacks.
+    /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and
+    /// neither are leases that a snapshot lacks.
     LeaseEnded(Box<EndedLease>),
     /// This member has applied an entry. Entries that it replays after a restart are not reported.
     #[doc(hidden)]

@@ -90,7 +90,8 @@ impl ConfCommand {
         let id = MemberId(d.u64()?);
         let change = match kind {
             kind::ADD => {
-                let (peer_urls, is_learner) = (d.strings()?, d.bool()?);
+                let peer_urls = d.strings()?;
+                let is_learner = d.bool()?;
                 let member = Member { id, peer_urls, is_learner, ..Member::default() };
                 ConfChangeKind::Add { member, learners_max: d.u32()? }
             }
@@ -121,18 +122,20 @@ impl ConfCommand {
             ConfChangeKind::Add { member, learners_max } => {
                 check_urls_are_free(members, id, &member.peer_urls)?;
                 let learners = members.iter().filter(|other| other.is_learner).count();
-                match member.is_learner && learners >= *learners_max as usize {
-                    true => Err(Status::TooManyLearners),
-                    false => Ok(()),
+                if member.is_learner && learners >= *learners_max as usize {
+                    Err(Status::TooManyLearners)
+                } else {
+                    Ok(())
                 }
             }
             ConfChangeKind::Remove(_) => {
                 let removed = existing.ok_or(Status::MemberNotFound)?;
                 let has_other_voter = members.iter().any(|other| !other.is_learner && other.id != id);
                 // With the strict check off, etcd accepts this, and all its members crash.
-                match removed.is_learner || has_other_voter {
-                    true => Ok(()),
-                    false => Err(Status::MemberNotEnoughStarted),
+                if removed.is_learner || has_other_voter {
+                    Ok(())
+                } else {
+                    Err(Status::MemberNotEnoughStarted)
                 }
             }
             ConfChangeKind::UpdatePeerUrls { .. } if existing.is_none() => Err(Status::MemberNotFound),
@@ -197,17 +200,15 @@ impl ConfChangeKind {
 /// Refuses URLs that another member than `id` uses.
 fn check_urls_are_free(members: &Members, id: MemberId, peer_urls: &[String]) -> Result<(), Status> {
     let mut used_urls = members.iter().filter(|other| other.id != id).flat_map(|other| &other.peer_urls);
-    match used_urls.any(|url| peer_urls.contains(url)) {
-        true => Err(Status::PeerUrlExist),
-        false => Ok(()),
-    }
+    if used_urls.any(|url| peer_urls.contains(url)) { Err(Status::PeerUrlExist) } else { Ok(()) }
 }
 
 fn decode_without_header(mut d: Decoder) -> Result<ConfCommand, DecodeError> {
     let id = MemberId(d.u64()?);
     let mut context = Decoder(d.bytes()?);
     d.finish()?;
-    let (peer_urls, is_learner) = (context.strings()?, context.bool()?);
+    let peer_urls = context.strings()?;
+    let is_learner = context.bool()?;
     context.finish()?;
     Ok(ConfCommand::bootstrap(Member { id, peer_urls, is_learner, ..Member::default() }))
 }

@@ -47,7 +47,8 @@
 //! # Ok::<(), holdfast_core::node::BootError>(())
 //! ```
 
-#![warn(missing_docs)]
+#![forbid(unsafe_code)]
+#![warn(missing_docs, clippy::print_stderr, clippy::print_stdout, clippy::unwrap_used)]
 
 #[doc(inline)]
 pub use admit::AdmitConfig;
@@ -73,7 +74,8 @@ pub mod request;
 pub mod status;
 pub mod wal;
 
-// Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need them.
+// Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need
+// them.
 #[doc(hidden)]
 pub mod admit;
 #[doc(hidden)]
@@ -132,7 +134,5 @@ mod earlier_names;
 mod keyset;
 #[cfg(test)]
 mod kv_fixture;
-#[cfg(test)]
-mod kv_model_tests;
 #[cfg(test)]
 mod memory_disk;

@@ -84,7 +84,7 @@ pub struct RaftBoot {
     /// Continues the frames of the log.
     pub writer: FrameWriter,
     pub start: LogStart,
-    /// Random number that makes the first frame of this run unique.
+    /// The boot nonce: a random number that makes the first frame of this run unique.
     pub life: u64,
 }
 
@@ -323,7 +323,7 @@ impl Consensus {
         }
     }
 
-    /// The transfer of the state to `member` has ended. Reported once for each member in `RaftOutput::needing_snapshot`.
+    /// The snapshot transfer to `member` has ended. Reported once for each member in `RaftOutput::needing_snapshot`.
     pub fn report_snapshot(&mut self, member: MemberId, is_complete: bool) {
         if !self.detached {
             let status = if is_complete { SnapshotStatus::Finish } else { SnapshotStatus::Failure };

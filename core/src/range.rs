@@ -8,7 +8,7 @@ mod sort;
 
 use std::ops::ControlFlow;
 
-use crate::base::KeyRange;
+use crate::base::{KeyRange, Revision};
 use crate::mvcc::{Mvcc, Point, RecordRef, Resume, ValueRef};
 use crate::request::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::status::Status;
@@ -94,7 +94,7 @@ enum Projection {
 impl RangeRun {
     /// Starts a range at `revision`, which `read_revision` has checked.
     pub fn new(request: &RangeRequest, revision: i64) -> RangeRun {
-        RangeRun::at(request, Point::after(revision))
+        RangeRun::at(request, Point::after(Revision(revision)))
     }
 
     /// Starts a range at a point that may be inside a revision.
@@ -127,7 +127,7 @@ impl RangeRun {
 
     /// The revision that is read.
     pub fn revision(&self) -> i64 {
-        self.point.revision()
+        self.point.revision().0
     }
 
     /// The memory of the keys in the response so far.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::auth::{Auth, encode_auth};
-use crate::base::{Alarm, Header, LogIndex, MemberId, Term};
+use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
 use crate::lease::{LeaseRecord, Leases};
 use crate::members::Members;
@@ -26,8 +26,8 @@ pub const DOWNGRADES_SINCE: u32 = 3;
 /// The first state version in which members can request hashes from each other.
 pub const HASHES_SINCE: u32 = 3;
 
-/// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd member
-/// gets this version in all releases, since each member converts its own.
+/// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd
+/// member gets this version in all releases, since each member converts its own.
 pub const ETCD_SINCE: u32 = 4;
 
 /// The version before the first entry.
@@ -93,15 +93,22 @@ impl State {
     }
 
     /// Starts the hash that a client receives for a revision.
-    pub(crate) fn hash_of_revision(&self, revision: i64) -> HashRun {
-        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd } else { HashRun::new };
-        start(revision, self.kv.compact_revision())
+    pub(crate) fn hash_of_revision(&self, revision: Revision) -> HashRun {
+        let compacted = self.kv.compacted();
+        if self.version >= ETCD_SINCE {
+            HashRun::as_etcd(revision, compacted)
+        } else {
+            HashRun::new(revision.0, compacted.0)
+        }
     }
 
     /// Starts the hash of a compaction at `revision`, after one at `before`.
-    pub(crate) fn hash_of_compaction(&self, revision: i64, before: i64) -> HashRun {
-        let start = if self.version >= ETCD_SINCE { HashRun::as_etcd_compaction } else { HashRun::new };
-        start(revision, before)
+    pub(crate) fn hash_of_compaction(&self, revision: Revision, before: Revision) -> HashRun {
+        if self.version >= ETCD_SINCE {
+            HashRun::as_etcd_compaction(revision, before)
+        } else {
+            HashRun::new(revision.0, before.0)
+        }
     }
 
     /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything, for tests.

@@ -34,8 +34,9 @@ pub fn prepare(state: &mut State, command: &mut Command) {
     }
 }
 
-/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the others
-/// apply (etcd #18667). Holdfast follows the others, so it has to refuse such a transaction before it proposes it.
+/// Before 3.7, only the member with the client checks the ranges of a transaction, and so may refuse one that the
+/// others apply (etcd #18667). Holdfast follows the others, so it has to refuse such a transaction before it proposes
+/// it.
 pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
     if state.versions.cluster >= CHECKS_RANGES {
         return Ok(());
@@ -43,7 +44,7 @@ pub fn check_ranges(state: &State, principal: Principal<'_>, txn: &TxnRequest) -
     for op in txn.success.iter().chain(&txn.failure) {
         if let RequestOp::Range(range) = op {
             permit::check_range(&state.auth, principal, range)?;
-            check_range_revision(range, state.kv.revision(), state.kv.compact_revision())?;
+            check_range_revision(range, state.kv.current(), state.kv.compacted())?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Searches sorted items whose positions can be estimated. Most searches look at two or three items.
 
-/// Returns the number of items for which `is_before` is true. They precede all others. `guess`: the estimate, from which
-/// the search moves away in doubled steps.
+/// Returns the number of items for which `is_before` is true. They precede all others. `guess`: the estimate, from
+/// which the search moves away in doubled steps.
 pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bool) -> usize {
     // The result is at least `low` and at most `high`, after the loops.
     let (mut low, mut high) = (guess.min(len), guess.min(len));
@@ -18,9 +18,10 @@ pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bo
     }
     while low < high {
         let middle = (low + high) / 2;
-        match is_before(middle) {
-            true => low = middle + 1,
-            false => high = middle,
+        if is_before(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
     low
@@ -31,7 +32,8 @@ pub(super) fn position(guess: usize, len: usize, is_before: impl Fn(usize) -> bo
 pub(super) fn guess(offset: u64, span: u64, len: usize) -> usize {
     // 32 bits are precise enough, and their product with the length fits in 64.
     let excess = (u64::BITS - span.leading_zeros()).saturating_sub(32);
-    let (offset, span) = (offset >> excess, (span >> excess).max(1));
+    let offset = offset >> excess;
+    let span = (span >> excess).max(1);
     (offset * len as u64 / span) as usize
 }
 

@@ -1,9 +1,9 @@
 //! The history: all changes in the order of their revisions.
 //!
 //! Cost: a record takes about 16 bytes besides its key and value, in a chunk of 64 KiB. An append writes into a chunk
-//! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few neighbors,
-//! and then reads the record. A long value is freed when its record is removed, and a chunk with its last record. After a
-//! compaction, each chunk of which an eighth is unused is packed, by copying its other records.
+//! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few
+//! neighbors, and then reads the record. A long value is freed when its record is removed, and a chunk with its last
+//! record. After a compaction, each chunk of which an eighth is unused is packed, by copying its other records.
 
 use std::collections::BTreeSet;
 
@@ -126,10 +126,11 @@ impl History {
     /// The position of the chunk that contains `rev` if any does.
     fn chunk_at(&self, rev: Rev) -> Option<usize> {
         let (first, last) = (self.starts.first()?, self.starts.last()?);
-        let distance = |to: Rev| to.main.saturating_sub(first.main).max(0) as u64;
-        let guess = match rev.main >= last.main {
-            true => self.starts.len(),
-            false => estimate::guess(distance(rev), distance(*last), self.starts.len()),
+        let distance = |to: Rev| to.main.0.saturating_sub(first.main.0).max(0) as u64;
+        let guess = if rev.main >= last.main {
+            self.starts.len()
+        } else {
+            estimate::guess(distance(rev), distance(*last), self.starts.len())
         };
         estimate::position(guess, self.starts.len(), |at| self.starts[at] <= rev).checked_sub(1)
     }
@@ -171,7 +172,8 @@ impl History {
     /// Counts the chunks that are not empty, and their records.
     #[cfg(test)]
     pub fn check(&self) -> (usize, usize) {
-        let (mut newest, mut copy) = (None, History::default());
+        let mut newest = None;
+        let mut copy = History::default();
         for (at, (chunk, start)) in self.chunks.iter().zip(&self.starts).enumerate() {
             let waits = || self.sparse.iter().any(|rev| self.chunk_at(*rev) == Some(at));
             assert!(!chunk.is_sparse() || waits(), "a sparse chunk will be packed");
@@ -217,7 +219,7 @@ impl<'a> Iterator for Iter<'a> {
 mod tests {
     use super::super::record::ValueRef;
     use super::*;
-    use crate::base::LeaseId;
+    use crate::base::{LeaseId, Revision};
 
     /// About 200 of them fill a chunk.
     fn record(main: i64) -> RecordRef<'static> {
@@ -226,7 +228,7 @@ mod tests {
     }
 
     fn mains_from(history: &History, main: i64) -> Vec<i64> {
-        history.iter_from(Rev { main, sub: 0 }).map(|record| record.main).collect()
+        history.iter_from(Rev { main: Revision(main), sub: 0 }).map(|record| record.main).collect()
     }
 
     #[test]
@@ -239,8 +241,8 @@ mod tests {
             let expected: Vec<_> = (1..=2000).map(|main| 2 * main).filter(|&main| main >= from).collect();
             assert_eq!(mains_from(&history, from), expected);
         }
-        assert_eq!(history.get(Rev { main: 1024, sub: 0 }), Some(record(1024)));
-        assert_eq!(history.get(Rev { main: 1025, sub: 0 }), None);
+        assert_eq!(history.get(Rev { main: Revision(1024), sub: 0 }), Some(record(1024)));
+        assert_eq!(history.get(Rev { main: Revision(1025), sub: 0 }), None);
     }
 
     #[test]
@@ -250,7 +252,7 @@ mod tests {
         (1..=count).for_each(|main| history.push(&record(main)));
         let before = history.check().0;
         for main in (1..=count).filter(|main| main % 64 != 0) {
-            assert!(history.remove(Rev { main, sub: 0 }));
+            assert!(history.remove(Rev { main: Revision(main), sub: 0 }));
         }
         assert_eq!(history.check().0, before, "no record is copied until all are removed");
         while !history.pack(&mut 1) {}
@@ -264,8 +266,8 @@ mod tests {
     fn emptied_history_accepts_records() {
         let mut history = History::default();
         (1..=1000).for_each(|main| history.push(&record(main)));
-        (1..=1000).for_each(|main| assert!(history.remove(Rev { main, sub: 0 })));
-        assert!(!history.remove(Rev { main: 7, sub: 0 }));
+        (1..=1000).for_each(|main| assert!(history.remove(Rev { main: Revision(main), sub: 0 })));
+        assert!(!history.remove(Rev { main: Revision(7), sub: 0 }));
         assert_eq!((history.check(), history.bytes()), ((0, 0), 0));
         history.push(&record(1001));
         assert_eq!(mains_from(&history, 0), [1001]);

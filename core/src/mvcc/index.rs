@@ -1,15 +1,15 @@
 //! The key index: finds the changes of a key, and counts keys.
 //!
 //! It is a B+tree with the number of keys in each subtree. Cost: 20 bytes a key in the leaves, a little more with
-//! unused capacity, and about 200 bytes for each leaf. The leaves contain no keys: the history has them. With a million keys, a
-//! look-up passes three levels and reads one key in each. The lower two are not in the cache.
+//! unused capacity, and about 200 bytes for each leaf. The leaves contain no keys: the history has them. With a million
+//! keys, a look-up passes three levels and reads one key in each. The lower two are not in the cache.
 
 use super::changes::{Change, Changes};
 use super::history::History;
 use super::node::{Child, HEIGHT_MAX, Node, child_position, guessed_child_position};
 use super::sorted::Sorted;
 use super::walk::Walk;
-use crate::base::{Key, KeyRange};
+use crate::base::{Key, KeyRange, Revision};
 
 /// All keys of which the history contains a change. Methods that may read keys get the history, which must contain the
 /// newest change of each key.
@@ -47,7 +47,12 @@ impl IndexPosition {
 
 impl Default for Index {
     fn default() -> Index {
-        let root = Child { first: Key::from([]), live: 0, main_max: 0, node: Node::Leaf(Sorted::default()) };
+        let root = Child {
+            first: Key::from([]),
+            live: 0,
+            main_max: Revision(0),
+            node: Node::Leaf(Sorted::default()),
+        };
         Index { root, height: 0, last_steps: [0; HEIGHT_MAX] }
     }
 }
@@ -135,7 +140,8 @@ impl Index {
     pub fn insert(&mut self, position: &IndexPosition, key: &[u8], change: Change, history: &History) {
         assert!(!position.found, "the key is not in the index yet");
         self.last_steps = position.steps;
-        let (steps, slot) = (&position.steps[..self.height], position.slot());
+        let steps = &position.steps[..self.height];
+        let slot = position.slot();
         let Some(right) = self.root.insert(steps, slot, key, change, history) else { return };
         let left = std::mem::replace(&mut self.root, Index::default().root);
         self.root = Child::parent_of(left, right);
@@ -186,3 +192,6 @@ impl Index {
         (&self.root, self.height)
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests;

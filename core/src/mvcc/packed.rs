@@ -1,7 +1,7 @@
 //! The encoding of one record in a chunk of the history. Most records take seven bytes besides their key and value.
 //!
-//! Shape: 1 and the lease as i64, or 0 if there is none; then, in groups of seven bits, the main revision minus `create`,
-//! `version`, and the length of the key; the key; and the value, or the number of a shared value as u32.
+//! Shape: 1 and the lease as i64, or 0 if there is none; then, in groups of seven bits, the main revision minus
+//! `create`, `version`, and the length of the key; the key; and the value, or the number of a shared value as u32.
 
 use super::record::{RecordRef, Rev, ValueRef};
 use crate::base::{LeaseId, Value};
@@ -52,7 +52,7 @@ pub(super) fn decode<'a>(rev: Rev, encoded: &'a [u8], shared: Option<&'a [Value]
         let (bytes, after) = rest.split_first_chunk().expect(WHOLE);
         (lease, rest) = (LeaseId(i64::from_le_bytes(*bytes)), after);
     }
-    let create = rev.main.wrapping_sub(take_number(&mut rest) as i64);
+    let create = rev.main.0.wrapping_sub(take_number(&mut rest) as i64);
     let version = take_number(&mut rest) as i64;
     let key_len = take_number(&mut rest) as usize;
     let (key, value) = rest.split_at(key_len);
@@ -60,7 +60,7 @@ pub(super) fn decode<'a>(rev: Rev, encoded: &'a [u8], shared: Option<&'a [Value]
         None => ValueRef::Copied(value),
         Some(shared) => ValueRef::Shared(&shared[shared_number(value)]),
     };
-    RecordRef { main: rev.main, sub: rev.sub, key, value, create, version, lease }
+    RecordRef { main: rev.main.0, sub: rev.sub, key, value, create, version, lease }
 }
 
 const WHOLE: &str = "records are encoded as a whole";
@@ -109,7 +109,8 @@ mod tests {
     use super::*;
 
     fn check(record: RecordRef) -> usize {
-        let (mut bytes, mut shared) = (b"before".to_vec(), vec![Value::from_static(b"other")]);
+        let mut bytes = b"before".to_vec();
+        let mut shared = vec![Value::from_static(b"other")];
         encode(&record, &mut bytes, &mut shared);
         let encoded = &mut bytes[6..];
         assert!(encoded.len() <= len_max(&record));
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn most_records_take_few_bytes_besides_key_and_value() {
-        let (key, value) = (&[b'k'; 35][..], ValueRef::Copied(&[b'v'; 256]));
+        let key = &[b'k'; 35][..];
+        let value = ValueRef::Copied(&[b'v'; 256]);
         let record =
             RecordRef { main: 1 << 40, sub: 0, key, value, create: 1 << 40, version: 1, lease: LeaseId(0) };
         assert_eq!(check(record), 4 + 35 + 256);

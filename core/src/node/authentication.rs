@@ -183,10 +183,11 @@ impl Authentication {
     ) -> Result<(), Status> {
         let credentials = self.streams.get(&stream).cloned().unwrap_or_default();
         let identity = self.identify(now, &credentials, auth)?;
-        let key = match create.key.is_empty() {
+        let key = if create.key.is_empty() {
             // The smallest possible key, as for the watcher itself.
-            true => bytes::Bytes::from_static(&[0]),
-            false => create.key.clone(),
+            bytes::Bytes::from_static(&[0])
+        } else {
+            create.key.clone()
         };
         let range = RangeRequest { key, range_end: create.range_end.clone(), ..RangeRequest::default() };
         permit::check_range(auth, auth.principal(identity.as_ref()), &range)
@@ -243,7 +244,8 @@ impl Authentication {
             return None;
         }
         let identity = Identity { user: String::new(), auth_revision: Some(login.checked_revision) };
-        let (user, token_prefix) = (login.name.clone(), token_prefix(entropy));
+        let user = login.name.clone();
+        let token_prefix = token_prefix(entropy);
         let action = Action::Authenticate { user, token_prefix };
         let command = ClientCommand { action, identity: Some(identity), physical: false };
         Some((Caller::Login { job }, command))
@@ -271,7 +273,8 @@ impl Authentication {
         login.checked_revision = auth.revision();
         match auth.password_hash(&login.name) {
             Ok(hash) => {
-                let (password, hash) = (login.password.clone(), hash.clone());
+                let password = login.password.clone();
+                let hash = hash.clone();
                 turn.effects.push(Effect::CheckPassword { job, password, hash });
             }
             Err(status) => self.end_login(turn, job, Err(status)),

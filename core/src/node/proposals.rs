@@ -5,8 +5,8 @@
 //! is applied once (`AppliedRequests`). If the deadline passes first, the client gets a timeout, and the write may
 //! still take effect.
 //!
-//! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows the
-//! takeover, so a proposal that has not been applied by then can safely be repeated.
+//! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows
+//! the takeover, so a proposal that has not been applied by then can safely be repeated.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -160,7 +160,8 @@ impl Proposals {
     /// The header of a client's command: its user, and the auth revision at which that user was authenticated.
     fn next_header(&mut self, identity: Option<&Identity>, auth: &Auth) -> CommandHeader {
         let principal = auth.principal(identity);
-        let (user, auth_revision) = (principal.user.to_owned(), principal.auth_revision);
+        let user = principal.user.to_owned();
+        let auth_revision = principal.auth_revision;
         CommandHeader { id: self.next_id(), user, auth_revision }
     }
 

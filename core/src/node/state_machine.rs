@@ -37,8 +37,8 @@ impl StateMachine {
         }
     }
 
-    /// Continues with the partly applied entry, or with the next one of `committed`. Returns it with the ranges that its
-    /// response lacks; `None` when `work` is used up or there are no more entries.
+    /// Continues with the partly applied entry, or with the next one of `committed`. Returns it with the ranges that
+    /// its response lacks; `None` when `work` is used up or there are no more entries.
     pub fn apply_next(
         &mut self,
         config: &Config,
@@ -47,7 +47,8 @@ impl StateMachine {
     ) -> Result<Option<(Applied, Ranges)>, Unreadable> {
         let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
         if let Change::Compacted { revision, before, is_clean: true } = applied.change {
-            self.hashes.begin_with(revision, before, self.state.hash_of_compaction(revision, before));
+            let run = self.state.hash_of_compaction(Revision(revision), Revision(before));
+            self.hashes.begin_with(revision, before, run);
         }
         self.track_size();
         if matches!(applied.result, Some(Ok(_))) {
@@ -163,7 +164,7 @@ impl StateMachine {
 
     pub fn assert_invariants(&self, config: &Config) {
         let kv = &self.state.kv;
-        assert!(kv.compact_revision() <= kv.revision(), "no future revision is compacted");
+        assert!(kv.compacted() <= kv.current(), "no future revision is compacted");
         assert!(self.state.version <= config.state_version_max, "this release supports the state");
         assert!(
             !self.replay.is_done() || self.db_size_bytes() >= kv.bytes(),

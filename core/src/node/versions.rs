@@ -69,7 +69,8 @@ impl MemberVersions {
         if !consensus.is_booted() {
             return;
         }
-        let (state_version, ours) = (config.state_version_max, config.cluster_version);
+        let state_version = config.state_version_max;
+        let ours = config.cluster_version;
         let leader = consensus.leader().filter(|_| may_report);
         if state.version < state_version {
             if consensus.is_leader() {
@@ -106,9 +107,12 @@ impl MemberVersions {
 
     /// The newest state version that all members, learners included, have recently reported; 0 if a report is missing.
     fn version_supported_by_all(&self, now: Instant, view: &View<'_>) -> u32 {
-        let reported_version = |id: MemberId| match id == view.config.id() {
-            true => view.config.state_version_max,
-            false => recent(&self.state_versions, id, now, view.config).unwrap_or(0),
+        let reported_version = |id: MemberId| {
+            if id == view.config.id() {
+                view.config.state_version_max
+            } else {
+                recent(&self.state_versions, id, now, view.config).unwrap_or(0)
+            }
         };
         view.state.members.iter().map(|member| reported_version(member.id)).min().unwrap_or(0)
     }
@@ -116,7 +120,9 @@ impl MemberVersions {
     /// Raises the cluster version when all members run a newer release, lowers it for a downgrade, and ends a downgrade
     /// that is complete.
     fn change_cluster_version(&mut self, turn: &mut Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
-        let (now, term, versions) = (turn.now, view.consensus.term(), view.state.versions);
+        let now = turn.now;
+        let term = view.consensus.term();
+        let versions = view.state.versions;
         let Some((oldest, newest)) = self.oldest_and_newest(now, view) else { return };
         if now.since_ns(self.checked_at) >= CHECK_INTERVAL_NS {
             self.checked_at = now;
@@ -148,8 +154,8 @@ impl MemberVersions {
     }
 }
 
-/// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new cluster
-/// serves clients some ticks before it raises its version.
+/// Delays a request that needs a higher state version, for as long as the members may take to agree on it. A new
+/// cluster serves clients some ticks before it raises its version.
 pub(super) fn delay_for_state_version(turn: &Turn<'_>, view: &View<'_>, input: &Input) -> Option<Until> {
     let version = match input {
         Input::Client { request: Request::Downgrade { action: DowngradeAction::Enable, .. }, .. } => {

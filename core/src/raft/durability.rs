@@ -57,12 +57,12 @@ pub struct DurabilityTracker {
 
 impl DurabilityTracker {
     /// Continues after the frames that replay found. The first new frame is the boot record, with the random number
-    /// `life`.
+    /// `boot_nonce`.
     pub fn new(
         writer: FrameWriter,
         frames: VecDeque<EntryFrame>,
         hard_at: Lsn,
-        life: u64,
+        boot_nonce: u64,
     ) -> DurabilityTracker {
         let end = writer.last();
         let mut durability = DurabilityTracker {
@@ -85,7 +85,7 @@ impl DurabilityTracker {
             frames,
         };
         durability.push(Frame {
-            kind: FrameKind::Boot { life },
+            kind: FrameKind::Boot { life: boot_nonce },
             hard: None,
             snapshot: None,
             entries: Vec::new(),
@@ -174,9 +174,10 @@ impl DurabilityTracker {
     /// Holds a message back until the frames that it depends on are durable. `by_leader`: raft-rs allows sending the
     /// message before the sender's own entries are on disk.
     pub fn hold(&mut self, message: Message, by_leader: bool) {
-        match by_leader && !is_binding(message.get_msg_type()) {
-            true => self.held_by_vote.push_back((self.vote_barrier, message)),
-            false => self.held.push_back((self.barrier, message)),
+        if by_leader && !is_binding(message.get_msg_type()) {
+            self.held_by_vote.push_back((self.vote_barrier, message));
+        } else {
+            self.held.push_back((self.barrier, message));
         }
     }
 

@@ -31,8 +31,8 @@ pub(super) struct RemovalNotice {
     /// Whether no member was known to lead. This one may then be the only member that knows of the commit: a leader
     /// that removed itself, and was started again before it had notified the others.
     was_leaderless: bool,
-    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so it
-    /// cannot ask for confirmations, and stays for as long as a leader that receives none.
+    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so
+    /// it cannot ask for confirmations, and stays for as long as a leader that receives none.
     may_have_led: bool,
 }
 
@@ -112,7 +112,9 @@ impl Consensus {
     /// On each tick after the removal: a former leader repeats the heartbeat that commits it.
     pub fn resend_removal_notice(&mut self) {
         for to in &self.removal_notice.waiting {
-            let (from, term, commit) = (self.config.id.0, self.raw.raft.term, self.removal_notice.index.0);
+            let from = self.config.id.0;
+            let term = self.raw.raft.term;
+            let commit = self.removal_notice.index.0;
             let mut message = Message { from, to: to.0, term, commit, ..Message::default() };
             message.set_msg_type(MessageType::MsgHeartbeat);
             self.durability.hold(message, true);

@@ -31,8 +31,8 @@ pub(crate) const EPOCH_RANDOM_BITS: u32 = 16;
 
 /// The epoch of the run with this boot record. It rises with each start on the same disk. The low bits differ, most
 /// likely, if the disk was replaced.
-pub(crate) fn epoch_of(boot: Lsn, life: u64) -> u64 {
-    boot.0 << EPOCH_RANDOM_BITS | life & ((1 << EPOCH_RANDOM_BITS) - 1)
+pub(crate) fn epoch_of(boot: Lsn, boot_nonce: u64) -> u64 {
+    boot.0 << EPOCH_RANDOM_BITS | boot_nonce & ((1 << EPOCH_RANDOM_BITS) - 1)
 }
 
 /// One log entry.
@@ -62,7 +62,7 @@ pub struct HardState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameKind {
-    /// The first frame of a run. `life` is a random number, so that no two of these frames are equal.
+    /// The first frame of a run. `life` is the boot nonce: a random number, so that no two of these frames are equal.
     Boot {
         life: u64,
     },
@@ -169,7 +169,8 @@ impl RawFrame {
     pub fn claims_batch_behind(bytes: &[u8], lsn: Lsn) -> bool {
         let Some(mut header) = bytes.get(..HEADER_LEN) else { return false };
         header.advance(16);
-        let (own, batch) = (Lsn(header.get_u64_le()), Lsn(header.get_u64_le()));
+        let own = Lsn(header.get_u64_le());
+        let batch = Lsn(header.get_u64_le());
         batch > lsn && own >= batch
     }
 
@@ -192,7 +193,8 @@ impl RawFrame {
         let crc = header.get_u32_le();
         let prev_crc = header.get_u32_le();
         let kind = header.get_u32_le();
-        let (lsn, batch) = (Lsn(header.get_u64_le()), Lsn(header.get_u64_le()));
+        let lsn = Lsn(header.get_u64_le());
+        let batch = Lsn(header.get_u64_le());
         if body_len > BODY_LEN_MAX || lsn == Lsn(0) {
             return None;
         }
@@ -223,8 +225,8 @@ mod kind {
 fn encode_body(frame: &Frame, out: &mut BytesMut) -> u8 {
     let mut e = Encoder(out);
     let kind = match frame.kind {
-        FrameKind::Boot { life } => {
-            e.u64(life);
+        FrameKind::Boot { life: boot_nonce } => {
+            e.u64(boot_nonce);
             kind::BOOT
         }
         FrameKind::Ready => kind::READY,
@@ -266,17 +268,14 @@ fn decode_body(kind: u8, body: Bytes) -> Result<Frame, DecodeError> {
 type FrameHead = (Option<HardState>, Option<(LogIndex, Term)>);
 
 fn decode_head(d: &mut Decoder) -> Result<FrameHead, DecodeError> {
-    let hard = match d.bool()? {
-        true => {
-            let (term, vote) = (Term(d.u64()?), MemberId(d.u64()?));
-            Some(HardState { term, vote, commit: LogIndex(d.u64()?) })
-        }
-        false => None,
+    let hard = if d.bool()? {
+        let term = Term(d.u64()?);
+        let vote = MemberId(d.u64()?);
+        Some(HardState { term, vote, commit: LogIndex(d.u64()?) })
+    } else {
+        None
     };
-    let snapshot = match d.bool()? {
-        true => Some((LogIndex(d.u64()?), Term(d.u64()?))),
-        false => None,
-    };
+    let snapshot = if d.bool()? { Some((LogIndex(d.u64()?), Term(d.u64()?))) } else { None };
     Ok((hard, snapshot))
 }
 

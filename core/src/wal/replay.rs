@@ -329,15 +329,17 @@ impl Replay {
     /// Adds the contents of a frame.
     fn take(&mut self, raw: &RawFrame) -> Result<(), Why> {
         let frame = raw.decode().map_err(|error| Why::Content { what: error.0 })?;
-        if let FrameKind::Boot { life } = frame.kind {
-            self.runs.epochs.push(frame::epoch_of(raw.lsn, life));
+        if let FrameKind::Boot { life: boot_nonce } = frame.kind {
+            self.runs.epochs.push(frame::epoch_of(raw.lsn, boot_nonce));
         }
         if let Some(hard) = frame.hard {
             self.hard = hard;
             self.hard_at = raw.lsn;
         }
         if let Some(last) = frame.entries.last() {
-            let (lsn, last, bytes) = (raw.lsn, last.index, raw.encoded_len() as u64);
+            let lsn = raw.lsn;
+            let last = last.index;
+            let bytes = raw.encoded_len() as u64;
             self.frames.push_back(EntryFrame { lsn, last, bytes });
         }
         if let Some((index, _)) = frame.snapshot {
@@ -381,7 +383,8 @@ impl Replay {
         };
         let (End { offset, resume, is_torn, is_proved_durable }, last_append) =
             (scan.end(), scan.last_append());
-        let (file, lost) = (scan.file, Lsn(writer.last().0 + 1));
+        let file = scan.file;
+        let lost = Lsn(writer.last().0 + 1);
         if is_proved_durable {
             return Err(Damage { file, offset, why: Why::Lost { lsn: lost } });
         }

@@ -1,7 +1,7 @@
 //! Lagging watchers share one pass over the history.
 //!
-//! The pass moves towards the hub. It picks up each watcher at its next revision, and drops one whose stream has no credit
-//! left. Without watchers, it jumps to the next one ahead, or else back to the oldest.
+//! The pass moves towards the hub. It picks up each watcher at its next revision, and drops one whose stream has no
+//! credit left. Without watchers, it jumps to the next one ahead, or else back to the oldest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,8 +40,8 @@ impl WatchHub {
     /// Continues the lagging watchers whose streams have credit, within the limit of `work`.
     pub(super) fn catch_up(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         self.cancel_compacted_in_pass(store, term);
-        // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half of
-        // the work is left for the pass.
+        // Each watcher is placed at most once in a call, since one that waits for the hub would repeat endlessly. Half
+        // of the work is left for the pass.
         for _ in 0..self.runnable.len().min(work.div_ceil(2) as usize) {
             *work -= 1;
             let id = self.runnable.pop_front().expect("it was counted above");
@@ -105,15 +105,15 @@ impl WatchHub {
         let mut stop = end;
         for record in store.history(main.0, sub).take_while(|record| record.main < end.0) {
             // A batch must contain whole revisions.
-            if Revision(record.main) > self.pass.position.0 && self.pass.groups.has_full(limits) {
-                stop = Revision(record.main);
+            if record.revision() > self.pass.position.0 && self.pass.groups.has_full(limits) {
+                stop = record.revision();
                 break;
             }
             if *work == 0 {
                 return;
             }
             *work -= 1;
-            self.pass.position = (Revision(record.main), record.sub + 1);
+            self.pass.position = (record.revision(), record.sub + 1);
             for (id, next) in self.pass.groups.collect(record, store, limits, work) {
                 self.drop_from_pass(id, next);
                 self.runnable.push_back(id);

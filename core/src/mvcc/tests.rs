@@ -1,5 +1,7 @@
 //! The rules of the store, with one test for each.
 
+mod model;
+
 use std::ops::ControlFlow;
 
 use super::node::NODE_MAX;
@@ -111,7 +113,8 @@ fn tombstone_shows_key_and_mod_revision_only() {
     mvcc.end();
     write(&mut mvcc, &[("k", None)]);
     let tombstone = mvcc.history(3, 0).next().expect("the tombstone is in the history").to_kv();
-    let (key, value) = (b"k"[..].into(), Value::new());
+    let key = b"k"[..].into();
+    let value = Value::new();
     let expected = KeyValue { key, value, create_revision: 0, mod_revision: 3, version: 0, lease: NO_LEASE };
     assert_eq!(tombstone, expected);
 }
@@ -346,6 +349,7 @@ fn compaction_frees_the_memory_of_overwritten_values() {
             single = (mvcc.bytes(), mvcc.history.check().0);
         }
     }
+    #[expect(clippy::disallowed_types, reason = "the ratio is not part of a state")]
     let times = |bytes: u64| bytes as f64 / single.0 as f64;
     assert!((4.0..4.2).contains(&times(mvcc.bytes())), "{}", times(mvcc.bytes()));
     mvcc.compact(mvcc.revision());

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Deadlines, Leases, Renewal};
 use crate::base::{Instant, LeaseId, LogIndex};
 use crate::command::LeaseCheckpoint;
+use crate::lease::{Deadlines, Leases, Renewal};
 
 const S: u64 = 1_000_000_000;
 const MS: u64 = S / 1_000;
@@ -233,12 +233,11 @@ impl Model {
             _ => self.apply_one(),
         }
         for id in std::mem::take(&mut self.held) {
-            match self.deadlines.is_held(id, at(self.now)) {
-                true => self.held.push(id),
-                false => {
-                    self.acknowledged_after_reset += 1;
-                    self.renew(id);
-                }
+            if self.deadlines.is_held(id, at(self.now)) {
+                self.held.push(id)
+            } else {
+                self.acknowledged_after_reset += 1;
+                self.renew(id);
             }
         }
     }
@@ -299,7 +298,8 @@ impl Model {
 
 #[test]
 fn new_leaders_give_leases_at_least_the_acknowledged_time() {
-    let (mut recorded, mut after_reset) = (0, 0);
+    let mut recorded = 0;
+    let mut after_reset = 0;
     for seed in 0..100 {
         let mut model = Model::new(seed);
         for _ in 0..2_000 {

@@ -7,13 +7,13 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::changes::{Change, Changes};
-use super::history::History;
-use super::index::Index;
-use super::node::{Child, NODE_MAX, NODE_MIN, Node};
-use super::record::{RecordRef, ValueRef};
-use super::walk::WalkItem;
-use crate::base::{Key, KeyRange, LeaseId};
+use crate::base::{Key, KeyRange, LeaseId, Revision};
+use crate::mvcc::changes::{Change, Changes};
+use crate::mvcc::history::History;
+use crate::mvcc::index::Index;
+use crate::mvcc::node::{Child, NODE_MAX, NODE_MIN, Node};
+use crate::mvcc::record::{RecordRef, ValueRef};
+use crate::mvcc::walk::WalkItem;
 
 /// The contents of a subtree, counted one by one.
 #[derive(Default)]
@@ -26,7 +26,7 @@ struct Counted {
 
 /// Checks the invariants of `Child` and `Node` in the whole tree, and returns its number of keys. `compacted`: sums may
 /// still include removed changes up to this revision.
-pub(super) fn check_index(index: &Index, history: &History, compacted: i64) -> usize {
+pub(in crate::mvcc) fn check_index(index: &Index, history: &History, compacted: i64) -> usize {
     let (root, height) = index.root();
     let mut total = Counted::default();
     check_child(root, height, (compacted, history), true, &mut total);
@@ -60,7 +60,7 @@ fn check_child(
                 subtree.last = Some(Key::from(key));
                 subtree.keys += 1;
                 subtree.live += u64::from(changes.newest().live);
-                subtree.main_max = subtree.main_max.max(changes.newest().main);
+                subtree.main_max = subtree.main_max.max(changes.newest().main.0);
             }
         }
         Node::Inner(children) => {
@@ -77,9 +77,9 @@ fn check_child(
         }
     }
     assert_eq!(subtree.live, child.live);
-    assert!(subtree.main_max <= child.main_max, "no change is later than `main_max`");
+    assert!(subtree.main_max <= child.main_max.0, "no change is later than `main_max`");
     assert!(
-        subtree.main_max.max(compacted) >= child.main_max,
+        subtree.main_max.max(compacted) >= child.main_max.0,
         "`main_max` is exact except for removed changes"
     );
     total.keys += subtree.keys;
@@ -116,9 +116,11 @@ impl Indexed {
     }
 
     fn set(&mut self, key: &[u8], main: i64, live: bool) {
-        let change = Change { main, sub: self.count, live };
+        let change = Change { main: Revision(main), sub: self.count, live };
         self.count += 1;
-        let (value, create, version) = (ValueRef::EMPTY, main, i64::from(live));
+        let value = ValueRef::EMPTY;
+        let create = main;
+        let version = i64::from(live);
         self.history.push(&RecordRef {
             main,
             sub: change.sub,
@@ -129,9 +131,10 @@ impl Indexed {
             lease: LeaseId(0),
         });
         let position = self.index.locate(key, &self.history);
-        match position.found {
-            true => self.index.push(&position, change),
-            false => self.index.insert(&position, key, change, &self.history),
+        if position.found {
+            self.index.push(&position, change)
+        } else {
+            self.index.insert(&position, key, change, &self.history)
         }
     }
 
@@ -153,12 +156,15 @@ impl Indexed {
     /// The number of keys in `range` at revision `rev`, and that of visited items.
     fn count(&self, range: &KeyRange, rev: i64) -> (u64, u32) {
         let mut walk = self.index.walk(range, &[], false, &self.history);
-        let (mut live, mut steps) = (0, 0);
-        while let Some(item) = walk.next(|child| child.main_max <= rev) {
+        let mut live = 0;
+        let mut steps = 0;
+        while let Some(item) = walk.next(|child| child.main_max.0 <= rev) {
             steps += 1;
             live += match item {
                 WalkItem::Subtree(child) => child.live,
-                WalkItem::Key(changes) => u64::from(changes.live_at(super::Point::after(rev)).is_some()),
+                WalkItem::Key(changes) => {
+                    u64::from(changes.live_at(crate::mvcc::Point::after(Revision(rev))).is_some())
+                }
             };
         }
         (live, steps)
