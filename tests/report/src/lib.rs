@@ -9,6 +9,11 @@ mod skips;
 
 pub use skips::{chromium, is_installed, is_linux, on_path, or_skip, skip};
 
+/// Whether slow tests run at their full size. `.ci/run` requests that by setting `HOLDFAST_FULL`.
+pub fn is_full_run() -> bool {
+    std::env::var_os("HOLDFAST_FULL").is_some()
+}
+
 /// Returns the closing lines. Removes the records of this run, and those of aborted runs.
 pub fn take_closing_lines() -> Vec<String> {
     let lines = [rings::closing_lines(), skips::closing_lines()].concat();
