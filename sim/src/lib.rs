@@ -25,8 +25,6 @@ pub mod workspace;
 
 // Ring 2 has a build of its own, which leaves out ring 1.
 #[cfg(not(madsim))]
-pub mod clause;
-#[cfg(not(madsim))]
 pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;

@@ -202,7 +202,6 @@ impl Search<'_> {
     }
 
     /// The conflict of a call whose response has a revision that has already been passed.
-    // Text only: the step is impossible in any case.
     fn after_revision(&self, step: SearchStep, revision: i64) -> Conflict {
         let of = |at: usize| &self.constraints.required[at];
         let is_due = |at: &usize| of(*at).exact == Some(revision) && !self.is_placed(*at);

@@ -63,7 +63,6 @@ impl EntryMatcher<'_> {
         free.or_else(|| free_position(o, owners, &mut vec![false; owners.len()], &may_own))
     }
 
-    // Text only: the request has no entry, whichever is named here.
     pub fn not_found(&self, o: usize, from: usize, owners: &[Option<usize>]) -> Violation {
         let (op, response) = (&self.history.ops[o], self.response(o));
         let closest = (from..self.own_entries.len())

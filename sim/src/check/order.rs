@@ -210,7 +210,6 @@ fn position_of_read(
     position.ok_or_else(|| wrong_read(&applied_log.model, op, response, floor.all, low..=high))
 }
 
-// Text only: the response is wrong at each position of the span, which may be empty.
 fn wrong_read(
     model: &Model,
     op: &Op,

@@ -12,7 +12,6 @@ mod service;
 use std::panic::AssertUnwindSafe;
 
 use super::World;
-use crate::clause;
 use crate::plan::{Plan, Profile};
 
 /// Entries in the log when an example begins.
@@ -42,14 +41,9 @@ impl WorldExample {
             .concat()
     }
 
-    /// The check that notices the change. A panic counts as one, too.
-    pub fn check(&self) -> Option<&'static str> {
-        self.violation().map(|(check, _)| check)
-    }
-
-    /// The check that notices the change, and its message.
+    /// The check that notices the change, and its message. A panic counts as a check, too.
     pub fn violation(&self) -> Option<(&'static str, String)> {
-        let mut world = clause::suspended(settled);
+        let mut world = settled();
         let play = || (self.play)(&mut world);
         match std::panic::catch_unwind(AssertUnwindSafe(play)) {
             Ok(()) => world.env.failed.map(|violation| (violation.check, violation.what)),

@@ -114,12 +114,7 @@ impl Example {
         groups.concat()
     }
 
-    /// The check that refuses the history. A panic counts as one, too.
-    pub fn check(&self) -> Option<&'static str> {
-        self.violation().map(|(check, _)| check)
-    }
-
-    /// The check that refuses the history, and its message.
+    /// The check that refuses the history, and its message. A panic counts as a check, too.
     pub fn violation(&self) -> Option<(&'static str, String)> {
         let run_check = || match self.checker {
             Checker::Log => {

@@ -4,7 +4,6 @@
 //! Results are stored, so that an interrupted run can continue. A failure with a mutant counts only if the unmodified
 //! tree passes, so each failing seed is repeated there.
 
-mod clauses;
 mod limits;
 mod patch;
 mod published;
@@ -18,7 +17,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use clauses::bench::{Finding, test_all as test_clauses};
 use holdfast_sim::workspace::Unreadable;
 pub use patch::Patch;
 use results::{Key, MutantResult, Results, Table};
@@ -127,20 +125,6 @@ pub struct MutationSummary {
     pub undetected: Vec<String>,
     /// Mutants that were detected although their header says that they survive. The header is out of date.
     pub unexpectedly_found: Vec<String>,
-    /// More mutants survived than are allowed.
-    pub too_many_survivors: bool,
-}
-
-impl MutationSummary {
-    /// A planted bug may survive only if its header contains the reason.
-    fn new(summary: String, survivors: Vec<String>, unexpectedly_found: Vec<String>) -> MutationSummary {
-        MutationSummary {
-            summary,
-            too_many_survivors: !survivors.is_empty(),
-            undetected: survivors,
-            unexpectedly_found,
-        }
-    }
 }
 
 impl MutationRun {
@@ -187,10 +171,10 @@ impl MutationRun {
             let selected = table.iter().filter(|(patch, outcome)| is_selected(patch, outcome));
             selected.map(|(patch, _)| patch.name.clone()).collect::<Vec<_>>()
         };
-        let survivors = named(&|patch, outcome| patch.survives.is_none() && outcome.killed.is_none());
+        let undetected = named(&|patch, outcome| patch.survives.is_none() && outcome.killed.is_none());
         let unexpectedly_found =
             named(&|patch, outcome| patch.survives.is_some() && outcome.killed.is_some());
-        Ok(MutationSummary::new(results::summary(&table), survivors, unexpectedly_found))
+        Ok(MutationSummary { summary: results::summary(&table), undetected, unexpectedly_found })
     }
 
     /// Publishes the known results without running anything, and returns them as a table whose last line is the

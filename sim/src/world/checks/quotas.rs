@@ -72,7 +72,6 @@ impl Checks {
         let bytes = put.key.len() + put.value.len();
         let had_space = !self.runs[m].quota.beyond.remove(&(op as u64));
         if result.is_ok() && (!had_space || bytes > REQUEST_BYTES_MAX) {
-            // Text only: both are wrong.
             let why = if had_space { "which is too large" } else { "although it has no space" };
             env.fail("refusal", format!("m{m} accepts a put of {bytes} bytes, {why}"));
         }

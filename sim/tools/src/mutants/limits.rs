@@ -24,17 +24,14 @@ pub enum End {
     Exit(ExitStatus),
     /// It exceeded its time limit.
     TooLong,
-    /// It was ended because `is_accepted` accepted its output.
-    OutputAccepted,
 }
 
-/// Runs a command until it exits, has used `time_limit` of processor time, or has printed a text that `is_accepted`
-/// accepts. Its output is written to a file. Returns how it ended, and its processor time.
+/// Runs a command until it exits or has used `time_limit` of processor time. Its output is written to a file. Returns
+/// how it ended, and its processor time.
 pub fn run_within(
     command: &Command,
     output: &Path,
     time_limit: Duration,
-    is_accepted: impl Fn(&str) -> bool,
 ) -> Result<(End, Duration), MutationError> {
     let file = File::create(output).map_err(|error| MutationError::io(output, error))?;
     let program = Path::new(command.get_program());
@@ -55,11 +52,10 @@ pub fn run_within(
         if let Some(status) = child.try_wait().map_err(|error| MutationError::io(program, error))? {
             break End::Exit(status);
         }
-        let exceeds_limit = cpu_time >= time_limit || Instant::now() >= until;
-        if exceeds_limit || is_accepted(&read(output)?) {
+        if cpu_time >= time_limit || Instant::now() >= until {
             let ended = child.kill().and_then(|()| child.wait());
             ended.map_err(|error| MutationError::io(program, error))?;
-            break if exceeds_limit { End::TooLong } else { End::OutputAccepted };
+            break End::TooLong;
         }
         std::thread::sleep(POLL);
     };

@@ -90,7 +90,11 @@ impl MutationRun {
             pair.outcome = Some(outcome);
         }
         let survivors = pairs.iter().filter(|pair| !pair.is_killed()).map(Pair::name).collect();
-        let run_summary = MutationSummary::new(summary(&pairs), survivors, Vec::new());
+        let run_summary = MutationSummary {
+            summary: summary(&pairs),
+            undetected: survivors,
+            unexpectedly_found: Vec::new(),
+        };
         self.publish_scenarios(&scenarios, &patches, &results)?;
         Ok(run_summary)
     }

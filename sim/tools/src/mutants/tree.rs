@@ -15,7 +15,7 @@ use holdfast_sim::rng::mix;
 
 /// The copy of the workspace.
 pub struct Tree {
-    pub root: PathBuf,
+    root: PathBuf,
     build: PathBuf,
     ring: Ring,
     /// Digest of all files that affect the results of seeds.
@@ -34,17 +34,6 @@ pub struct Planted {
 impl Tree {
     /// Updates the copy in `folder` from `workspace`, for seeds of a ring.
     pub fn refresh(workspace: &Path, folder: &Path, ring: Ring) -> Result<Tree, MutationError> {
-        Tree::refresh_with(workspace, folder, ring, &BTreeMap::new())
-    }
-
-    /// Updates the copy from `workspace`, except for the given files, which get other contents. The digest is that of
-    /// the workspace.
-    pub fn refresh_with(
-        workspace: &Path,
-        folder: &Path,
-        ring: Ring,
-        replacements: &BTreeMap<String, String>,
-    ) -> Result<Tree, MutationError> {
         let (root, build) = (folder.join("tree"), folder.join(ring.builds()));
         let mut digest = 0;
         let listing = git(workspace, &["ls-files", "--cached", "--others", "--exclude-standard"])?;
@@ -56,10 +45,9 @@ impl Tree {
                 digest = mix(mix(digest, file.as_bytes()), &bytes);
             }
             let copy = root.join(file);
-            let bytes = replacements.get(*file).map_or(&bytes[..], |text| text.as_bytes());
             // Cargo checks the modification times of files, so an unchanged file is not written again.
-            if fs::read(&copy).ok().as_deref() != Some(bytes) {
-                write(&copy, bytes)?;
+            if fs::read(&copy).ok().as_deref() != Some(&bytes[..]) {
+                write(&copy, &bytes)?;
             }
         }
         remove_obsolete_files(&root, &root, &files)?;
@@ -115,10 +103,10 @@ impl Tree {
 
     /// Builds the tool and returns its path. Errors: the compiler's output.
     pub fn build(&self) -> Result<PathBuf, MutationError> {
-        let mut cargo = self.cargo("build");
-        cargo.arg("--quiet");
+        let mut cargo = holdfast_sim::workspace::cargo(&self.root);
+        cargo.args(["build", "--locked", "--quiet", "--target-dir"]).arg(&self.build);
         self.ring.select_tool(&mut cargo);
-        cargo.env("CARGO_PROFILE_DEV_DEBUG", "0");
+        cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "1");
         let output = cargo.output().map_err(|error| MutationError::io(Path::new("cargo"), error))?;
         match output.status.success() {
             true => Ok(self.build.join(self.ring.tool())),
@@ -126,13 +114,6 @@ impl Tree {
                 Err(MutationError::Build { output: String::from_utf8_lossy(&output.stderr).into_owned() })
             }
         }
-    }
-
-    /// A cargo command that builds in the copy.
-    pub fn cargo(&self, command: &str) -> Command {
-        let mut cargo = holdfast_sim::workspace::cargo(&self.root);
-        cargo.args([command, "--locked"]).arg("--target-dir").arg(&self.build).env("CARGO_INCREMENTAL", "1");
-        cargo
     }
 }
 

@@ -61,13 +61,13 @@ impl Trial {
         command.args(args);
         let seeds_u32 = u32::try_from(seeds).unwrap_or(u32::MAX);
         let time_limit = RUN_TIME_MIN + self.seed_takes * SLOWER_MAX * seeds_u32;
-        let (end, cpu_time) = run_within(&command, &self.output, time_limit, |_| false)?;
+        let (end, cpu_time) = run_within(&command, &self.output, time_limit)?;
         let verdict = match end {
             End::Exit(status) => {
                 let text = read(&self.output)?;
                 read_verdict(&text, status.success(), &status.to_string(), seeds)
             }
-            End::TooLong | End::OutputAccepted => {
+            End::TooLong => {
                 let failed_check = Some(("hang".into(), "it exceeded the time limit".into()));
                 Verdict { seeds, failed_check, replay: None, cpu_time }
             }

@@ -7,7 +7,6 @@ mod demo;
 mod every_effect;
 mod explain;
 mod failures;
-mod force_clauses;
 mod history;
 mod incident;
 mod mutants;
@@ -63,9 +62,12 @@ enum Command {
     Stats(stats::Stats),
     /// Plant known bugs one by one in a copy of the sources, and check that the simulator finds each.
     Mutants(mutants::Mutants),
-    /// The second process of `mutants --checks`.
+    /// Only names its replacement.
     #[command(hide = true)]
-    ForceClauses(force_clauses::ForceClauses),
+    ForceClauses {
+        #[arg(allow_hyphen_values = true)]
+        _arguments: Vec<String>,
+    },
     /// Run one seed and export its clients' history for another linearizability checker.
     History(history::History),
     /// Check recovery from many states in which a crash can leave the log and the checkpoints.
@@ -89,7 +91,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(shrink) => shrink.run(),
         Command::Stats(stats) => stats.run(),
         Command::Mutants(mutants) => mutants.run(),
-        Command::ForceClauses(clauses) => clauses.run(),
+        Command::ForceClauses { .. } => refuse_clause_forcing("force-clauses"),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),
         Command::CrashAtEveryEffect(effects) => effects.run(),
@@ -158,6 +160,12 @@ impl Seed {
 fn refuse(why: &str) -> ExitCode {
     eprintln!("holdfast-sim: {why}");
     ExitCode::from(2)
+}
+
+fn refuse_clause_forcing(command: &str) -> ExitCode {
+    refuse(&format!(
+        "`{command}` was removed; `cargo test --workspace --test simulator examples` tests the checks"
+    ))
 }
 
 fn parse_profile(text: &str) -> Result<Profile, String> {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim_tools::mutants::{MutationRun, Ring};
 
-use super::parse_seed;
+use super::{parse_seed, refuse_clause_forcing};
 
 #[derive(clap::Args)]
 pub struct Mutants {
@@ -15,9 +15,8 @@ pub struct Mutants {
     /// Test the mutants of the server, in ring 2.
     #[arg(long, conflicts_with = "scenarios")]
     ring2: bool,
-    /// Test the checks instead: force each of their conditions to true and to false, and see whether a test fails.
-    /// `--only` then takes `FILE` or `FILE:LINE`.
-    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "table", "fresh"])]
+    /// Only names its replacement.
+    #[arg(long, hide = true)]
     checks: bool,
     /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
@@ -46,6 +45,9 @@ impl Mutants {
     /// Exit code 0: all mutants were found, except for those that are known to survive; 1: others survived; 2: the
     /// mutants could not be tested.
     pub fn run(&self) -> ExitCode {
+        if self.checks {
+            return refuse_clause_forcing("mutants --checks");
+        }
         let ring = if self.ring2 { Ring::Server } else { Ring::Core };
         let run = MutationRun {
             workspace: workspace(),
@@ -63,13 +65,7 @@ impl Mutants {
             return table(&MutationRun { only: None, ..run }, self.scenarios);
         }
         let print = &mut |line: &str| println!("{line}");
-        let summary = if self.checks {
-            run.run_checks(print)
-        } else if self.scenarios {
-            run.run_scenarios(print)
-        } else {
-            run.run(print)
-        };
+        let summary = if self.scenarios { run.run_scenarios(print) } else { run.run(print) };
         match summary {
             Ok(summary) => {
                 for name in &summary.unexpectedly_found {
@@ -79,7 +75,7 @@ impl Mutants {
                     println!("{name} survived");
                 }
                 println!("{}", summary.summary);
-                if !summary.too_many_survivors { ExitCode::SUCCESS } else { ExitCode::from(1) }
+                if summary.undetected.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(1) }
             }
             Err(error) => {
                 eprintln!("mutants: {error}");
