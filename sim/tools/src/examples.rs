@@ -1,6 +1,6 @@
-//! Small histories written by hand. Each is correct, or has one error that a check must refuse.
+//! Small histories for the checks. Each is correct, or has one error that a check must refuse.
 //!
-//! Recorded runs (`corrupt`) rarely contain what some conditions of the checks are for. Here the model of a cluster
+//! Recorded runs rarely contain what some conditions of the checks are for. Here the model of a cluster
 //! plays exactly that.
 
 mod calm;
@@ -18,7 +18,6 @@ mod watch_ends;
 mod watches;
 mod writes;
 
-use crate::corrupt::Checker;
 use cluster::ModelCluster;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
@@ -36,6 +35,15 @@ macro_rules! changed {
     };
 }
 use changed;
+
+/// A set of checks that a history is passed to.
+#[derive(Clone, Copy, Debug)]
+pub enum Checker {
+    /// The checks that follow the committed log (`check`).
+    Log,
+    /// The check of what clients saw (`blackbox`).
+    Clients,
+}
 
 /// A history, and what the checks must say about it.
 #[derive(Clone, Debug)]

@@ -1,7 +1,6 @@
 //! The tools of ring 1, which `cargo sim` runs: they explain and shrink failed runs, plant bugs in the product, and test the
 //! checks of the simulator with wrong histories.
 
-pub mod corrupt;
 pub mod demo;
 pub mod every_effect;
 pub mod examples;

@@ -6,7 +6,6 @@ mod browser;
 mod canary;
 mod canary_table;
 mod checkers;
-mod corruptions;
 mod crash_states;
 mod demo;
 mod every_effect;

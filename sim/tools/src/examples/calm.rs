@@ -10,8 +10,7 @@ use holdfast_sim::workload::greedy::LEASES;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::{Example, Steps, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
     play(Checker::Log, calm_cluster, [elections(), service(), expiries(), remaining_times()])

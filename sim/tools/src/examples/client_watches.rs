@@ -6,8 +6,7 @@ use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResp
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::watches::{EMPTY_RANGE, change_events, replace, watched_puts};
-use super::{Example, Steps, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
     play(

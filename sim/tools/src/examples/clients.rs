@@ -6,8 +6,7 @@ use holdfast_core::status::Status;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::{Example, Steps, changed, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, changed, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
     let all = [

@@ -5,8 +5,7 @@ use holdfast_core::status::Status;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::{Example, Steps, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
     play(Checker::Log, ModelCluster::with_users, [used_alone(), used_elsewhere()])

@@ -6,8 +6,7 @@ use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::watches::{COMPACTED, change_events, replace, watched_puts};
-use super::{Example, Steps, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
     play(

@@ -8,8 +8,7 @@ use holdfast_core::request::{Credentials, DeleteRangeRequest, RequestOp, Secret}
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::{Example, Steps, play, refused, valid};
-use crate::corrupt::Checker;
+use super::{Checker, Example, Steps, play, refused, valid};
 
 pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
