@@ -2,22 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 
-use bytes::Bytes;
-use holdfast_core::base::{Key, KeyValue, LeaseId, WatchId};
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
-use holdfast_core::request::{
-    Header, LeaseGrantRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, Response,
-};
-use holdfast_core::status::Status;
-use holdfast_sim::blackbox::history::{
-    Call, ClientBounds, ClientHistory, ObservedResponse, Stream, StreamMessage, Time,
-};
-use holdfast_sim::blackbox::{CHECKS, Verdict, check};
+use holdfast_sim::blackbox::CHECKS;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::replay;
-use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_plan;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim::world::World;
@@ -30,8 +18,6 @@ use crate::planted;
 enum Canary {
     /// A planted fault (canary.rs) that this check detects.
     Fault(PlantedFault),
-    /// A corrupted history in checkers.rs that this check refuses.
-    Corruption,
     /// An example (examples.rs) that this check refuses.
     Example,
     /// A test in this file.
@@ -44,7 +30,7 @@ enum Canary {
     Untested(&'static str),
 }
 
-/// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and tested below.
+/// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and each has an example.
 const TABLE: [(&str, Canary); 49] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
@@ -64,28 +50,28 @@ const TABLE: [(&str, Canary); 49] = [
     ("election", Canary::Fault(PlantedFault::GrantedVote)),
     ("expect", Canary::Script),
     ("halt", Canary::Fault(PlantedFault::HaltsWithoutReason)),
-    ("handover", Canary::Corruption),
-    ("hash_kv", Canary::Corruption),
-    ("identity", Canary::Corruption),
+    ("handover", Canary::Example),
+    ("hash_kv", Canary::Example),
+    ("identity", Canary::Example),
     ("learner", Canary::Fault(PlantedFault::LearnersRefusal)),
-    ("lease_checkpoint", Canary::Corruption),
-    ("lease_early", Canary::Corruption),
-    ("lease_late", Canary::Corruption),
-    ("lease_remaining", Canary::ThisFile),
+    ("lease_checkpoint", Canary::Example),
+    ("lease_early", Canary::Example),
+    ("lease_late", Canary::Example),
+    ("lease_remaining", Canary::Example),
     (
         "log_matching",
         Canary::Unit("world/checks/member_log.rs", "logs_that_diverge_and_converge_do_not_match"),
     ),
-    ("members", Canary::Corruption),
+    ("members", Canary::Example),
     ("memory", Canary::Fault(PlantedFault::IgnoredCredit)),
     ("no_progress", Canary::ThisFile),
     ("peer", Canary::Fault(PlantedFault::UncountedForgery)),
-    ("permission", Canary::Corruption),
+    ("permission", Canary::Example),
     ("raft", Canary::Fault(PlantedFault::WrongSender)),
-    ("read", Canary::Corruption),
-    ("real_time", Canary::Corruption),
+    ("read", Canary::Example),
+    ("real_time", Canary::Example),
     ("recovery", Canary::Fault(PlantedFault::FlushIsNoFlush)),
-    ("refusal", Canary::Corruption),
+    ("refusal", Canary::Example),
     ("replay", Canary::ThisFile),
     ("reply", Canary::Fault(PlantedFault::RepeatedResponse)),
     ("script", Canary::Script),
@@ -95,15 +81,15 @@ const TABLE: [(&str, Canary); 49] = [
         "stalled_leader",
         Canary::Unit("world/checks/stalls.rs", "a_leader_may_wait_for_its_disk_for_two_election_timeouts"),
     ),
-    ("state_hash", Canary::Corruption),
+    ("state_hash", Canary::Example),
     ("state_machine", Canary::Fault(PlantedFault::DivergentEntry)),
-    ("strict", Canary::Corruption),
+    ("strict", Canary::Example),
     ("takeover", Canary::Example),
     ("version", Canary::Fault(PlantedFault::FalseVersion)),
-    ("watch", Canary::Corruption),
+    ("watch", Canary::Example),
     ("wiped", Canary::Fault(PlantedFault::IgnoresDataLoss)),
     ("work", Canary::Example),
-    ("write", Canary::Corruption),
+    ("write", Canary::Example),
 ];
 
 /// Collects the names of checks from the code that reports violations.
@@ -133,17 +119,13 @@ fn every_check_has_a_canary() {
     listed.extend(CHECKS.map(str::to_owned));
     assert_eq!(names, listed);
     assert_eq!(holdfast_sim::check::NAMES.to_vec(), TABLE.map(|(name, _)| name).to_vec());
-    let corruptions = concat!(include_str!("checkers.rs"), include_str!("member_checkers.rs"));
     let mut examples: Vec<_> = Example::all().iter().map(|example| example.refused_by).collect();
     examples.extend(WorldExample::all().iter().map(|example| example.refused_by));
+    for name in CHECKS {
+        assert!(examples.contains(&Some(name)), "{name}: no example");
+    }
     for (name, canary) in &TABLE {
         match canary {
-            Canary::Corruption => {
-                assert!(
-                    corruptions.contains(&format!("&[\"{name}\"]")),
-                    "{name}: no corruption in checkers.rs"
-                );
-            }
             Canary::Fault(fault) => assert!(is_detected(*fault, name), "{name}: does not detect {fault:?}"),
             Canary::Example => assert!(examples.contains(&Some(name)), "{name}: no example"),
             Canary::ThisFile => {}
@@ -203,158 +185,4 @@ fn digest_that_differs_from_the_replay_is_detected() {
     assert!(replay::check_digests(&history, 1).is_ok_and(|compared| compared > 0));
     history.digests.iter_mut().for_each(|digest| digest.hash ^= 1);
     assert_eq!(replay::check_digests(&history, 1).expect_err("no state has this digest").check, "replay");
-}
-
-#[test]
-fn remaining_ttl_above_the_granted_ttl_is_detected() {
-    let detected = (0..100).any(|n| {
-        let mut history =
-            World::new(Plan::draw_sized(derive(3, n), Profile::NoFaults, 1), false).run().history;
-        for op in &mut history.ops {
-            if let Some(response) = &mut op.response
-                && let Ok(Response::LeaseTimeToLive { ttl, granted_ttl, .. }) = &mut response.result
-                && *ttl > 0
-            {
-                *ttl += *granted_ttl + 60;
-                let violation = holdfast_sim::check::check(&history)
-                    .expect_err("the remaining TTL is above the granted one");
-                assert_eq!(violation.check, "lease_remaining");
-                return true;
-            }
-        }
-        false
-    });
-    assert!(detected, "no run contains a request for the remaining TTL of a lease");
-}
-
-/// A history of one client, with one second per step.
-#[derive(Default)]
-struct TestHistory {
-    calls: Vec<Call>,
-    messages: Vec<(Time, StreamMessage)>,
-}
-
-fn at(second: u64) -> Time {
-    Time { order: second, at_ns: second * 1_000_000_000 }
-}
-
-fn kv(value: &str, modified: i64) -> KeyValue {
-    let value = Bytes::copy_from_slice(value.as_bytes());
-    let create_revision = modified;
-    let mod_revision = modified;
-    KeyValue {
-        key: Key::from(&b"a"[..]),
-        value,
-        create_revision,
-        mod_revision,
-        version: 1,
-        lease: LeaseId(0),
-    }
-}
-
-impl TestHistory {
-    /// Adds a call, which is sent and answered within the next two seconds.
-    fn call(mut self, request: Request, result: Result<Response, Status>) -> TestHistory {
-        let now = 2 * (self.calls.len() + self.messages.len()) as u64;
-        let response = Some(ObservedResponse { at: at(now + 2), result });
-        self.calls.push(Call { client: 0, run: 0, request, call: at(now + 1), response });
-        self
-    }
-
-    /// Makes all calls start at the same time.
-    fn at_once(mut self) -> TestHistory {
-        self.calls.iter_mut().for_each(|call| call.call = at(1));
-        self
-    }
-
-    fn put(self, value: &'static str, lease: i64, revision: i64) -> TestHistory {
-        let put = PutRequest {
-            key: Bytes::from_static(b"a"),
-            value: Bytes::from_static(value.as_bytes()),
-            lease: LeaseId(lease),
-            prev_kv: true,
-            ..PutRequest::default()
-        };
-        let header = Header { revision, raft_term: 0 };
-        self.call(Request::Put(put), Ok(Response::Put(PutResponse { header, prev_kv: None })))
-    }
-
-    fn range(self, serializable: bool, revision: i64, kvs: Vec<KeyValue>) -> TestHistory {
-        let range = RangeRequest { key: Bytes::from_static(b"a"), serializable, ..RangeRequest::default() };
-        let header = Header { revision, raft_term: 0 };
-        let response = RangeResponse { header, count: kvs.len() as i64, kvs, more: false };
-        self.call(Request::Range(range), Ok(Response::Range(response)))
-    }
-
-    fn grant(self, ttl: i64) -> TestHistory {
-        let header = Header { revision: 1, raft_term: 0 };
-        let granted = Response::LeaseGrant { header, id: LeaseId(1), ttl };
-        self.call(Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(1), ttl }), Ok(granted))
-    }
-
-    fn hash(self, hash: u32) -> TestHistory {
-        let header = Header { revision: 1, raft_term: 0 };
-        let response = Response::HashKv { header, hash, compact_revision: -1, hash_revision: 1 };
-        self.call(Request::HashKv { revision: 1 }, Ok(response))
-    }
-
-    /// Adds a watch of the key from the first revision on, which receives these values at revision 2.
-    fn watch(mut self, values: &[&str]) -> TestHistory {
-        let now = 2 * (self.calls.len() + self.messages.len()) as u64;
-        let create =
-            WatchCreate { key: Bytes::from_static(b"a"), start_revision: 1, ..WatchCreate::default() };
-        let response = |created: bool, events: Vec<Event>| WatchResponse {
-            revision: 2,
-            raft_term: 1,
-            watch_id: WatchId(0),
-            created,
-            canceled: false,
-            compact_revision: 0,
-            cancel_reason: "",
-            fragment: false,
-            events: Arc::new(events),
-        };
-        self.messages.push((at(now + 1), StreamMessage::Sent(StreamOp::Create(create))));
-        self.messages.push((at(now + 2), StreamMessage::Received(response(true, Vec::new()))));
-        for value in values {
-            let event = Event { kind: EventKind::Put, kv: kv(value, 2), prev_kv: None };
-            self.messages.push((at(now + 3), StreamMessage::Received(response(false, vec![event]))));
-        }
-        self
-    }
-
-    fn verdict(self) -> Verdict {
-        let bounds = ClientBounds { drift: 0.0, ttl_min_s: 2, txn_ops_max: 128, has_quota: false };
-        let streams = vec![Stream { run: 0, messages: self.messages, stays_open: false }];
-        check(&ClientHistory { bounds, calls: self.calls, streams })
-    }
-}
-
-#[test]
-fn every_black_box_check_can_fail() {
-    let history = TestHistory::default;
-    let malformed = Request::Put(PutRequest::default());
-    let put = Ok(Response::Put(PutResponse { header: Header { revision: 2, raft_term: 0 }, prev_kv: None }));
-    let histories = [
-        ("blackbox_form", history().call(malformed, put)),
-        ("blackbox_hash", history().hash(1).hash(2)),
-        ("blackbox_lease", history().grant(60).put("v", 1, 2).range(false, 3, vec![])),
-        ("blackbox_local", history().put("v", 0, 2).range(true, 2, vec![kv("v", 2)]).range(true, 1, vec![])),
-        ("blackbox_unexplained_revision", history().range(false, 5, vec![])),
-        ("blackbox_read", history().put("v", 0, 2).range(false, 2, vec![kv("w", 2)])),
-        ("blackbox_real_time", history().put("v", 0, 2).range(false, 1, vec![])),
-        ("blackbox_twice", history().put("v", 0, 2).put("w", 0, 2).at_once()),
-        ("blackbox_watch", history().put("v", 0, 2).watch(&["w"])),
-        ("blackbox_watch_order", history().put("v", 0, 2).watch(&["v", "v"])),
-        ("blackbox_write", history().put("v", 0, 2).put("w", 0, 3)),
-    ];
-    assert_eq!(histories.each_ref().map(|(name, _)| *name), CHECKS);
-    for (name, history) in histories {
-        match history.verdict() {
-            Verdict::Violation(conflict) => assert_eq!(conflict.check, name, "{conflict}"),
-            other => panic!("{name} does not fail: {other:?}"),
-        }
-    }
-    let valid = history().grant(60).put("v", 0, 2).range(false, 2, vec![kv("v", 2)]).watch(&["v"]);
-    assert!(matches!(valid.verdict(), Verdict::Ok(_)));
 }

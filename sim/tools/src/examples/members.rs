@@ -167,6 +167,11 @@ fn strict_checks() -> Vec<Steps> {
             c.call(add("http://e:2380", false));
             c.call(remove(1));
         }),
+        refused("strict", "a voter is added although too few others have started", |c| {
+            for url in ["http://d:2380", "http://e:2380", "http://f:2380"] {
+                c.call(add(url, false));
+            }
+        }),
         valid("without the strict check, any voter may be removed", |c| {
             c.history.bounds.strict_reconfig = false;
             c.call(add("http://d:2380", false));

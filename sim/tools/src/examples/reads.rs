@@ -30,6 +30,12 @@ fn real_time() -> Vec<Steps> {
             c.history.log[early].seen = c.moment();
             c.respond_with(op, c.predicted(early));
         }),
+        refused("real_time", "a write without a response precedes one that was acknowledged earlier", |c| {
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.call(put("b", "1"));
+            c.history.ops[op].call = c.moment();
+        }),
         refused("read", "a read misses an acknowledged write", |c| {
             let op = c.call(range("a"));
             let before = c.recorded(op).result.clone();
@@ -162,6 +168,10 @@ fn refusals() -> Vec<Steps> {
         refused("read", "a read is refused for no reason", |c| {
             c.answer(range("a"), Err(Status::KeyNotFound));
         }),
+        refused("read", "a compacted revision is refused as a later one", |c| {
+            compacted(c);
+            c.answer(range_at("a", 2), Err(Status::FutureRev));
+        }),
         refused("read", "a read is refused for missing space", |c| {
             c.history.bounds.has_quota = true;
             c.answer(range("a"), Err(Status::NoSpace));
@@ -178,6 +188,18 @@ fn refusals() -> Vec<Steps> {
 
 fn responses() -> Vec<Steps> {
     vec![
+        refused("read", "a key has an earlier revision than its last change", |c| {
+            c.call(put("a", "1"));
+            changed!(c, range("a"), Response::Range(range) => range.kvs[0].mod_revision -= 1);
+        }),
+        refused("read", "a key has another value", |c| {
+            c.call(put("a", "1"));
+            changed!(c, range("a"), Response::Range(range) => range.kvs[0].value = bytes("9"));
+        })
+        .for_clients(Some("blackbox_read")),
+        refused("read", "a transaction without writes names the other branch", |c| {
+            changed!(c, read_txn(false), Response::Txn(txn) => txn.succeeded = false);
+        }),
         refused("read", "the list of members is from another term", |c| {
             c.in_later_term(Request::MemberList { linearizable: true });
         }),

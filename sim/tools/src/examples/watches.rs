@@ -17,7 +17,7 @@ const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: perm
 const INVALID_TOKEN: &str = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
 
 pub fn examples() -> Vec<Example> {
-    let all = [events(), messages(), previous_values(), created(), refusals(), ids(), canceled()];
+    let all = [events(), contents(), messages(), previous_values(), created(), refusals(), ids(), canceled()];
     let mut examples = play(Checker::Log, || ModelCluster::new(1), all);
     examples.extend(play(Checker::Log, ModelCluster::with_users, [permissions()]));
     examples
@@ -71,7 +71,8 @@ fn events() -> Vec<Steps> {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=2);
             change_events(c, stream, |events| events[0].kv.value = bytes("9"));
-        }),
+        })
+        .for_clients(Some("blackbox_watch")),
         valid("a watch receives only its range, without puts or without deletions", |c| {
             let stream = c.watch(WatchCreate { no_put: true, ..watch("a", "c") });
             c.create(stream, WatchCreate { no_delete: true, ..watch("a", "c") }, 1);
@@ -88,6 +89,32 @@ fn events() -> Vec<Steps> {
             c.deliver_events(stream, 0, 2..=2);
         })
         .for_clients(Some("blackbox_watch")),
+    ]
+}
+
+fn contents() -> Vec<Steps> {
+    vec![
+        refused("watch", "an event has another revision", |c| {
+            let stream = watched_puts(c);
+            c.deliver_events(stream, 0, 2..=2);
+            change_events(c, stream, |events| events[0].kv.mod_revision += 1);
+        }),
+        refused("watch", "an event has another key", |c| {
+            let stream = watched_puts(c);
+            c.deliver_events(stream, 0, 2..=2);
+            change_events(c, stream, |events| events[0].kv.key = Arc::from(&b"b"[..]));
+        }),
+        refused("watch", "a message lacks the last event of its revision", |c| {
+            let stream = c.watch(watch("a", ALL));
+            c.call(txn(vec![RequestOp::Put(put_op("a", "1")), RequestOp::Put(put_op("b", "1"))]));
+            c.deliver_events(stream, 0, 2..=2);
+            change_events(c, stream, |events| events.truncate(1));
+        }),
+        refused("watch", "two messages arrive in the wrong order", |c| {
+            let stream = watched_puts(c);
+            c.deliver_events(stream, 0, 3..=4);
+            c.deliver_events(stream, 0, 2..=2);
+        }),
     ]
 }
 
@@ -149,6 +176,15 @@ fn previous_values() -> Vec<Steps> {
             c.deliver_events(stream, 0, 2..=3);
         })
         .for_clients(Some("blackbox_watch")),
+        refused("watch", "a previous value has another version", |c| {
+            let stream = c.watch(WatchCreate { prev_kv: true, ..watch("a", ALL) });
+            c.call(put("a", "1"));
+            c.call(put("a", "2"));
+            c.deliver_events(stream, 0, 2..=3);
+            let mut before = c.model.store.get(b"a", 2).expect("the key was written").clone();
+            before.version += 1;
+            change_events(c, stream, |events| events[1].prev_kv = Some(before));
+        }),
         refused("watch", "an event has a previous value that was not requested", |c| {
             let stream = c.watch(watch("a", ALL));
             c.call(put("a", "1"));
@@ -202,6 +238,10 @@ fn created() -> Vec<Steps> {
             let stream = c.watch(watch("a", ALL));
             c.last_message(stream).revision = 1;
         }),
+        refused("watch", "a watch begins at a later revision than its member has", |c| {
+            let stream = c.watch(watch("a", ALL));
+            c.last_message(stream).revision += 1;
+        }),
         valid("an empty key is the key of one zero byte", |c| {
             let stream = c.watch(watch("", ""));
             c.call(put("\0", "1"));
@@ -246,6 +286,9 @@ fn refusals() -> Vec<Steps> {
         refused("watch", "a watch is refused for a wrong reason", |c| {
             refuse(c, watch("b", "a"), COMPACTED);
         }),
+        refused("watch", "the refusal of an empty range lacks its reason", |c| {
+            refuse(c, watch("b", "a"), "");
+        }),
         refused("watch", "a refused watch has an id", |c| {
             let stream = refuse(c, watch("b", "a"), EMPTY_RANGE);
             c.last_message(stream).watch_id = WatchId(0);
@@ -272,6 +315,10 @@ fn ids() -> Vec<Steps> {
         refused("watch", "a watch has another id than requested", |c| {
             let stream = c.open();
             c.create(stream, with_id(1), 2);
+        }),
+        refused("watch", "a member chooses another id than the next free one", |c| {
+            let stream = c.open();
+            c.create(stream, watch("a", ALL), 99);
         }),
         refused("watch", "a member chooses an id that is in use", |c| {
             let stream = c.watch(watch("a", ALL));

@@ -1,16 +1,16 @@
 //! Writes and their log entries: `check/matching.rs`, `check/entry_matcher.rs`, `check.rs`.
 
 use holdfast_core::base::{LeaseId, MemberId};
-use holdfast_core::request::{Credentials, Request, Response, Secret};
+use holdfast_core::request::{Credentials, PutRequest, Request, RequestOp, Response, Secret};
 use holdfast_core::status::Status;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::{Checker, Example, Steps, play, refused, valid};
+use super::{Checker, Example, Steps, changed, play, refused, valid};
 use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
-    let all = [entries(), order(), unanswered(), repeats(), leases(), digests()];
+    let all = [entries(), responses(), order(), unanswered(), repeats(), leases(), digests()];
     let mut examples = play(Checker::Log, || ModelCluster::new(1), all);
     examples.extend(play(Checker::Log, ModelCluster::with_users, [logins()]));
     examples
@@ -69,6 +69,28 @@ fn entries() -> Vec<Steps> {
         }),
         valid("a write has an entry that was refused", |c| {
             c.call(put_with("a", 5));
+        }),
+    ]
+}
+
+fn responses() -> Vec<Steps> {
+    vec![
+        refused("write", "the response is from a later term than the entry", |c| {
+            c.in_later_term(put("a", "1"));
+        }),
+        refused("write", "the response to a put lacks the previous value", |c| {
+            c.call(put("a", "1"));
+            let request = Request::Put(PutRequest { prev_kv: true, ..put_op("a", "2") });
+            changed!(c, request, Response::Put(put) => put.prev_kv = None);
+        })
+        .for_clients(Some("blackbox_write")),
+        refused("write", "the response to a transaction names the other branch", |c| {
+            let request = txn(vec![RequestOp::Put(put_op("a", "1"))]);
+            changed!(c, request, Response::Txn(txn) => txn.succeeded = false);
+        }),
+        refused("write", "an acknowledged write takes effect again", |c| {
+            let op = c.call(put("a", "1"));
+            c.commit(op);
         }),
     ]
 }
