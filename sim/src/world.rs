@@ -10,14 +10,13 @@
 //! power loss of all members; and final reads of all data on every member.
 
 pub(crate) mod boot;
-mod checks;
+pub mod checks;
 mod clients;
 mod crashes;
 mod disk_queues;
 mod environment;
 mod event;
-pub mod examples;
-mod faults;
+pub mod faults;
 mod from_etcd;
 mod machines;
 mod messages;
@@ -54,16 +53,16 @@ use recorded_plan::PerformedActions;
 use recovery::Ending;
 use script::Named;
 
-/// A run in progress.
+/// A run in progress. Some parts are public so that the tests of the checks can put a cluster into a wrong state.
 pub struct World {
     /// The plan, the clock, random numbers, and the trace. Every other part needs them.
-    env: Environment,
-    machines: Machines,
+    pub env: Environment,
+    pub machines: Machines,
     network: Network,
-    clients: Clients,
+    pub clients: Clients,
     faults: Faults,
     script: Script<Named>,
-    checks: Checks,
+    pub checks: Checks,
     ending: Ending,
     /// The plan before planted faults, steps and phases changed it.
     original_plan: Box<Plan>,
@@ -137,7 +136,7 @@ impl World {
         self.close();
     }
 
-    fn schedule_first_events(&mut self) {
+    pub fn schedule_first_events(&mut self) {
         for member in 0..self.env.plan.members.len() as u32 {
             self.env.clock.schedule_at(0, Event::Start { member });
         }
@@ -151,7 +150,7 @@ impl World {
     }
 
     /// Runs until a condition is met, the run is over, or a guarantee is broken.
-    fn process_events_until(&mut self, is_reached: impl Fn(&World) -> bool) {
+    pub fn process_events_until(&mut self, is_reached: impl Fn(&World) -> bool) {
         while self.env.failed.is_none() && self.env.phase != Phase::Over && !is_reached(self) {
             // 1. The time advances to the next event.
             let Some(event) = self.env.clock.advance() else { break };

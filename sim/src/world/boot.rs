@@ -114,7 +114,7 @@ fn source(disk: &SimDisk) -> impl Source<Error = &'static str> {
 
 impl World {
     /// Starts a process: it recovers the directory, and creates a node.
-    pub(super) fn start(&mut self, m: usize) {
+    pub fn start(&mut self, m: usize) {
         let machine = &self.machines[m];
         if machine.directory.is_refused || machine.is_off || machine.stays_down {
             return;

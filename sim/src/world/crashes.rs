@@ -47,7 +47,7 @@ impl World {
         true
     }
 
-    pub(super) fn end_run(&mut self, m: usize, power: bool, why: &str) {
+    pub fn end_run(&mut self, m: usize, power: bool, why: &str) {
         if !self.stop_process(m, power, why) {
             return;
         }
@@ -169,7 +169,7 @@ impl World {
 
     /// Handles a member that stops by itself. This is correct if it was removed, lost its disk, or does not support a
     /// later version of the state.
-    pub(super) fn on_halt(&mut self, m: usize, why: &str) {
+    pub fn on_halt(&mut self, m: usize, why: &str) {
         if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }

@@ -14,7 +14,7 @@ use crate::plan::PlantedFault;
 use crate::record::DeliveryResult;
 
 impl World {
-    pub(super) fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
+    pub fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
         let Some(number) = self.machines.number_of(to).filter(|number| *number != m) else {
             return self.env.fail("send", format!("m{m} sends to {to:x}: {}", describe_message(&message)));
         };

@@ -246,7 +246,7 @@ impl World {
     }
 
     /// The checks at the end of a run.
-    pub(super) fn check_end(&mut self) {
+    pub fn check_end(&mut self) {
         if self.machines.len() == 1 && self.machines[0].directory.is_refused {
             return;
         }

@@ -61,7 +61,7 @@ impl World {
 
     /// Handles a member that stops because of an entry that its program does not support: the operator upgrades the
     /// program.
-    pub(super) fn on_newer_state(&mut self, m: usize, why: &str) {
+    pub fn on_newer_state(&mut self, m: usize, why: &str) {
         let known = self.env.plan.member(m).state_version;
         let applied = self.checks.statuses[m].applied;
         let next = self.checks.logs[m].at(applied + 1);
@@ -88,7 +88,7 @@ impl World {
     }
 
     /// A member may stop because of its release only if that is older than the version in its state.
-    pub(super) fn on_older_release(&mut self, m: usize, why: &str) {
+    pub fn on_older_release(&mut self, m: usize, why: &str) {
         let process = self.machines[m].process.as_ref().expect("it is running");
         if process.release >= process.node.state().versions.cluster {
             return self.env.fail("downgrade", format!("m{m} stopped: {why}"));

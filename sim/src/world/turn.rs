@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Records what a turn appends, before any other check depends on it.
-    pub(super) fn record_appends(&mut self, m: usize, effects: &[Effect]) {
+    pub fn record_appends(&mut self, m: usize, effects: &[Effect]) {
         for effect in effects {
             if let Effect::Append { frames, through } = effect {
                 let frames = self.faults.garbled(&self.env, PlantedFault::GarbledAppend, frames.clone());
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    pub(super) fn perform(&mut self, m: usize, effect: Effect, applied: u64) {
+    pub fn perform(&mut self, m: usize, effect: Effect, applied: u64) {
         let Some(process) = &mut self.machines[m].process else { return };
         match effect {
             Effect::Append { frames, through } => {

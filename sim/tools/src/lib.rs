@@ -1,9 +1,7 @@
-//! The tools of ring 1, which `cargo sim` runs: they explain and shrink failed runs, plant bugs in the product, and test the
-//! checks of the simulator with wrong histories.
+//! The tools of ring 1, which `cargo sim` runs: they explain and shrink failed runs, and plant bugs in the product.
 
 pub mod demo;
 pub mod every_effect;
-pub mod examples;
 pub mod explain;
 pub mod incident;
 pub mod mutants;

@@ -9,16 +9,16 @@ use holdfast_sim::replay;
 use holdfast_sim::run::run_plan;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim::world::World;
-use holdfast_sim::world::examples::WorldExample;
-use holdfast_sim_tools::examples::Example;
 
+use crate::examples::Example;
 use crate::planted;
+use crate::world_examples::WorldExample;
 
 /// The test that makes a check fail.
 enum Canary {
     /// A planted fault (canary.rs) that this check detects.
     Fault(PlantedFault),
-    /// An example (examples.rs) that this check refuses.
+    /// An example (examples.rs, world_examples.rs) that this check refuses.
     Example,
     /// A test in this file.
     ThisFile,

@@ -21,3 +21,4 @@ mod recorded_plans;
 mod shrink;
 mod sizes;
 mod transcripts;
+mod world_examples;

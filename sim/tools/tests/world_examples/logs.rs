@@ -7,8 +7,8 @@ use holdfast_core::command::{Action, Command, CommandHeader};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
 
-use super::{WorldExample, refused, valid};
-use crate::world::World;
+use super::{WorldExample, last_index, pair, refused, valid};
+use holdfast_sim::world::World;
 
 pub fn examples() -> Vec<WorldExample> {
     [entries(), states(), restarts(), versions()].concat()
@@ -37,39 +37,39 @@ const NUMBER: u64 = 1 << 20;
 fn entries() -> Vec<WorldExample> {
     vec![
         valid("a follower overwrites an entry that is not committed", |w| {
-            let ((_, m), next) = (w.pair(), w.last() + 1);
+            let ((_, m), next) = (pair(w), last_index(w) + 1);
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("raft", "a leader overwrites its own entry", |w| {
-            let ((m, _), next) = (w.pair(), w.last() + 1);
+            let ((m, _), next) = (pair(w), last_index(w) + 1);
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("append", "a log has a gap", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             append_entry(w, m, NUMBER, last + 2, Bytes::new());
         }),
         refused("append", "a committed entry is overwritten", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a leader of an earlier term overwrites an entry that was committed later", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             w.env.history.log[last as usize - 1].committed_in += 1;
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a snapshot replaces a log", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             let term = Term(w.env.history.log[last as usize - 1].term);
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), term)), ..ready() });
         }),
         refused("append", "a snapshot is of another term than the entry", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), Term(99))), ..ready() });
         }),
         refused("append", "a snapshot is of an entry that is not committed", |w| {
-            let ((_, m), last) = (w.pair(), w.last());
+            let ((_, m), last) = (pair(w), last_index(w));
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last + 1), Term(1))), ..ready() });
         }),
     ]
@@ -77,7 +77,7 @@ fn entries() -> Vec<WorldExample> {
 
 /// A follower appends its term, vote and commit index with a change.
 fn append_hard(w: &mut World, change: fn(&mut HardState)) {
-    let (_, m) = w.pair();
+    let (_, m) = pair(w);
     let mut hard = w.checks.logs[m].newest;
     if hard.vote == MemberId(0) {
         hard.vote = MemberId(5);
@@ -107,7 +107,7 @@ fn states() -> Vec<WorldExample> {
 
 /// A follower restarts after a change in what the world knows of its log.
 fn restart(w: &mut World, change: fn(&mut World, usize)) {
-    let (_, m) = w.pair();
+    let (_, m) = pair(w);
     w.end_run(m, false, "in an example");
     change(w, m);
     w.start(m);
@@ -140,11 +140,11 @@ fn restarts() -> Vec<WorldExample> {
             restart(w, |w, m| w.checks.logs[m].hard.vote = MemberId(0));
         }),
         refused("recovery", "a member finds an empty directory", |w| {
-            restart(w, |w, m| w.machines[m].disk = crate::disk::SimDisk::new(1, Default::default()));
+            restart(w, |w, m| w.machines[m].disk = holdfast_sim::disk::SimDisk::new(1, Default::default()));
         }),
         refused("recovery", "a member lacks a snapshot that it had installed", |w| {
             restart(w, |w, m| {
-                let last = w.last();
+                let last = last_index(w);
                 let log = &mut w.checks.logs[m];
                 log.entries.clear();
                 log.base = (last + 5, 1, 0);
@@ -156,40 +156,40 @@ fn restarts() -> Vec<WorldExample> {
 /// Appends an entry that raises the state version to one that the members may not support.
 fn raise(w: &mut World, m: usize, version: u32) {
     let command = Command { header: CommandHeader::default(), action: Action::StateVersionSet { version } };
-    let next = w.last() + 1;
+    let next = last_index(w) + 1;
     append_entry(w, m, NUMBER, next, command.encode());
 }
 
 fn versions() -> Vec<WorldExample> {
     vec![
         valid("a leader raises the state version to one that all members support", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             raise(w, m, STATE_VERSION);
         }),
         refused("version", "a leader raises the state version to one that a member does not support", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             raise(w, m, STATE_VERSION + 1);
         }),
         valid("a follower receives an entry that was checked at its leader", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             raise(w, m, STATE_VERSION + 1);
         }),
         refused("version", "a member stops for a later state version that does not exist", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             w.on_newer_state(m, "");
         }),
         refused("version", "a member stops before an entry with its own state version", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             raise(w, m, STATE_VERSION);
             w.on_newer_state(m, "");
         }),
         valid("a member stops for a later state version", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             w.checks.versions.state_version = STATE_VERSION + 1;
             w.on_newer_state(m, "");
         }),
         valid("a member stops before an entry that raises the state version", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             raise(w, m, STATE_VERSION + 1);
             w.on_newer_state(m, "");
         }),

@@ -11,8 +11,8 @@ mod service;
 
 use std::panic::AssertUnwindSafe;
 
-use super::World;
-use crate::plan::{Plan, Profile};
+use holdfast_sim::plan::{Plan, Profile};
+use holdfast_sim::world::World;
 
 /// Entries in the log when an example begins.
 const ENTRIES_MIN: usize = 24;
@@ -47,7 +47,7 @@ impl WorldExample {
         let play = || (self.play)(&mut world);
         match std::panic::catch_unwind(AssertUnwindSafe(play)) {
             Ok(()) => world.env.failed.map(|violation| (violation.check, violation.what)),
-            Err(panic) => Some(("panic", crate::threads::panic_message(&*panic))),
+            Err(panic) => Some(("panic", holdfast_sim::threads::panic_message(&*panic))),
         }
     }
 }
@@ -74,15 +74,27 @@ fn settled() -> World {
     world
 }
 
-impl World {
-    /// The leader, and another member.
-    fn pair(&self) -> (usize, usize) {
-        let leader = self.checks.leader().expect("the cluster has settled");
-        (leader, (leader + 1) % 3)
-    }
+/// The leader, and another member.
+fn pair(world: &World) -> (usize, usize) {
+    let leader = world.checks.leader().expect("the cluster has settled");
+    (leader, (leader + 1) % 3)
+}
 
-    /// The last entry of all logs.
-    pub(super) fn last(&self) -> u64 {
-        self.env.history.log.len() as u64
-    }
+/// The last entry of all logs.
+fn last_index(world: &World) -> u64 {
+    world.env.history.log.len() as u64
+}
+
+#[test]
+fn the_world_notices_every_wrong_observation() {
+    let wrong: Vec<String> = WorldExample::all()
+        .iter()
+        .filter_map(|example| {
+            let WorldExample { name, refused_by, .. } = example;
+            let violation = example.violation();
+            let is_right = violation.as_ref().map(|(check, _)| *check) == *refused_by;
+            (!is_right).then(|| format!("{name}: {violation:?}, not {refused_by:?}\n"))
+        })
+        .collect();
+    assert!(wrong.is_empty(), "{} examples get a wrong verdict:\n{}", wrong.len(), wrong.concat());
 }

@@ -12,10 +12,10 @@ use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
 
 use super::{WorldExample, refused, valid};
-use crate::check::AppliedLog;
-use crate::world::World;
-use crate::world::checks::damage::check_scrub;
-use crate::world::faults::damage::damage_file;
+use holdfast_sim::check::AppliedLog;
+use holdfast_sim::world::World;
+use holdfast_sim::world::checks::damage::check_scrub;
+use holdfast_sim::world::faults::damage::damage_file;
 
 pub fn examples() -> Vec<WorldExample> {
     [work(), refusals(), downgrades(), scrubs(), takeovers()].concat()

@@ -11,11 +11,11 @@ use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{PutRequest, Request, Response};
 use holdfast_core::status::Status;
 
-use super::{WorldExample, refused, valid};
-use crate::check::AppliedLog;
-use crate::plan::SECOND;
-use crate::world::World;
-use crate::world::checks::past::check_past;
+use super::{WorldExample, pair, refused, valid};
+use holdfast_sim::check::AppliedLog;
+use holdfast_sim::plan::SECOND;
+use holdfast_sim::world::World;
+use holdfast_sim::world::checks::past::check_past;
 
 pub fn examples() -> Vec<WorldExample> {
     [load(), commands(), limits(), compactions(), past_revisions(), streams(), stalls()].concat()
@@ -45,7 +45,7 @@ fn load() -> Vec<WorldExample> {
             }
         }),
         refused("memory", "a member keeps too much of its log in memory", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             let limits = &mut w.env.plan.members[m].limits;
             (limits.log_tail_bytes_max, limits.log_lag_bytes_max) = (0, 0);
             let holds_log = |w: &World| {
@@ -77,7 +77,7 @@ fn commands() -> Vec<WorldExample> {
             forward(w, "one");
         }),
         valid("the log has a command of a follower twice", |w| {
-            let (leader, other) = w.pair();
+            let (leader, other) = pair(w);
             let term = w.checks.statuses[leader].term;
             let member = w.machines[other].id;
             for _ in 0..2 {
@@ -90,7 +90,7 @@ fn commands() -> Vec<WorldExample> {
             }
         }),
         refused("busy", "the log has a command of the leader twice", |w| {
-            let (leader, _) = w.pair();
+            let (leader, _) = pair(w);
             let term = w.checks.statuses[leader].term;
             let member = w.machines[leader].id;
             for _ in 0..2 {
@@ -144,7 +144,7 @@ fn compact(w: &mut World, m: usize, age: i64) {
 /// clock. `reached`: the revision that the cluster really had then.
 fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
     w.env.plan.settings.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
-    let (m, _) = w.pair();
+    let (m, _) = pair(w);
     let process = w.machines[m].process.as_ref().expect("it is running");
     let revision = process.node.state().kv.revision();
     w.checks.runs[m].revisions = vec![(i64::MIN, revision)];
@@ -154,13 +154,13 @@ fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
 
 fn compactions() -> Vec<WorldExample> {
     vec![
-        valid("a leader compacts an old revision", |w| compact(w, w.pair().0, 5)),
+        valid("a leader compacts an old revision", |w| compact(w, pair(w).0, 5)),
         refused("auto_compaction", "a leader compacts a revision that it must keep", |w| {
-            compact(w, w.pair().0, 4);
+            compact(w, pair(w).0, 4);
         }),
-        refused("auto_compaction", "a follower compacts", |w| compact(w, w.pair().1, 5)),
+        refused("auto_compaction", "a follower compacts", |w| compact(w, pair(w).1, 5)),
         valid("a leader that lost its leadership in this turn compacts", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             (w.checks.statuses[m].leads, w.checks.statuses[m].led) = (false, true);
             compact(w, m, 5);
         }),
@@ -259,8 +259,8 @@ fn past_revisions() -> Vec<WorldExample> {
 
 fn stalls() -> Vec<WorldExample> {
     vec![
-        refused("stalled_leader", "a leader waits for its disk for ever", |w| stall(w, w.pair().0, 1000)),
-        valid("a leader waits for its disk for a moment", |w| stall(w, w.pair().0, 1)),
-        valid("a follower waits for its disk", |w| stall(w, w.pair().1, 1000)),
+        refused("stalled_leader", "a leader waits for its disk for ever", |w| stall(w, pair(w).0, 1000)),
+        valid("a leader waits for its disk for a moment", |w| stall(w, pair(w).0, 1)),
+        valid("a follower waits for its disk", |w| stall(w, pair(w).1, 1000)),
     ]
 }

@@ -7,9 +7,9 @@ use holdfast_core::peer::PeerMessage;
 use holdfast_core::wal::EntryKind;
 use raft::eraftpb::{Message, MessageType};
 
-use super::{WorldExample, refused, valid};
-use crate::history::{Digest, Moment};
-use crate::world::World;
+use super::{WorldExample, last_index, pair, refused, valid};
+use holdfast_sim::history::{Digest, Moment};
+use holdfast_sim::world::World;
 
 pub fn examples() -> Vec<WorldExample> {
     [statuses(), commits(), applied(), messages(), votes(), leaders(), hashes()].concat()
@@ -41,7 +41,7 @@ fn statuses() -> Vec<WorldExample> {
 
 /// The leader commits its last entry in this turn.
 fn commit(w: &mut World, change: fn(&mut World, usize)) {
-    let (m, _) = w.pair();
+    let (m, _) = pair(w);
     w.checks.statuses[m].committed -= 1;
     observe(w, m, change);
 }
@@ -71,7 +71,7 @@ fn commits() -> Vec<WorldExample> {
 
 /// A member begins to write a checkpoint of its state.
 fn checkpoint(w: &mut World) {
-    let applied = w.last();
+    let applied = last_index(w);
     let step = CheckpointStep::Begin { index: LogIndex(applied), bytes: Bytes::new() };
     w.perform(0, Effect::Checkpoint(step), applied);
 }
@@ -83,22 +83,22 @@ fn apply(w: &mut World, index: u64) {
 
 fn applied() -> Vec<WorldExample> {
     vec![
-        valid("a member applies an entry that another one has applied", |w| apply(w, w.last())),
+        valid("a member applies an entry that another one has applied", |w| apply(w, last_index(w))),
         refused("raft", "a member applies an entry that is not in its log", |w| {
             w.checks.logs[0].entries.pop();
-            apply(w, w.last());
+            apply(w, last_index(w));
         }),
         refused("raft", "a member applies an entry of a snapshot that is not committed", |w| {
-            let last = w.last();
+            let last = last_index(w);
             w.checks.logs[0].base.0 = last + 5;
             w.checks.observe_applied(&mut w.env, &w.machines, 0, last + 1);
         }),
         refused("state_machine", "two members apply different entries", |w| {
             w.checks.logs[0].entries.last_mut().expect("it has entries").data = Bytes::from_static(b"?");
-            apply(w, w.last());
+            apply(w, last_index(w));
         }),
         refused("raft", "a member skips an entry", |w| {
-            let last = w.last();
+            let last = last_index(w);
             w.env.history.log.truncate(last as usize - 2);
             w.checks.observe_applied(&mut w.env, &w.machines, 0, last);
         }),
@@ -122,7 +122,7 @@ fn applied() -> Vec<WorldExample> {
             w.env.history.log.pop();
             w.checks.logs.iter_mut().for_each(|log| log.durable = 0);
             w.checks.logs[0].entries.last_mut().expect("it has entries").kind = EntryKind::Conf;
-            apply(w, w.last() + 1);
+            apply(w, last_index(w) + 1);
         }),
         valid("a member writes a checkpoint", checkpoint),
         refused("durability", "a member writes a checkpoint before its log is on disk", |w| {
@@ -130,7 +130,7 @@ fn applied() -> Vec<WorldExample> {
             checkpoint(w);
         }),
         refused("state_hash", "a member installs a snapshot with another state", |w| {
-            let applied = w.last();
+            let applied = last_index(w);
             let digest = Digest { run: 0, at: Moment::default(), applied, hash: 1 };
             w.checks.digests.insert(applied, digest);
             w.checks.logs[0].entries.clear();
@@ -166,41 +166,41 @@ fn send(w: &mut World, m: usize, kind: MessageType, change: impl FnOnce(&mut Mes
 fn messages() -> Vec<WorldExample> {
     vec![
         valid("a leader sends heartbeats, and a follower acknowledges its last entry", |w| {
-            let (leader, follower) = w.pair();
+            let (leader, follower) = pair(w);
             send(w, leader, MessageType::MsgHeartbeat, |_| {});
             send(w, follower, MessageType::MsgAppendResponse, |_| {});
             send(w, follower, MessageType::MsgRequestPreVote, |message| message.term += 1);
         }),
         refused("durability", "a member sends a message before its boot record is on disk", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             w.checks.logs[m].boot = None;
             send(w, m, MessageType::MsgHeartbeat, |_| {});
         }),
         refused("raft", "a message has another sender", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             send(w, m, MessageType::MsgHeartbeat, |message| message.from = 5);
         }),
         refused("durability", "a member sends a message of a term that is not on its disk", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             send(w, m, MessageType::MsgHeartbeat, |message| message.term += 1);
         }),
         refused("durability", "a member acknowledges an entry that it does not have", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             send(w, m, MessageType::MsgAppendResponse, |message| message.index += 1);
         }),
         valid("a member refuses an entry that it does not have", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             send(w, m, MessageType::MsgAppendResponse, |message| {
                 (message.index, message.reject) = (message.index + 1, true);
             });
         }),
         valid("an acknowledgement of an earlier term arrives late", |w| {
-            let (_, m) = w.pair();
+            let (_, m) = pair(w);
             w.checks.logs[m].newest.term.0 += 1;
             send(w, m, MessageType::MsgAppendResponse, |message| message.index += 1);
         }),
         refused("durability", "a leader reports a membership change whose commit is not on its disk", |w| {
-            let ((m, _), last) = (w.pair(), w.last());
+            let ((m, _), last) = (pair(w), last_index(w));
             let mut config = w.checks.configs.list[0].clone();
             config.from = last + 1;
             w.checks.configs.list.push(config);
@@ -216,13 +216,13 @@ fn messages() -> Vec<WorldExample> {
 fn votes() -> Vec<WorldExample> {
     vec![
         refused("election", "a member votes for two candidates", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             let term = w.checks.logs[m].term_on_disk();
             w.checks.elections.votes.insert((term, m), 5);
             send(w, m, MessageType::MsgRequestVoteResponse, |_| {});
         }),
         valid("a member refuses a second candidate", |w| {
-            let (m, _) = w.pair();
+            let (m, _) = pair(w);
             let term = w.checks.logs[m].term_on_disk();
             w.checks.elections.votes.insert((term, m), 5);
             send(w, m, MessageType::MsgRequestVoteResponse, |message| message.reject = true);
@@ -248,7 +248,7 @@ fn votes() -> Vec<WorldExample> {
 fn leaders() -> Vec<WorldExample> {
     vec![
         refused("election", "two members lead in one term", |w| {
-            let (leader, other) = w.pair();
+            let (leader, other) = pair(w);
             let term = w.checks.statuses[leader].term;
             w.checks.observe_leader(&mut w.env, other, term);
         }),
@@ -281,7 +281,7 @@ fn leaders() -> Vec<WorldExample> {
             w.checks.observe_completeness(&mut w.env, 0, term);
         }),
         valid("a new leader has the last entry in a snapshot", |w| {
-            let last = w.last();
+            let last = last_index(w);
             w.checks.logs[0].entries.clear();
             w.checks.logs[0].base = (last + 1, 1, 0);
             w.checks.observe_completeness(&mut w.env, 0, 99);
@@ -296,7 +296,7 @@ fn leaders() -> Vec<WorldExample> {
 fn hashes() -> Vec<WorldExample> {
     vec![
         refused("state_hash", "two members have different states after one entry", |w| {
-            let applied = w.last();
+            let applied = last_index(w);
             let digest = Digest { run: 0, at: Moment::default(), applied, hash: 1 };
             w.checks.digests.insert(applied, digest);
             w.checks.take_digest(&mut w.env, &w.machines, 0);
@@ -322,7 +322,7 @@ fn hashes() -> Vec<WorldExample> {
 }
 
 fn replay(w: &mut World) {
-    if let Err(violation) = crate::replay::check_digests(&w.env.history, 1) {
+    if let Err(violation) = holdfast_sim::replay::check_digests(&w.env.history, 1) {
         w.env.fail(violation.check, violation.what);
     }
 }

@@ -6,11 +6,11 @@ use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
 
-use super::{WorldExample, refused, valid};
-use crate::history::RecordedResponse;
-use crate::oracle::members::{Change, MemberTable};
-use crate::world::World;
-use crate::world::checks::members::MemberConfig;
+use super::{WorldExample, last_index, refused, valid};
+use holdfast_sim::history::RecordedResponse;
+use holdfast_sim::oracle::members::{Change, MemberTable};
+use holdfast_sim::world::World;
+use holdfast_sim::world::checks::members::MemberConfig;
 
 pub fn examples() -> Vec<WorldExample> {
     [configurations(), learners(), halts(), losses(), convergence(), final_responses()].concat()
@@ -18,7 +18,7 @@ pub fn examples() -> Vec<WorldExample> {
 
 /// The world knows another membership from the last entry on, and checks that of the first member.
 fn configure(w: &mut World, change: fn(&mut MemberTable)) {
-    let last = w.last();
+    let last = last_index(w);
     let config = w.checks.configs.list.last().expect("there is always one").clone();
     let mut member_table = config.member_table;
     change(&mut member_table);
@@ -60,7 +60,7 @@ fn configurations() -> Vec<WorldExample> {
             w.checks.check_caught_up(&mut w.env, &w.machines, w.machines[0].id);
         }),
         valid("a learner is promoted with nine tenths of the log", |w| {
-            let last = w.last();
+            let last = last_index(w);
             w.checks.members[0].promotion_floor = Some(last + 1);
             w.checks.check_caught_up(&mut w.env, &w.machines, w.machines[0].id);
         }),
@@ -211,7 +211,7 @@ fn convergence() -> Vec<WorldExample> {
             for member in &mut w.env.plan.members {
                 (member.limits.checkpoint_log_bytes_min, member.layout.segment_bytes) = (1, 1);
             }
-            w.env.plan.profile = crate::plan::Profile::Standard;
+            w.env.plan.profile = holdfast_sim::plan::Profile::Standard;
             w.checks.check_converged(&mut w.env, &w.machines);
         }),
         refused("no_progress", "a member has reached its quota without an alarm", |w| {
