@@ -6,19 +6,18 @@
 //! If the maker of a revision is known, there is no choice. The rest is searched with memory of failed states, as
 //! described by Wing and Gong, and by Lowe: revisions of writes without a response and of expired leases, and grants,
 //! revokes and compactions that share a revision. When a revision is made, all watches that cover it and all local
-//! reads at it must agree with it. `brute` is a second search, slow and without any of these ideas.
+//! reads at it must agree with it. The tests compare it with a slow search that has none of these ideas.
 
-mod brief;
-pub mod brute;
+pub mod brief;
 pub mod constraints;
 pub mod export;
 mod facts;
 mod furthest;
 pub mod history;
-mod response;
+pub mod response;
 mod search;
 mod steps;
-mod watch;
+pub mod watch;
 
 use std::fmt;
 

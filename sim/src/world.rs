@@ -9,7 +9,7 @@
 //! A run has four phases: requests and faults; recovery, in which faults stop, leases expire and watches catch up; a
 //! power loss of all members; and final reads of all data on every member.
 
-pub(crate) mod boot;
+pub mod boot;
 pub mod checks;
 mod clients;
 mod crashes;

@@ -8,7 +8,7 @@ const BYTES_MAX: usize = 2000;
 
 /// Whether the text will be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Formatting {
+pub enum Formatting {
     Full,
     Skip,
 }

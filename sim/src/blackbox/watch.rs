@@ -194,7 +194,7 @@ impl ObservedWatch {
     }
 
     /// Checks the events that the watch received for a revision against the store.
-    pub(super) fn check(
+    pub fn check(
         &self,
         store: &Store,
         revision: i64,

@@ -1,6 +1,8 @@
 //! Compares the checks with each other: on small histories, both correct and corrupted ones, the log-directed checks,
 //! the black-box checker and the brute-force search must agree.
 
+mod search;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
@@ -15,7 +17,6 @@ use holdfast_core::request::{
     LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use holdfast_core::status::Status;
-use holdfast_sim::blackbox::brute::is_explained;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
 use holdfast_sim::check;
@@ -25,6 +26,8 @@ use holdfast_sim::history::{
 };
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 use holdfast_sim::rng::{Rng, derive};
+
+use search::is_explained;
 
 /// Number of correct histories. Each is also corrupted in every way.
 const HISTORIES: u64 = 3000;

@@ -5,16 +5,15 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
-
-use super::CheckCounts;
-use super::brief::Formatting;
-use super::history::{Call, ClientHistory, StreamMessage, Time};
-use super::response::{command_of, fits, is_wrong_refusal, shows};
-use super::watch::{self, ObservedWatch};
-use crate::check::matching::{goes_through_log, is_overload};
-use crate::check::order::is_local;
-use crate::oracle::model::{Model, ModelCommand};
-use crate::oracle::refuse::static_refusal;
+use holdfast_sim::blackbox::CheckCounts;
+use holdfast_sim::blackbox::brief::Formatting;
+use holdfast_sim::blackbox::history::{Call, ClientHistory, StreamMessage, Time};
+use holdfast_sim::blackbox::response::{command_of, fits, is_wrong_refusal, shows};
+use holdfast_sim::blackbox::watch::{self, ObservedWatch};
+use holdfast_sim::check::matching::{goes_through_log, is_overload};
+use holdfast_sim::check::order::is_local;
+use holdfast_sim::oracle::model::{Model, ModelCommand};
+use holdfast_sim::oracle::refuse::static_refusal;
 
 /// Largest number of calls in a history.
 pub const CALLS_MAX: usize = 14;

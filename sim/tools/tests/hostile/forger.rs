@@ -14,7 +14,7 @@ use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 
-use crate::rng::Rng;
+use holdfast_sim::rng::Rng;
 
 /// Types that members send to each other, followed by those that raft-rs only uses internally.
 const TYPES: [MessageType; 19] = [
