@@ -1,4 +1,8 @@
-//! Requests, responses, watch messages and the expectations of steps as one line of text.
+//! The words for the parts of a run: requests, responses, messages, partitions and steps, each as one line. Traces,
+//! failed checks, stories and pages all use them.
+
+mod cut;
+mod node;
 
 use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchResponse};
@@ -11,6 +15,8 @@ use holdfast_scenarios::{Condition, Expect, ExpectedResponse, MemberGroup, Membe
 
 use crate::history::StreamMessage;
 use crate::oracle::model::ModelCommand;
+pub use cut::cut;
+pub use node::{effect, inputs, note, peer_message};
 
 /// Number of bytes shown of a key or value.
 const SHOWN_BYTES_MAX: usize = 12;

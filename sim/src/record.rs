@@ -4,15 +4,12 @@
 //! as an unrecorded one. `History` has the requests, responses and watches. `Moment::seq` puts both in one order; a
 //! frame of the record comes after the moment of the history with the same number.
 
-mod cut;
-
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use raft::StateRole;
 use raft::eraftpb::MessageType;
 
 use crate::history::Moment;
-pub use cut::describe_cut;
 
 /// Everything recorded, in order.
 #[derive(Clone, Debug, Default)]

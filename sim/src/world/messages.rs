@@ -8,7 +8,8 @@ use raft::eraftpb::MessageType;
 
 use super::World;
 use super::faults::forgeries::forge;
-use super::network::{MessageInFlight, describe_message};
+use super::network::MessageInFlight;
+use crate::describe;
 use crate::marks::Mark;
 use crate::plan::PlantedFault;
 use crate::record::DeliveryResult;
@@ -16,7 +17,9 @@ use crate::record::DeliveryResult;
 impl World {
     pub fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
         let Some(number) = self.machines.number_of(to).filter(|number| *number != m) else {
-            return self.env.fail("send", format!("m{m} sends to {to:x}: {}", describe_message(&message)));
+            return self
+                .env
+                .fail("send", format!("m{m} sends to {to:x}: {}", describe::peer_message(&message)));
         };
         self.checks.observe_send(&mut self.env, &self.machines, m, &message);
         self.checks.count_send(&mut self.env, &self.machines, m, &message);
@@ -69,7 +72,7 @@ impl World {
         self.env.trace.fold(sent_ns);
         self.env
             .trace
-            .line(self.env.clock.now_ns, || format!("m{from} => m{to} {}", describe_message(&message)));
+            .line(self.env.clock.now_ns, || format!("m{from} => m{to} {}", describe::peer_message(&message)));
         let Some(message) = self.transport(message) else { return };
         forge(&mut self.env, &mut self.machines, from, to, &message);
         self.machines.add_input(&mut self.env, to, Input::Peer { from: self.machines[from].id, message });
@@ -89,7 +92,7 @@ impl World {
         self.checks.runs[successor].misdirected_from.push(id);
         self.env.marks.hit(Mark::MessageForFormerMember);
         self.env.trace.line(self.env.clock.now_ns, || {
-            format!("m{from} => m{successor}, addressed to m{to}: {}", describe_message(&message))
+            format!("m{from} => m{successor}, addressed to m{to}: {}", describe::peer_message(&message))
         });
         self.machines.add_input(&mut self.env, successor, Input::Peer { from: id, message });
     }

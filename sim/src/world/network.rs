@@ -13,6 +13,7 @@ use holdfast_scenarios::FilterAction;
 use super::environment::Environment;
 use super::event::Event;
 use super::machines::Machines;
+use crate::describe;
 use crate::marks::Mark;
 use crate::plan::NetworkPlan;
 use crate::record::DeliveryResult;
@@ -259,8 +260,9 @@ impl Network {
         if matches!(message, PeerMessage::Forward { .. }) {
             env.marks.hit(Mark::ForwardLost);
         }
-        env.trace
-            .line(env.clock.now_ns, || format!("m{from} => m{to} is lost: {}", describe_message(message)));
+        env.trace.line(env.clock.now_ns, || {
+            format!("m{from} => m{to} is lost: {}", describe::peer_message(message))
+        });
         let reports = self.plan.reports_loss;
         let link = &mut self.links[from * self.size + to];
         if let Some(run) = machines[from].run_number()
@@ -292,33 +294,5 @@ impl Network {
             env.marks.hit(Mark::MessageOvertaken);
         }
         *newest = message.sent_ns.max(*newest);
-    }
-}
-
-/// Describes a message briefly.
-pub fn describe_message(message: &PeerMessage) -> String {
-    match message {
-        PeerMessage::Raft(message) => {
-            let entries = message.get_entries().len();
-            let refused = if message.reject { " refused" } else { "" };
-            format!(
-                "{:?} term {} index {} log term {} commit {} entries {entries}{refused}",
-                message.get_msg_type(),
-                message.term,
-                message.index,
-                message.log_term,
-                message.commit
-            )
-        }
-        PeerMessage::Forward { commands } => format!("Forward of {} commands", commands.len()),
-        PeerMessage::SnapshotChunk(chunk) => {
-            let bytes = chunk.bytes.len();
-            let last = if chunk.last.is_some() { ", the last" } else { "" };
-            format!(
-                "Snapshot chunk {} of transfer {:x} at entry {}, {bytes} bytes{last}",
-                chunk.number, chunk.transfer, chunk.index
-            )
-        }
-        other => format!("{other:?}"),
     }
 }

@@ -10,8 +10,8 @@ use super::clients::Client;
 use super::environment::Phase;
 use super::faults::planted::complete_too_early;
 use super::machines::storage::{DiskQueueKind, LogWork};
-use super::network::describe_message;
 use crate::check::matching::goes_through_log;
+use crate::describe;
 use crate::history::Op;
 use crate::marks::Mark;
 use crate::oracle::members::Change;
@@ -142,7 +142,7 @@ impl World {
                 return;
             }
             self.env.trace.effect(&effect);
-            self.env.trace.line(self.env.clock.now_ns, || format!("  -> {}", describe_effect(&effect)));
+            self.env.trace.line(self.env.clock.now_ns, || format!("  -> {}", describe::effect(&effect)));
             match self.env.planted() {
                 None => self.perform(m, effect, applied),
                 Some(planted) => {
@@ -273,13 +273,5 @@ impl World {
         if process.storage.queue(kind).is_idle() {
             self.run_queue(m, kind);
         }
-    }
-}
-
-fn describe_effect(effect: &Effect) -> String {
-    match effect {
-        Effect::Send { to, message } => format!("to {to:x}: {}", describe_message(message)),
-        Effect::Append { frames, through } => format!("Append of {} bytes through {through}", frames.len()),
-        other => format!("{other:?}"),
     }
 }

@@ -4,11 +4,11 @@ use holdfast_core::boundary;
 use holdfast_core::peer::PeerMessage;
 
 use super::Environment;
+use crate::describe;
 use crate::history::Moment;
 use crate::record;
-use crate::record::{Class, DeliveryResult, MessageKind, MessageRecord, Span, SpanKind, What, describe_cut};
+use crate::record::{Class, DeliveryResult, MessageKind, MessageRecord, Span, SpanKind, What};
 use crate::world::machines::Machines;
-use crate::world::network::describe_message;
 
 impl Environment {
     /// The current moment, without a sequence number of its own. So a record does not change the run.
@@ -51,7 +51,7 @@ impl Environment {
                 from,
                 to,
                 kind: MessageKind::of(message),
-                text: describe_message(message),
+                text: describe::peer_message(message),
                 sent_ns: at.at_ns,
                 ended_ns: None,
                 result: DeliveryResult::InFlight,
@@ -95,7 +95,7 @@ impl Environment {
     ) {
         let at = self.current_moment();
         let Some(record) = &mut self.record else { return };
-        let text = format!("cut {number}: {}", describe_cut(size, links, clients));
+        let text = format!("cut {number}: {}", describe::cut(size, links, clients));
         if !on {
             return record.end_span(at, SpanKind::Cut, &text);
         }
@@ -119,48 +119,11 @@ impl Environment {
 
     /// Records an event that a node reports, unless the recorded state of the member shows it.
     pub fn record_note(&mut self, machines: &Machines, m: usize, note: &boundary::Note) {
-        use holdfast_core::boundary::Note as N;
         if self.record.is_none() {
             return;
         }
         let name = |id| machines.number_of(id).map_or(format!("{id:x}"), |m| format!("m{m}"));
-        let text = match note {
-            N::Compacted { revision } => format!("m{m} has compacted revision {revision}"),
-            N::AutoCompaction { revision, .. } => {
-                format!("m{m} compacts automatically at revision {revision}")
-            }
-            N::CheckpointWritten { index } => format!("m{m} has written a checkpoint of entry {index}"),
-            N::CheckpointFailed { index } => format!("m{m} fails to write a checkpoint of entry {index}"),
-            N::LeaseExpired { id } => format!("lease {id:x} expires on m{m}"),
-            N::PeerRefused { from, what } => {
-                format!("m{m} refuses a message of {}: {what}", name(*from))
-            }
-            N::SnapshotSending { to, index } => {
-                format!("m{m} sends a snapshot at entry {index} to {}", name(*to))
-            }
-            N::SnapshotReceiving { from, index } => {
-                format!("m{m} receives a snapshot at entry {index} from {}", name(*from))
-            }
-            N::SnapshotInstalled { index } => format!("m{m} installs the snapshot at entry {index}"),
-            N::StateVersion { version } => format!("m{m} changes to state version {version}"),
-            N::Alarm { member, alarm, is_raised } => {
-                let event = if *is_raised { "raised" } else { "disarmed" };
-                format!("m{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
-            }
-            N::ClusterVersion { versions } => {
-                format!("m{m} changes to cluster version {}", versions.cluster)
-            }
-            N::Downgraded { version } => format!("m{m} finds that all members run release {version}"),
-            N::DataDiffers { member, revision, .. } => {
-                format!("m{m} finds different data on {} at revision {revision}", name(*member))
-            }
-            N::Removed => format!("m{m} learns that it was removed"),
-            // These are shown by the recorded state, recorded by `observe_note`, or unimportant.
-            N::BecameLeader { .. } | N::LostLeader { .. } | N::LeaderChanged { .. } | N::Published { .. } => {
-                return;
-            }
-            N::CompactionHash { .. } | N::Comparing { .. } | N::Compared { .. } => return,
-        };
+        let Some(text) = describe::note(m, note, name) else { return };
         self.record(|| What::Note(record::Note { member: Some(m), class: Class::Node, text }));
     }
 }

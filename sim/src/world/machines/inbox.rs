@@ -6,11 +6,11 @@ use holdfast_core::work::BYTES_PER_UNIT;
 
 use super::Machines;
 use super::machine::Machine;
+use crate::describe;
 use crate::plan::PlantedFault;
 use crate::world::checks::load::{message_bytes, request_bytes};
 use crate::world::environment::Environment;
 use crate::world::event::Event;
-use crate::world::network::describe_message;
 
 /// Shortest time of a turn, whatever the plan specifies, so that a node with work left does not stop the clock.
 const TURN_NS: u64 = 20_000;
@@ -134,7 +134,7 @@ impl Machines {
         let turn = env.counts.turns;
         env.trace.fold(clock.0 ^ (m as u64) << 60);
         env.trace.fold(inputs.len() as u64);
-        env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe_inputs(&inputs)));
+        env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe::inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
         timeline.before_turn(env, &process.node, clock, wall_ms, &inputs);
         process.node.step(clock, &mut inputs, &mut effects);
@@ -165,15 +165,6 @@ impl Machines {
             self.schedule_turn(env, m, env.clock.now_ns + pause_ns);
         }
     }
-}
-
-/// Describes inputs for the trace. Messages are abbreviated.
-fn describe_inputs(inputs: &[Input]) -> String {
-    let texts = inputs.iter().map(|input| match input {
-        Input::Peer { message, .. } => describe_message(message),
-        other => format!("{other:?}"),
-    });
-    texts.collect::<Vec<_>>().join(", ")
 }
 
 /// The work for reading the inputs of a turn.

@@ -2,7 +2,7 @@
 
 /// Describes a partition: `m0 m1 | m2 m3 m4` if groups are fully separated, otherwise each blocked direction. Members
 /// that are cut off from their clients are listed too.
-pub fn describe_cut(size: usize, links: &[(usize, usize)], clients: &[usize]) -> String {
+pub fn cut(size: usize, links: &[(usize, usize)], clients: &[usize]) -> String {
     let mut parts = Vec::new();
     if !links.is_empty() {
         parts.push(describe_groups(size, links).unwrap_or_else(|| describe_links(links)));
@@ -54,14 +54,14 @@ mod tests {
     #[test]
     fn partition_into_groups_is_described_by_groups() {
         let across = [(0, 2), (2, 0), (1, 2), (2, 1)];
-        assert_eq!(describe_cut(3, &across, &[]), "m0 m1 | m2");
-        assert_eq!(describe_cut(3, &across, &[2]), "m0 m1 | m2, m2 from clients");
-        assert_eq!(describe_cut(3, &[], &[1]), "m1 from clients");
+        assert_eq!(cut(3, &across, &[]), "m0 m1 | m2");
+        assert_eq!(cut(3, &across, &[2]), "m0 m1 | m2, m2 from clients");
+        assert_eq!(cut(3, &[], &[1]), "m1 from clients");
     }
 
     #[test]
     fn other_partitions_are_described_by_links() {
-        assert_eq!(describe_cut(3, &[(0, 1), (0, 2)], &[]), "m0 -x m1, m0 -x m2");
-        assert_eq!(describe_cut(3, &[(0, 1), (1, 0)], &[]), "m0 x m1");
+        assert_eq!(cut(3, &[(0, 1), (0, 2)], &[]), "m0 -x m1, m0 -x m2");
+        assert_eq!(cut(3, &[(0, 1), (1, 0)], &[]), "m0 x m1");
     }
 }

@@ -1,0 +1,95 @@
+//! What a node receives, sends and reports, as text.
+
+use holdfast_core::base::MemberId;
+use holdfast_core::boundary::{Effect, Input, Note};
+use holdfast_core::peer::PeerMessage;
+
+/// Describes a message briefly.
+pub fn peer_message(message: &PeerMessage) -> String {
+    match message {
+        PeerMessage::Raft(message) => {
+            let entries = message.get_entries().len();
+            let refused = if message.reject { " refused" } else { "" };
+            format!(
+                "{:?} term {} index {} log term {} commit {} entries {entries}{refused}",
+                message.get_msg_type(),
+                message.term,
+                message.index,
+                message.log_term,
+                message.commit
+            )
+        }
+        PeerMessage::Forward { commands } => format!("Forward of {} commands", commands.len()),
+        PeerMessage::SnapshotChunk(chunk) => {
+            let bytes = chunk.bytes.len();
+            let last = if chunk.last.is_some() { ", the last" } else { "" };
+            format!(
+                "Snapshot chunk {} of transfer {:x} at entry {}, {bytes} bytes{last}",
+                chunk.number, chunk.transfer, chunk.index
+            )
+        }
+        other => format!("{other:?}"),
+    }
+}
+
+/// Describes inputs for the trace. Messages are abbreviated.
+pub fn inputs(inputs: &[Input]) -> String {
+    let texts = inputs.iter().map(|input| match input {
+        Input::Peer { message, .. } => peer_message(message),
+        other => format!("{other:?}"),
+    });
+    texts.collect::<Vec<_>>().join(", ")
+}
+
+pub fn effect(effect: &Effect) -> String {
+    match effect {
+        Effect::Send { to, message } => format!("to {to:x}: {}", peer_message(message)),
+        Effect::Append { frames, through } => format!("Append of {} bytes through {through}", frames.len()),
+        other => format!("{other:?}"),
+    }
+}
+
+/// An event that member `m` reports. `None`: the record of a run does not need it.
+pub fn note(m: usize, note: &Note, name: impl Fn(MemberId) -> String) -> Option<String> {
+    let text = match note {
+        Note::Compacted { revision } => format!("m{m} has compacted revision {revision}"),
+        Note::AutoCompaction { revision, .. } => {
+            format!("m{m} compacts automatically at revision {revision}")
+        }
+        Note::CheckpointWritten { index } => format!("m{m} has written a checkpoint of entry {index}"),
+        Note::CheckpointFailed { index } => format!("m{m} fails to write a checkpoint of entry {index}"),
+        Note::LeaseExpired { id } => format!("lease {id:x} expires on m{m}"),
+        Note::PeerRefused { from, what } => {
+            format!("m{m} refuses a message of {}: {what}", name(*from))
+        }
+        Note::SnapshotSending { to, index } => {
+            format!("m{m} sends a snapshot at entry {index} to {}", name(*to))
+        }
+        Note::SnapshotReceiving { from, index } => {
+            format!("m{m} receives a snapshot at entry {index} from {}", name(*from))
+        }
+        Note::SnapshotInstalled { index } => format!("m{m} installs the snapshot at entry {index}"),
+        Note::StateVersion { version } => format!("m{m} changes to state version {version}"),
+        Note::Alarm { member, alarm, is_raised } => {
+            let event = if *is_raised { "raised" } else { "disarmed" };
+            format!("m{m}: the alarm {} of {} is {event}", alarm.name(), name(*member))
+        }
+        Note::ClusterVersion { versions } => {
+            format!("m{m} changes to cluster version {}", versions.cluster)
+        }
+        Note::Downgraded { version } => format!("m{m} finds that all members run release {version}"),
+        Note::DataDiffers { member, revision, .. } => {
+            format!("m{m} finds different data on {} at revision {revision}", name(*member))
+        }
+        Note::Removed => format!("m{m} learns that it was removed"),
+        // These are shown by the recorded state, recorded by `observe_note`, or unimportant.
+        Note::BecameLeader { .. }
+        | Note::LostLeader { .. }
+        | Note::LeaderChanged { .. }
+        | Note::Published { .. } => {
+            return None;
+        }
+        Note::CompactionHash { .. } | Note::Comparing { .. } | Note::Compared { .. } => return None,
+    };
+    Some(text)
+}
