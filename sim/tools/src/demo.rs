@@ -1,7 +1,5 @@
 //! The demonstration: a split brain described line by line, and a planted bug that a search over seeds finds.
 
-mod transcript;
-
 use std::path::Path;
 
 use crate::explain::{Page, Subject, Window, picture};
@@ -11,7 +9,6 @@ use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, Report, arguments, run_plan, run_world};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::{RunOutput, World};
-pub use transcript::transcript;
 
 /// The scenario that is shown. Its text is compiled in, so that the tool needs no file.
 pub const SCENARIO: &str = "scenarios/fast/split_brain.toml";

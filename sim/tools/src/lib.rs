@@ -5,5 +5,6 @@ pub mod every_effect;
 pub mod explain;
 pub mod incident;
 pub mod mutants;
+pub mod narrator;
 pub mod shrink;
 pub mod story;

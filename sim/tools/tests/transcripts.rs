@@ -7,10 +7,11 @@ use std::path::Path;
 
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
-use holdfast_sim::world::World;
-use holdfast_sim_tools::demo::transcript;
+use holdfast_sim::world::{RunOutput, World};
+use holdfast_sim_tools::narrator::{Topic, narrate};
 
 const SEED: u64 = 1;
+const TOPICS: [Topic; 4] = [Topic::Cluster, Topic::Crash, Topic::Protocol, Topic::Request];
 
 /// Runs a scenario without random values, and returns its transcript.
 fn transcript_of(scenario: &str) -> String {
@@ -22,6 +23,45 @@ fn transcript_of(scenario: &str) -> String {
         panic!("{failure}");
     }
     format!("{}\n\n{}\n", scenario.about, transcript(&output).join("\n"))
+}
+
+/// The events up to the recovery phase, without times. Equal lines in a row become one.
+fn transcript(output: &RunOutput) -> Vec<String> {
+    let sentences = narrate(output);
+    let lines: Vec<Line> = sentences
+        .iter()
+        .filter(|sentence| sentence.at < output.history.recovery_since && TOPICS.contains(&sentence.topic))
+        .map(|sentence| Line::of(&sentence.text))
+        .collect();
+    lines.chunk_by(|one, next| one.text == next.text).map(join_repeats).collect()
+}
+
+struct Line<'a> {
+    text: &'a str,
+    revision: Option<&'a str>,
+}
+
+impl Line<'_> {
+    fn of(text: &str) -> Line<'_> {
+        // Log indexes are left out, since they change with every version of the program.
+        let text = text.split_once(" at entry ").map_or(text, |(text, _)| text);
+        let text = text.split_once(" from entry ").map_or(text, |(text, _)| text);
+        match text.rsplit_once(", revision ") {
+            Some((text, revision)) => Line { text, revision: Some(revision) },
+            None => Line { text, revision: None },
+        }
+    }
+}
+
+fn join_repeats(lines: &[Line]) -> String {
+    let revisions: Vec<&str> = lines.iter().filter_map(|line| line.revision).collect();
+    let revisions = match revisions[..] {
+        [first, .., last] if first != last => format!(", revisions {first} to {last}"),
+        [first, ..] => format!(", revision {first}"),
+        [] => String::new(),
+    };
+    let times = if lines.len() > 1 { format!(" ({} times)", lines.len()) } else { String::new() };
+    format!("{}{revisions}{times}", lines[0].text)
 }
 
 macro_rules! transcripts {
