@@ -1,12 +1,10 @@
-//! The page of `explain` loads nothing, matches the run, and works in a real browser if one is installed.
+//! The page of `explain` loads nothing and matches the run.
 
 use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
 use holdfast_sim::run::{Failure, arguments, run_plan, run_world};
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::explain::{Page, Subject, Window};
 use serde_json::Value;
-
-use crate::browser::{chromium, loaded};
 
 /// A plan whose planted fault is detected after some partitions and elections.
 fn broken_plan() -> Plan {
@@ -119,35 +117,4 @@ fn run_without_failure_has_a_page() {
         html.contains("m0 leads in term 2") && html.contains("requests during the faults have succeeded")
     );
     assert!(html.len() < 4 << 20, "{} bytes", html.len());
-}
-
-#[test]
-fn browser_shows_the_failure_and_reacts_to_keys() {
-    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
-    let (failure, Page { html, events, .. }) = page(broken_plan());
-    let failure = failure.expect("the planted fault is found");
-    let scratch = tempfile::tempdir().expect("a folder for the browser");
-    let folder = scratch.path();
-    let key =
-        |key: &str| format!("document.dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}));");
-    let pressed = |keys: &[&str]| {
-        let keys: String = keys.iter().map(|name| key(name)).collect();
-        html.replace("</body>", &format!("<script>{keys}</script></body>"))
-    };
-    let at = |dom: &str| -> usize {
-        let (_, from) = dom.split_once("data-event=\"").expect("the page has selected an event");
-        from.split('"').next().expect("a number").parse().expect("a number")
-    };
-    let fresh = loaded(&chromium, folder, &html);
-    let stepped = loaded(&chromium, folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
-    let home = loaded(&chromium, folder, &pressed(&["Home", "ArrowDown"]));
-    let on_failure = loaded(&chromium, folder, &pressed(&["Home", "f"]));
-    assert!(fresh.contains(&failure.violation.what), "the failure is shown");
-    assert!(fresh.contains("CHECK FAILED"), "the failure is selected");
-    let failure_event = at(&fresh);
-    assert!(failure_event > 3 && failure_event < events, "{failure_event} of {events}");
-    assert_eq!(at(&stepped), failure_event - 2);
-    assert_eq!(at(&home), 1);
-    assert_eq!(at(&on_failure), failure_event);
-    assert!(fresh.contains(">follower<"), "the panel shows the roles of members");
 }

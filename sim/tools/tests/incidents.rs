@@ -10,7 +10,7 @@ use std::path::Path;
 use holdfast_core::Request;
 use holdfast_incident::scenario::{self, is_repeated};
 use holdfast_incident::why::Answer;
-use holdfast_incident::{Cause, Event, Incident, file, page, why};
+use holdfast_incident::{Cause, Event, Incident, file, why};
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::Rng;
@@ -21,8 +21,6 @@ use holdfast_sim::threads::{map, processor_count};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::incident::replay;
 use holdfast_sim_tools::story::describe_run;
-
-use crate::browser::{chromium, loaded};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -485,28 +483,4 @@ fn file_that_is_cut_anywhere_is_read_without_a_wrong_cause() {
             assert!(answer.causes.iter().all(is_true), "{length} bytes: {answer:?}");
         }
     }
-}
-
-#[test]
-fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
-    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
-    let (mut incident, _) = run(1, Question::Lease, &[Partition]).expect("the lease expires");
-    let markup = "</text></svg><script>document.title = 'x'</script><img src=x>\"\u{202e}";
-    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
-        match &mut entry.event {
-            Event::Started(run) => run.version += markup,
-            Event::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
-            Event::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
-            _ => {}
-        }
-    }
-    let html = page::write(&incident, &why::all(&incident, None), &[]);
-    let scratch = tempfile::tempdir().expect("a folder for the browser");
-    let dom = loaded(&chromium, scratch.path(), &html);
-    for part in ["<script", "<img", "\u{202e}", "http://", "https://"] {
-        assert!(!dom.contains(part), "{part}");
-    }
-    let position = |part: &str| dom.find(part).unwrap_or_else(|| panic!("{part} is missing in {dom}"));
-    let parts = ["&lt;script&gt;", "The network cut m", "<svg", "<details"];
-    assert!(parts.map(position).is_sorted(), "{dom}");
 }

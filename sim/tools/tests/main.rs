@@ -2,7 +2,6 @@
 
 mod blackbox;
 mod blackbox_brute;
-mod browser;
 mod canary;
 mod canary_table;
 mod crash_states;
@@ -16,7 +15,6 @@ mod hostile;
 mod incidents;
 mod mutants;
 mod planted;
-mod porcupine;
 mod recorded_plans;
 mod shrink;
 mod sizes;

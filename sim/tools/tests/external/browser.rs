@@ -1,0 +1,111 @@
+//! Loads pages in a real browser.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+use holdfast_incident::{Event, Incident, page, why};
+use holdfast_report::chromium;
+use holdfast_sim::plan::{MS, Plan, PlantedFault, Profile};
+use holdfast_sim::run::{Failure, run_world};
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim::world::World;
+use holdfast_sim_tools::explain::{Page, Subject, Window};
+
+/// The document of a page after a browser has loaded it.
+fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
+    let file = folder.join("page.html");
+    std::fs::write(&file, html).expect("the folder was created by the test");
+    // The file belongs to the user that runs the test. Chromium refuses to start its sandbox as root.
+    let is_root = file.metadata().expect("it was just written").uid() == 0;
+    let output = Command::new(chromium)
+        .args(is_root.then_some("--no-sandbox"))
+        .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
+        .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
+        .arg(format!("--user-data-dir={}", folder.join("profile").display()))
+        .args(["--virtual-time-budget=2000", "--dump-dom"])
+        .arg(format!("file://{}", file.display()))
+        .output()
+        .expect("the browser starts");
+    assert!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A run whose planted fault is detected after some partitions and elections.
+fn failed_run() -> (Failure, Page) {
+    let mut plan = Plan::draw_sized(1, Profile::LeaderIsolation, 3);
+    plan.partitions.every_ns = 100 * MS;
+    plan.planted = Some(PlantedFault::EarlyAck);
+    let (result, output) = run_world(World::new(plan, false).with_record());
+    let failure = result.expect_err("the planted fault is found");
+    let subject =
+        Subject { about: String::new(), failure: Some(&failure), output: &output, replay: String::new() };
+    let page = subject.page(Window::default()).expect("the run was recorded");
+    (failure, page)
+}
+
+/// A lease expires because the member of its holder is cut off.
+fn expired_lease() -> Incident {
+    let text = r#"about = "x"
+        step = [{ at = "2s", cut = { between = 1, and = "rest" } }, { at = "11s", heal = "all" }]
+        [incident]
+        cause = "partition"
+        holder = { member = 1, ttl = 5, every = "1600ms", renews_at = "1s" }"#;
+    let scenario = Scenario::parse(Path::new("incident.toml"), text.to_owned()).expect("it is valid");
+    let (_, output) = run_world(World::new(scenario.plan(1), false).with_timelines());
+    output.incident.expect("the faults have ended")
+}
+
+#[test]
+fn browser_shows_the_failure_and_reacts_to_keys() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let (failure, Page { html, events, .. }) = failed_run();
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let folder = scratch.path();
+    let key =
+        |key: &str| format!("document.dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}));");
+    let pressed = |keys: &[&str]| {
+        let keys: String = keys.iter().map(|name| key(name)).collect();
+        html.replace("</body>", &format!("<script>{keys}</script></body>"))
+    };
+    let at = |dom: &str| -> usize {
+        let (_, from) = dom.split_once("data-event=\"").expect("the page has selected an event");
+        from.split('"').next().expect("a number").parse().expect("a number")
+    };
+    let fresh = loaded(&chromium, folder, &html);
+    let stepped = loaded(&chromium, folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
+    let home = loaded(&chromium, folder, &pressed(&["Home", "ArrowDown"]));
+    let on_failure = loaded(&chromium, folder, &pressed(&["Home", "f"]));
+    assert!(fresh.contains(&failure.violation.what), "the failure is shown");
+    assert!(fresh.contains("CHECK FAILED"), "the failure is selected");
+    let failure_event = at(&fresh);
+    assert!(failure_event > 3 && failure_event < events, "{failure_event} of {events}");
+    assert_eq!(at(&stepped), failure_event - 2);
+    assert_eq!(at(&home), 1);
+    assert_eq!(at(&on_failure), failure_event);
+    assert!(fresh.contains(">follower<"), "the panel shows the roles of members");
+}
+
+#[test]
+fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let mut incident = expired_lease();
+    let markup = "</text></svg><script>document.title = 'x'</script><img src=x>\"\u{202e}";
+    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
+        match &mut entry.event {
+            Event::Started(run) => run.version += markup,
+            Event::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
+            Event::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
+            _ => {}
+        }
+    }
+    let html = page::write(&incident, &why::all(&incident, None), &[]);
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let dom = loaded(&chromium, scratch.path(), &html);
+    for part in ["<script", "<img", "\u{202e}", "http://", "https://"] {
+        assert!(!dom.contains(part), "{part}");
+    }
+    let position = |part: &str| dom.find(part).unwrap_or_else(|| panic!("{part} is missing in {dom}"));
+    let parts = ["&lt;script&gt;", "The network cut m", "<svg", "<details"];
+    assert!(parts.map(position).is_sorted(), "{dom}");
+}
