@@ -26,13 +26,15 @@ fn apply(auth: &mut Auth, change: AuthChange) {
 fn create_auth() -> Auth {
     let mut auth = Auth::new();
     for name in ["root", "user"] {
-        let (password_hash, no_password) = (Secret::default(), true);
+        let password_hash = Secret::default();
+        let no_password = true;
         apply(&mut auth, AuthChange::UserAdd { name: name.to_owned(), password_hash, no_password });
     }
     let root = "root".to_owned();
     apply(&mut auth, AuthChange::UserGrantRole { name: root.clone(), role: root });
     for number in 0..ROLES {
-        let (name, role) = ("user".to_owned(), format!("role{number}"));
+        let name = "user".to_owned();
+        let role = format!("role{number}");
         apply(&mut auth, AuthChange::RoleAdd { role: role.clone() });
         for range in 0..RANGES_PER_ROLE {
             let from = 2 * (number * RANGES_PER_ROLE + range);

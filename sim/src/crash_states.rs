@@ -182,10 +182,8 @@ impl Script {
                     data: data.into(),
                 });
             }
-            let kind = match is_boot && i == 0 {
-                true => FrameKind::Boot { life: self.rng.next() },
-                false => FrameKind::Ready,
-            };
+            let kind =
+                if is_boot && i == 0 { FrameKind::Boot { life: self.rng.next() } } else { FrameKind::Ready };
             let contents = entries.iter().map(|e| (e.index.0, e.data.clone())).collect();
             let hard = Some(HardState { term: Term(1), vote: MemberId(22), commit: LogIndex(0) });
             let last = entries.last().map(|e| e.index);
@@ -284,13 +282,14 @@ impl Script {
         let entries = &found.log.entries;
         let found: Vec<_> =
             entries.iter().filter(|e| e.index > from).map(|e| (e.index.0, e.data.clone())).collect();
-        match expected.len() == found.len() && expected.iter().zip(&found).all(|(a, b)| *a == b) {
-            true => Ok(()),
-            false => Err(format!(
+        if expected.len() == found.len() && expected.iter().zip(&found).all(|(a, b)| *a == b) {
+            Ok(())
+        } else {
+            Err(format!(
                 "{} entries after {from} were appended, but {} were found",
                 expected.len(),
                 found.len()
-            )),
+            ))
         }
     }
 

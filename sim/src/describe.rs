@@ -297,7 +297,8 @@ fn stream_op(op: &StreamOp) -> String {
 }
 
 fn delivery(response: &WatchResponse) -> String {
-    let (id, revision) = (response.watch_id.0, response.revision);
+    let id = response.watch_id.0;
+    let revision = response.revision;
     if response.created {
         return format!("watch {id} is created at rev {revision}");
     }

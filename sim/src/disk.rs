@@ -326,9 +326,10 @@ impl SimDisk {
         if sync.fails {
             self.counts.syncs_failed += 1;
             let loss = Loss::draw(&mut self.loss_rng, &self.faults);
-            match self.faults.keeps_failed_pages {
-                true => file.abandon_dirty(&mut self.loss_rng, &loss, self.faults.torn, &mut self.counts),
-                false => file.lose(&mut self.loss_rng, &loss, self.faults.torn, &mut self.counts),
+            if self.faults.keeps_failed_pages {
+                file.abandon_dirty(&mut self.loss_rng, &loss, self.faults.torn, &mut self.counts);
+            } else {
+                file.lose(&mut self.loss_rng, &loss, self.faults.torn, &mut self.counts);
             }
             return Err(DiskError::Io);
         }
@@ -410,9 +411,10 @@ impl SimDisk {
         let drops_at_random = self.faults.reorders_names && !matches!(loss, Loss::Everything | Loss::Nothing);
         for (index, change) in pending.into_iter().enumerate() {
             let is_kept = if drops_at_random { self.loss_rng.chance(0.5) } else { index < prefix };
-            match is_kept {
-                true => change.apply(&mut self.durable_names),
-                false => self.counts.names_lost += 1,
+            if is_kept {
+                change.apply(&mut self.durable_names);
+            } else {
+                self.counts.names_lost += 1;
             }
         }
         self.names = self.durable_names.clone();

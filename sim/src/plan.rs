@@ -226,7 +226,8 @@ impl Plan {
     fn draw_faults(seed: u64, profile: Profile, size: usize) -> Plan {
         assert!(size > 0, "a cluster has at least one member");
         let rng = &mut Rng::named(seed, "plan");
-        let (drift, heartbeat_ns) = (draw_drift(rng, profile), 100 * MS);
+        let drift = draw_drift(rng, profile);
+        let heartbeat_ns = 100 * MS;
         let election_ticks = match profile {
             // Not two: a slightly late heartbeat would start an election, even without faults.
             Profile::Votes => *rng.pick(&[3, 3, 3, 5]),
@@ -236,8 +237,10 @@ impl Plan {
         let pace_ns = clients * rng.log_between(5 * MS, 40 * MS);
         let election_ns = u64::from(election_ticks) * heartbeat_ns;
         let mut faults = Draw { rng, profile, is_single: size == 1, election_ns };
-        let (timing, crashes) = (faults.timing(), faults.crashes());
-        let (network, partitions) = (faults.network(), faults.partitions());
+        let timing = faults.timing();
+        let crashes = faults.crashes();
+        let network = faults.network();
+        let partitions = faults.partitions();
         let mut plan = Plan {
             seed,
             profile,
@@ -386,7 +389,8 @@ fn draw_auto_compaction(rng: &mut Rng) -> Option<AutoCompaction> {
 /// Integrity checks in about half of the seeds.
 fn draw_integrity(rng: &mut Rng) -> IntegrityChecks {
     let mut pause = || rng.chance(0.3).then(|| rng.log_between(200 * MS, 20 * SECOND));
-    let (periodic_ns, compaction_ns) = (pause(), pause());
+    let periodic_ns = pause();
+    let compaction_ns = pause();
     IntegrityChecks { initial: rng.chance(0.2), periodic_ns, compaction_ns }
 }
 

@@ -114,7 +114,8 @@ pub struct Losses {
 impl Losses {
     /// Parses a recording. Errors: it is malformed.
     pub fn of(recording: &Recording) -> Result<Losses, String> {
-        let (mut records, mut acknowledged) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut acknowledged = Vec::new();
         for (run, log) in recording.logs.iter().enumerate() {
             let before = records.len();
             records.extend(syscall_log::read(log)?);
@@ -141,7 +142,8 @@ impl Losses {
     pub fn check(&self, seed: u64, states: u64) -> Result<Report, String> {
         let draws_max = states.div_ceil(self.moments_of_loss()?.max(1));
         let mut replayer = Replayer::new(SimDisk::new(seed, DiskFaults::default()));
-        let (mut acked, mut acknowledged) = (AckedState::default(), self.acknowledged.iter().peekable());
+        let mut acked = AckedState::default();
+        let mut acknowledged = self.acknowledged.iter().peekable();
         let mut report = Report::default();
         for (number, record) in self.records.iter().enumerate() {
             replayer.play(&record.call).map_err(|error| format!("call {number}: {error}"))?;
@@ -237,9 +239,10 @@ impl Losses {
         let next = self.next_of(sync);
         let mut acked =
             self.acknowledged.iter().filter(|(call_count, _)| (sync + 1..=next).contains(call_count));
-        match acked.any(|(_, write)| contains_write(write)) {
-            true => Purpose::AcknowledgedPut,
-            false => Purpose::OtherFrames,
+        if acked.any(|(_, write)| contains_write(write)) {
+            Purpose::AcknowledgedPut
+        } else {
+            Purpose::OtherFrames
         }
     }
 
@@ -308,7 +311,8 @@ impl Losses {
 
 /// Runs a single member until `is_ready` returns true. Errors: that does not happen in time.
 fn lead(node: &mut Node, tick_ns: u64, is_ready: impl Fn(&Node) -> bool) -> Result<(), String> {
-    let (mut inputs, mut effects) = (Vec::new(), Effects::default());
+    let mut inputs = Vec::new();
+    let mut effects = Effects::default();
     let mut now = Instant(0);
     for _ in 0..TICKS_MAX {
         if is_ready(node) {

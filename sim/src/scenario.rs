@@ -111,7 +111,8 @@ impl Metadata {
         f.option("commit", TEXT, &mut self.commit)?;
         f.option("seed", ID, &mut self.seed)?;
         f.table("check", |f| {
-            let (mut all, place) = (true, f.place_of("all"));
+            let mut all = true;
+            let place = f.place_of("all");
             f.unless(true, "all", FLAG, &mut all)?;
             if !all {
                 return Err(FileError::new(place, "every check is always on, so `all` must be true"));
@@ -249,10 +250,12 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
     reader.finish()?;
     let mut known = Known {
         members: nodes.count_min + plan.membership.known_members.len(),
-        joining: match nodes.is_fixed {
-            _ if is_recorded => Joining::Described,
-            true => Joining::Numbered,
-            false => Joining::Refused,
+        joining: if is_recorded {
+            Joining::Described
+        } else if nodes.is_fixed {
+            Joining::Numbered
+        } else {
+            Joining::Refused
         },
         ..Known::default()
     };

@@ -22,7 +22,8 @@ pub fn run_each<T, R>(
 ) {
     const NO_PANIC: &str = "no thread panics while it holds the lock";
     let jobs = jobs.min(items.size_hint().1.unwrap_or(jobs)).max(1);
-    let (items, collect) = (Mutex::new(Some(items)), Mutex::new(collect));
+    let items = Mutex::new(Some(items));
+    let collect = Mutex::new(collect);
     let next = || items.lock().expect(NO_PANIC).as_mut()?.next();
     on_threads(jobs, &|| {
         while let Some(result) = next().map(&run) {

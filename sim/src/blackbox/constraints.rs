@@ -131,7 +131,8 @@ impl<'a> Constraints<'a> {
         observations: &Observations,
         counts: &mut CheckCounts,
     ) -> Result<(), Conflict> {
-        let (call, bounds) = (&self.history.calls[index], &self.history.bounds);
+        let call = &self.history.calls[index];
+        let bounds = &self.history.bounds;
         let result = call.response.as_ref().map(|response| &response.result);
         if let Some(status) = static_refusal(&call.request, bounds.txn_ops_max) {
             return match result {
@@ -157,8 +158,10 @@ impl<'a> Constraints<'a> {
                 });
                 let names_lease = !matches!(&call.request, Request::LeaseGrant(grant) if grant.id.0 == 0);
                 if is_write && names_lease && !is_rejected {
-                    let (from, floor) = (call.call, observations.floor(call.call));
-                    let (until, class) = (Time::NEVER, Class::Unversioned);
+                    let from = call.call;
+                    let floor = observations.floor(call.call);
+                    let until = Time::NEVER;
+                    let class = Class::Unversioned;
                     self.optional.push(Op { call: index, from, until, exact: None, floor, class });
                 }
                 return Ok(());

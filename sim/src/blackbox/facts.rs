@@ -98,7 +98,8 @@ impl Facts {
         let newest = self.attached.entry(kv.lease).or_default();
         *newest = until.max(*newest);
         let unchanged = self.unchanged.entry(kv.key.clone()).or_default();
-        let (create, modified) = (kv.create_revision, kv.mod_revision);
+        let create = kv.create_revision;
+        let modified = kv.mod_revision;
         match unchanged
             .iter_mut()
             .find(|unchanged| (unchanged.create, unchanged.modified) == (create, modified))

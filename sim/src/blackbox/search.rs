@@ -142,7 +142,8 @@ impl<'a> Search<'a> {
             self.backtrack_to(0);
         }
         let obstacle = self.verdict();
-        let (newest, remaining) = (self.constraints.newest(), self.constraints.required.len());
+        let newest = self.constraints.newest();
+        let remaining = self.constraints.required.len();
         let why = format!(
             "no order of {remaining} ops up to revision {newest} was found in {ATTEMPTS} attempts; obstacle: {obstacle}"
         );
@@ -160,10 +161,8 @@ impl<'a> Search<'a> {
                 return Some(Verdict::Ok(self.final_counts()));
             }
             let key = self.key();
-            let options = match is_possible && !self.failed.contains(&key) {
-                true => self.options(),
-                false => Vec::new(),
-            };
+            let options =
+                if is_possible && !self.failed.contains(&key) { self.options() } else { Vec::new() };
             frames.push(Frame { backtrack_to, options, next: 0, key });
             if !self.advance(&mut frames) {
                 return Some(Verdict::Violation(self.verdict()));
@@ -209,7 +208,8 @@ impl<'a> Search<'a> {
             let mut until = Time::NEVER;
             let mut at = self.head;
             while at != END {
-                let (op, following) = (&self.constraints.required[at], self.next[at]);
+                let op = &self.constraints.required[at];
+                let following = self.next[at];
                 if op.from.order > until.order {
                     break;
                 }
@@ -240,7 +240,8 @@ impl<'a> Search<'a> {
         let revision = self.model.now().revision();
         let maker = self.constraints.makers.get(&(revision + 1)).copied();
         let mut until = Time::NEVER;
-        let (mut options, mut waiting) = (Vec::new(), Vec::new());
+        let mut options = Vec::new();
+        let mut waiting = Vec::new();
         let mut maker_is_near = false;
         let mut at = self.head;
         while at != END {
@@ -375,7 +376,8 @@ impl<'a> Search<'a> {
 
     fn explain(self) -> Explanation {
         let mut made_by = BTreeMap::new();
-        let (mut position, mut revision) = (0, 1);
+        let mut position = 0;
+        let mut revision = 1;
         for trail in self.trail.iter().filter(|trail| trail.is_applied) {
             position += 1;
             let now = self.model.at(position).revision();

@@ -19,7 +19,8 @@ impl Search<'_> {
     /// Takes a step. Errors: why it is impossible. Nothing has changed then.
     pub(super) fn take(&mut self, step: SearchStep) -> Result<(), Conflict> {
         self.tried += 1;
-        let (chain, expired_ns) = (self.chain, self.expired_ns);
+        let chain = self.chain;
+        let expired_ns = self.expired_ns;
         let before = self.model.now().revision();
         let is_applied = match step {
             SearchStep::Required(at) => self.take_op(&self.constraints.required[at], true)?,
@@ -67,18 +68,17 @@ impl Search<'_> {
             return Err(Conflict::of("blackbox_real_time", what, [op.call]));
         }
         if !goes_through_log(&call.request) {
-            return match fits(&self.model, call, self.revision_max(op)) {
-                true => Ok(false),
-                false => {
-                    let got = call.response.as_ref().map(|response| &response.result);
-                    let what = brief!(
-                        self.formatting,
-                        "{:?} returned {got:?} at revision {}",
-                        call.request,
-                        now.revision()
-                    );
-                    Err(Conflict::of("blackbox_read", what, [op.call]))
-                }
+            return if fits(&self.model, call, self.revision_max(op)) {
+                Ok(false)
+            } else {
+                let got = call.response.as_ref().map(|response| &response.result);
+                let what = brief!(
+                    self.formatting,
+                    "{:?} returned {got:?} at revision {}",
+                    call.request,
+                    now.revision()
+                );
+                Err(Conflict::of("blackbox_read", what, [op.call]))
             };
         }
         let Some(command) = command_of(call, self.constraints.history.bounds.ttl_min_s) else {
@@ -89,7 +89,8 @@ impl Search<'_> {
         if let (Request::LeaseRevoke { id }, true) = (&command, may_end_lease(call)) {
             self.check_lease_is_done(*id, Some(op.call))?;
         }
-        let (revision, compact) = (now.revision(), now.compact_revision());
+        let revision = now.revision();
+        let compact = now.compact_revision();
         let expected =
             self.model.apply(0, &ModelCommand::Request(command)).expect("a request has a response");
         let is_correct = match &call.response {

@@ -114,9 +114,10 @@ impl StreamCheck {
             return Ok(());
         }
         if response.events.is_empty() {
-            return match watched.create.progress_notify {
-                true => watched.on_progress(response, at),
-                false => Err(format!("{response:?} was not requested")),
+            return if watched.create.progress_notify {
+                watched.on_progress(response, at)
+            } else {
+                Err(format!("{response:?} was not requested"))
             };
         }
         watched.on_events(response, at)

@@ -28,14 +28,16 @@ impl EntryMatcher<'_> {
     }
 
     fn may_come_from(&self, o: usize, position: usize) -> bool {
-        let (op, entry) = (&self.history.ops[o], &self.history.log[self.own_entries[position]]);
+        let op = &self.history.ops[o];
+        let entry = &self.history.log[self.own_entries[position]];
         let arrived = op.arrived.expect("a request with a response had arrived");
         entry.seen.seq >= arrived.seq && matches_request(self.history, self.applied_log, op, entry)
     }
 
     /// Whether the member applied the entry before it responded, and the response is the one that the model predicts.
     fn explains_response(&self, o: usize, position: usize) -> bool {
-        let (request, result) = (&self.history.ops[o].request, &self.response(o).result);
+        let request = &self.history.ops[o].request;
+        let result = &self.response(o).result;
         let expected = self.applied_log.expected[self.own_entries[position]].as_ref();
         // If users change during a login, its entry is refused, but the member proposes it again before it responds.
         let is_login = matches!(request, Request::Auth(AuthRequest::Authenticate { .. }));
@@ -64,10 +66,12 @@ impl EntryMatcher<'_> {
     }
 
     pub fn not_found(&self, o: usize, from: usize, owners: &[Option<usize>]) -> Violation {
-        let (op, response) = (&self.history.ops[o], self.response(o));
+        let op = &self.history.ops[o];
+        let response = self.response(o);
         let closest = (from..self.own_entries.len())
             .find(|position| owners[*position].is_none() && self.may_come_from(o, *position));
-        let (request, result) = (describe::request(&op.request), describe::response(&response.result));
+        let request = describe::request(&op.request);
+        let result = describe::response(&response.result);
         let what = match closest {
             Some(position) if !self.is_in_time(o, position) => {
                 let entry = self.own_entries[position] + 1;

@@ -72,9 +72,10 @@ fn in_order(history: &History, ops: &[usize], is_mixed: bool) -> Vec<usize> {
     ops.sort_by_key(|o| {
         let op = &history.ops[*o];
         // A refused grant whose id the proposer chose fits any refused grant, so grants that name an id come first.
-        match is_mixed {
-            true => (has_generated_lease_id(op), op.response.as_ref().map(|response| response.at)),
-            false => (false, op.arrived),
+        if is_mixed {
+            (has_generated_lease_id(op), op.response.as_ref().map(|response| response.at))
+        } else {
+            (false, op.arrived)
         }
     });
     ops
@@ -93,10 +94,7 @@ fn match_acknowledged(
     let mut owners = vec![None; own_entries.len()];
     let mut from = 0;
     for o in in_order(history, ops, is_mixed) {
-        let entry_index = match is_mixed {
-            false => matcher.first(o, from),
-            true => matcher.any(o, &mut owners),
-        };
+        let entry_index = if is_mixed { matcher.any(o, &mut owners) } else { matcher.first(o, from) };
         let Some(position) = entry_index else {
             if auth::is_refused_early(&history.ops[o]) {
                 continue;

@@ -262,12 +262,11 @@ fn check_handover(
         Err(status) => leaves_result_open(status) || status == Status::Unhealthy,
         Ok(_) => false,
     };
-    match is_right {
-        true => Ok(()),
-        false => {
-            let what = format!("the response to {:?} is {:?}", op.request, response.result);
-            Err(Violation { check: "handover", what, at: response.at })
-        }
+    if is_right {
+        Ok(())
+    } else {
+        let what = format!("the response to {:?} is {:?}", op.request, response.result);
+        Err(Violation { check: "handover", what, at: response.at })
     }
 }
 

@@ -79,7 +79,8 @@ pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked)
                 }
                 StreamMessage::Delivered(response, applied) => {
                     let position = (*applied as usize).min(applied_log.model.position());
-                    let (view, run) = (applied_log.model.at(position), stream.run);
+                    let view = applied_log.model.at(position);
+                    let run = stream.run;
                     let context = DeliveryContext { view, at_ns: at.at_ns, run, progress: &progress };
                     checker.on_delivery(response, &context)
                 }
@@ -179,9 +180,10 @@ impl StreamChecker<'_> {
         let model = &self.applied_log.model;
         let first = model.positions_of(response.revision).map_or(0, |(first, _)| first);
         let term = |position: usize| model.at(position.min(context.view.position)).header().raft_term;
-        match (term(first)..=term(context.view.position)).contains(&response.raft_term) {
-            true => Ok(()),
-            false => Err(format!("{response:?} has a term in which this revision did not exist")),
+        if (term(first)..=term(context.view.position)).contains(&response.raft_term) {
+            Ok(())
+        } else {
+            Err(format!("{response:?} has a term in which this revision did not exist"))
         }
     }
 
@@ -269,12 +271,13 @@ impl StreamChecker<'_> {
                 })
             }
         };
-        match is_right {
-            true => Ok(reason.is_some()),
-            false => Err(format!(
+        if is_right {
+            Ok(reason.is_some())
+        } else {
+            Err(format!(
                 "{response:?} is wrong for {create:?} with the permissions of {:?}",
                 self.credentials
-            )),
+            ))
         }
     }
 

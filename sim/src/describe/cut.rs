@@ -37,11 +37,10 @@ fn describe_groups(size: usize, links: &[(usize, usize)]) -> Option<String> {
 fn describe_links(links: &[(usize, usize)]) -> String {
     let mut parts = Vec::new();
     for (a, b) in links {
-        let is_both = links.contains(&(*b, *a));
-        match is_both {
-            true if a < b => parts.push(format!("m{a} x m{b}")),
-            true => {}
-            false => parts.push(format!("m{a} -x m{b}")),
+        if !links.contains(&(*b, *a)) {
+            parts.push(format!("m{a} -x m{b}"));
+        } else if a < b {
+            parts.push(format!("m{a} x m{b}"));
         }
     }
     parts.join(", ")

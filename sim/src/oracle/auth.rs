@@ -149,7 +149,8 @@ impl Accounts {
             }
             AuthRequest::UserAdd { name, password, no_password } => {
                 let password = (!no_password).then(|| password.clone());
-                let (name, no_password) = (name.clone(), *no_password);
+                let name = name.clone();
+                let no_password = *no_password;
                 self.users.push(User { name, password, no_password, roles: Vec::new() });
             }
             AuthRequest::UserDelete { name } if is_enabled && name == "root" => {
@@ -301,7 +302,8 @@ impl Accounts {
                     is_admin?;
                 }
                 let permissions = self.role(role).ok_or(Status::RoleNotFound)?.clone();
-                let (key, range_end) = (Bytes::new(), Bytes::from_static(&[0]));
+                let key = Bytes::new();
+                let range_end = Bytes::from_static(&[0]);
                 let all = Permission { kind: PermissionKind::ReadWrite, key, range_end };
                 AuthResponse::Role { permissions: if role == "root" { vec![all] } else { permissions } }
             }
@@ -534,7 +536,8 @@ mod tests {
 
     #[test]
     fn adjacent_permissions_together_cover_a_range() {
-        let (name, role) = ("u".to_owned(), "r".to_owned());
+        let name = "u".to_owned();
+        let role = "r".to_owned();
         let add = AuthRequest::UserAdd { name: name.clone(), password: Secret::default(), no_password: true };
         let changes = [
             add,

@@ -109,7 +109,8 @@ impl MemberTable {
                 if *is_learner && learners >= u64::from(*learners_max) {
                     return Err(Status::TooManyLearners);
                 }
-                let (peer_urls, is_learner) = (peer_urls.clone(), *is_learner);
+                let peer_urls = peer_urls.clone();
+                let is_learner = *is_learner;
                 let member = Member { id, peer_urls, is_learner, ..Member::default() };
                 self.rows.push(Row { member, was_removed: false });
                 Ok(())
@@ -173,7 +174,8 @@ impl MemberTable {
             Change::Remove(id) => match self.get(*id) {
                 Some(member) if member.is_learner => false,
                 Some(member) => {
-                    let (voters, started) = (voters - 1, started - usize::from(!member.name.is_empty()));
+                    let voters = voters - 1;
+                    let started = started - usize::from(!member.name.is_empty());
                     started < quorum(voters)
                 }
                 None => started < quorum(voters),

@@ -215,10 +215,13 @@ impl Model {
                     Ok(Response::LeaseGrant { header, id: *id, ttl: *ttl })
                 }
             }
-            Request::LeaseRevoke { id } => match self.revoke(*id, position) {
-                true => Ok(Response::LeaseRevoke { header }),
-                false => Err(Status::LeaseNotFound),
-            },
+            Request::LeaseRevoke { id } => {
+                if self.revoke(*id, position) {
+                    Ok(Response::LeaseRevoke { header })
+                } else {
+                    Err(Status::LeaseNotFound)
+                }
+            }
             Request::Auth(change) => self.change_accounts(change, position),
             Request::AlarmSet { activate: false, member, alarm } => {
                 let mut alarms = self.at(position - 1).alarms().clone();

@@ -80,7 +80,8 @@ impl AuthWorkload {
         }
         if self.rng.chance(0.5) {
             // A user that may write everything but read little.
-            let (kind, all) = (PermissionKind::Write, Bytes::from_static(&[0]));
+            let kind = PermissionKind::Write;
+            let all = Bytes::from_static(&[0]);
             let permission = Some(Permission { kind, key: all.clone(), range_end: all });
             setup.push(AuthRequest::RoleGrantPermission { role: "few".to_owned(), permission });
         }
@@ -92,10 +93,11 @@ impl AuthWorkload {
 
     /// A request about users and roles with its credentials. `None`: another kind of request is next.
     pub fn next_request(&mut self) -> Option<(Request, Credentials)> {
-        let is_due = match self.setup.is_empty() {
-            true => self.rng.chance(self.plan.share),
+        let is_due = if self.setup.is_empty() {
+            self.rng.chance(self.plan.share)
+        } else {
             // Requests without auth do not test permissions, so the setup must not take long.
-            false => self.rng.chance(0.5),
+            self.rng.chance(0.5)
         };
         if !is_due {
             return None;
@@ -134,9 +136,10 @@ impl AuthWorkload {
 
     /// A transaction with one operation, in a branch that is executed or not.
     fn branch(&mut self, op: RequestOp) -> TxnRequest {
-        match self.rng.chance(0.7) {
-            true => TxnRequest { success: vec![op], ..TxnRequest::default() },
-            false => TxnRequest { failure: vec![op], ..TxnRequest::default() },
+        if self.rng.chance(0.7) {
+            TxnRequest { success: vec![op], ..TxnRequest::default() }
+        } else {
+            TxnRequest { failure: vec![op], ..TxnRequest::default() }
         }
     }
 
@@ -149,10 +152,13 @@ impl AuthWorkload {
             0 => root(),
             1 => Credentials::Certificate(USERS[0].to_owned()),
             2 => Credentials::Certificate(self.name()),
-            3 => match self.tokens.is_empty() {
-                true => root(),
-                false => Credentials::Token(self.rng.pick(&self.tokens).clone()),
-            },
+            3 => {
+                if self.tokens.is_empty() {
+                    root()
+                } else {
+                    Credentials::Token(self.rng.pick(&self.tokens).clone())
+                }
+            }
             4 => Credentials::None,
             5 => self.invalid_token(),
             _ => {
@@ -211,7 +217,8 @@ impl AuthWorkload {
     }
 
     fn request(&mut self) -> AuthRequest {
-        let (name, role) = (self.name(), self.role());
+        let name = self.name();
+        let role = self.role();
         match self.rng.weighted(&[24, 12, 6, 4, 4, 2, 3, 4, 2, 1, 1, 3, 3, 2, 2, 1]) {
             0 => AuthRequest::Authenticate { password: self.password(&name), name },
             1 => self.grant(),
@@ -239,7 +246,8 @@ impl AuthWorkload {
             13 => AuthRequest::RoleGet { role },
             14 => self.rng.pick(&[AuthRequest::UserList, AuthRequest::RoleList]).clone(),
             _ => {
-                let (name, role) = ("root".to_owned(), "root".to_owned());
+                let name = "root".to_owned();
+                let role = "root".to_owned();
                 self.rng
                     .pick(&[
                         AuthRequest::UserDelete { name: name.clone() },

@@ -58,7 +58,8 @@ impl Subject<'_> {
                 all.len()
             ));
         }
-        let (events, of) = (range.len(), all.len());
+        let events = range.len();
+        let of = all.len();
         let run = Tables::new(self, record).write(&all, range).to_string();
         let mut failure = match self.failure {
             Some(failure) => failure.to_string(),

@@ -327,7 +327,8 @@ impl<'a> Narrator<'a> {
             && rest.iter().all(|other| *other == (*applied, *revision, *term))
             && let Some(digest) = self.history.digests.iter().rfind(|digest| digest.applied == *applied)
         {
-            let (count, hash) = (states.len(), digest.hash);
+            let count = states.len();
+            let hash = digest.hash;
             let text = format!(
                 "all {count} members have applied entry {applied}: revision {revision}, state hash {hash:016x}"
             );

@@ -161,7 +161,8 @@ impl<'a> Shrink<'a> {
     /// Runs candidates in parallel and keeps the first that fails the check. Returns its index.
     fn keep_first_failing(&mut self, candidates: Vec<Plan>) -> Option<usize> {
         self.tried += candidates.len() as u64;
-        let (check, is_small) = (self.check, self.plan.script.len() <= SMALL_PLAN_STEPS);
+        let check = self.check;
+        let is_small = self.plan.script.len() <= SMALL_PLAN_STEPS;
         let run = |plan| with_failing_seed(plan, check, if is_small { SEEDS } else { 1 });
         let found = threads::map(candidates.len(), candidates.into_iter(), run);
         let index = found.iter().position(Option::is_some)?;

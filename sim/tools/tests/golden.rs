@@ -180,7 +180,8 @@ fn state_of(directory: &Path) -> String {
 
 #[test]
 fn golden_directory_opens_with_the_recorded_state() {
-    let (directory, state_file) = (directory(), directory().join("STATE"));
+    let state_file = directory().join("STATE");
+    let directory = directory();
     if std::env::var_os("UPDATE").is_some() {
         write(&directory);
         fs::write(&state_file, state_of(&directory)).expect("writable");

@@ -257,9 +257,10 @@ impl MemberUnderTest {
                     for op in self.layout.append(&frames, through) {
                         perform(&mut self.disk, op).expect("the disk has no faults");
                     }
-                    match self.flushes {
-                        true => self.inputs.push(Input::Persisted { through }),
-                        false => self.unflushed = Some(through),
+                    if self.flushes {
+                        self.inputs.push(Input::Persisted { through });
+                    } else {
+                        self.unflushed = Some(through);
                     }
                 }
                 Effect::Checkpoint(step) => {

@@ -167,7 +167,8 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
         if faults.contains(&Overload) { "1ms" } else { "1us" }
     );
     for m in (0..nodes).filter(|_| rng.chance(0.3)).collect::<Vec<_>>() {
-        let (way, error_s) = (if rng.chance(0.5) { "ahead" } else { "behind" }, rng.between(1, 7200));
+        let way = if rng.chance(0.5) { "ahead" } else { "behind" };
+        let error_s = rng.between(1, 7200);
         let at_ms = rng.between(0, 20_000);
         writeln!(text, "{{ at = \"{at_ms}ms\", wall_clock = {{ member = {m}, {way} = \"{error_s}s\" }} }},")
             .expect("it is a string");

@@ -240,7 +240,8 @@ impl Checks {
                 format!("m{m} applied entry {index}, but the last committed one is {committed}"),
             );
         }
-        let (record, term) = (record.clone(), record.term);
+        let term = record.term;
+        let record = record.clone();
         // The first entries add the initial members, and every member has them from the start.
         let is_bootstrap = index <= env.plan.members.len() as u64 && record.kind == EntryKind::Conf;
         if !is_bootstrap && !self.is_kept_by_quorum(index, term) {

@@ -90,7 +90,8 @@ impl Machine {
 impl Machines {
     /// Sends the probes of a member if they are due. They are no messages, and only slow links delay them.
     pub fn probe(&mut self, env: &Environment, m: usize) {
-        let (network, sent_ns) = (&env.plan.network, env.clock.now_ns);
+        let network = &env.plan.network;
+        let sent_ns = env.clock.now_ns;
         if network.slow_links.is_empty()
             || self[m].timeline.observer.is_none()
             || sent_ns < self[m].timeline.probe_at_ns

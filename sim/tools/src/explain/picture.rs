@@ -104,7 +104,9 @@ impl Picture {
                 continue;
             }
             let (x0, x1) = (self.x(span.from_ns), self.x(until_ns));
-            let (top, height, width) = (TOP - 22.0, self.bottom - TOP + 22.0, x1 - x0);
+            let top = TOP - 22.0;
+            let height = self.bottom - TOP + 22.0;
+            let width = x1 - x0;
             self.put(format_args!(
                 r#"<rect x="{x0:.1}" y="{top:.0}" width="{width:.1}" height="{height:.0}" fill="{FAILURE}" opacity="0.08"/>"#
             ));
@@ -134,7 +136,9 @@ impl Picture {
                 StateRole::Candidate | StateRole::PreCandidate => 6,
                 StateRole::Follower => 3,
             };
-            let (x0, x1, y) = (self.x(*at_ns), self.x(until_ns), Picture::y(m));
+            let x0 = self.x(*at_ns);
+            let x1 = self.x(until_ns);
+            let y = Picture::y(m);
             let colour = TERMS[*term as usize % TERMS.len()];
             self.line((x0, y), (x1, y), &format!(r#"stroke="{colour}" stroke-width="{width}""#));
             if *role == StateRole::Leader {

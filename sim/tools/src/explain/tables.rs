@@ -195,14 +195,16 @@ impl<'a> Tables<'a> {
         let MemberState { member, term, last, durable, committed, applied, .. } = **state;
         let MemberState { revision, compact_revision, leases, .. } = **state;
         let deadline = state.lease_deadline_ns.map_or(-1, |ns| ns as i64);
-        let (vote, leader) = (none(state.vote), none(state.leader));
+        let vote = none(state.vote);
+        let leader = none(state.leader);
         let role = match state.role {
             StateRole::Follower => 0,
             StateRole::PreCandidate => 1,
             StateRole::Candidate => 2,
             StateRole::Leader => 3,
         };
-        let (at_ns, turn) = (frame.at.at_ns, frame.at.turn);
+        let at_ns = frame.at.at_ns;
+        let turn = frame.at.turn;
         self.member_states.row_index(number, || {
             json!([
                 at_ns,

@@ -48,8 +48,10 @@ fn parse(line: &str) -> Option<(String, MutantResult)> {
     let fields: Vec<&str> = line.split('\t').collect();
     let [name, seeds, seconds, check, commit, day] = fields[..] else { return None };
     let killed = (check != SURVIVED).then(|| (check.to_owned(), String::new()));
-    let (seeds, seconds) = (seeds.parse().ok()?, seconds.parse().ok()?);
-    let (commit, day) = (commit.to_owned(), day.to_owned());
+    let seeds = seeds.parse().ok()?;
+    let seconds = seconds.parse().ok()?;
+    let commit = commit.to_owned();
+    let day = day.to_owned();
     Some((name.to_owned(), MutantResult { seeds, seconds, killed, sources: 0, commit, day }))
 }
 

@@ -69,7 +69,8 @@ impl MutationRun {
         pairs.sort_by(|first, second| first.patch.name.cmp(&second.patch.name));
         let mut built: Option<(&str, PathBuf)> = None;
         for pair in &mut pairs {
-            let (name, key) = (pair.name(), self.key(pair));
+            let name = pair.name();
+            let key = self.key(pair);
             let reusable_result = results.reusable(&key, SEEDS, tree.digest).filter(|_| !self.fresh);
             let outcome = match reusable_result {
                 Some(outcome) => outcome.clone(),
@@ -225,7 +226,9 @@ fn describe_table(scenarios: &[Scenario], pairs: &[Pair<'_>]) -> String {
     for Pair { scenario, patch, outcome } in pairs {
         let Some(MutantResult { seeds, seconds, killed, commit, day, .. }) = outcome else { continue };
         let check = killed.as_ref().map_or(results::UNDETECTED, |(check, _)| check.as_str());
-        let (name, mutant, what) = (name_of(scenario), &patch.name, &patch.what);
+        let name = name_of(scenario);
+        let mutant = &patch.name;
+        let what = &patch.what;
         text +=
             &format!("| {name} | {mutant} | {what} | {seeds} | {seconds:.1} | {check} | {commit} {day} |\n");
     }

@@ -34,7 +34,8 @@ pub struct Planted {
 impl Tree {
     /// Updates the copy in `folder` from `workspace`, for seeds of a ring.
     pub fn refresh(workspace: &Path, folder: &Path, ring: Ring) -> Result<Tree, MutationError> {
-        let (root, build) = (folder.join("tree"), folder.join(ring.builds()));
+        let root = folder.join("tree");
+        let build = folder.join(ring.builds());
         let mut digest = 0;
         let listing = git(workspace, &["ls-files", "--cached", "--others", "--exclude-standard"])?;
         let mut files: Vec<&str> = listing.lines().filter(|file| workspace.join(file).is_file()).collect();
@@ -108,11 +109,10 @@ impl Tree {
         self.ring.select_tool(&mut cargo);
         cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "1");
         let output = cargo.output().map_err(|error| MutationError::io(Path::new("cargo"), error))?;
-        match output.status.success() {
-            true => Ok(self.build.join(self.ring.tool())),
-            false => {
-                Err(MutationError::Build { output: String::from_utf8_lossy(&output.stderr).into_owned() })
-            }
+        if output.status.success() {
+            Ok(self.build.join(self.ring.tool()))
+        } else {
+            Err(MutationError::Build { output: String::from_utf8_lossy(&output.stderr).into_owned() })
         }
     }
 }
@@ -127,11 +127,10 @@ fn commit(workspace: &Path) -> Result<(String, String), MutationError> {
 fn git(workspace: &Path, args: &[&str]) -> Result<String, MutationError> {
     let output = Command::new("git").args(args).current_dir(workspace).output();
     let output = output.map_err(|error| MutationError::io(Path::new("git"), error))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => {
-            Err(MutationError::Git { output: String::from_utf8_lossy(&output.stderr).trim().to_owned() })
-        }
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(MutationError::Git { output: String::from_utf8_lossy(&output.stderr).trim().to_owned() })
     }
 }
 

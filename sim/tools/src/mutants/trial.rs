@@ -42,7 +42,9 @@ pub struct Verdict {
 impl Trial {
     /// Runs `command` over `seeds` seeds derived from `base`, up to the first failure.
     pub fn run(&self, command: &str, base: u64, seeds: u64) -> Result<Verdict, MutationError> {
-        let (jobs, seeds_text, base) = (self.jobs.to_string(), seeds.to_string(), base.to_string());
+        let jobs = self.jobs.to_string();
+        let seeds_text = seeds.to_string();
+        let base = base.to_string();
         let fixed = [command, "--failures", "1", "--jobs", &jobs, "--seeds", &seeds_text, "--from", &base];
         let scenario = self.scenario.as_ref().map(|path| path.to_string_lossy());
         let profile = self.profile.iter().flat_map(|name| ["--profile", name]);
@@ -108,7 +110,8 @@ fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdi
         let arguments = line.trim_start().strip_prefix("replay   cargo ")?;
         arguments.strip_prefix("sim ").or_else(|| arguments.strip_prefix("madsim "))
     });
-    let (seeds, replay) = (seeds_run.unwrap_or(seeds), replay.map(str::to_owned));
+    let seeds = seeds_run.unwrap_or(seeds);
+    let replay = replay.map(str::to_owned);
     Verdict { seeds, failed_check, replay, cpu_time: Duration::ZERO }
 }
 

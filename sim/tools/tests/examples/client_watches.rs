@@ -176,7 +176,8 @@ fn compactions() -> Vec<Steps> {
         refused("blackbox_watch_order", "a watch ends because of a later compaction", |c| {
             let stream = compacted(c, 3, 1, 3);
             let response = c.history.streams[stream].messages.pop().expect("just added");
-            let (call, at) = (c.history.ops[3].call, response.0);
+            let call = c.history.ops[3].call;
+            let at = response.0;
             c.history.streams[stream].messages.push((call, response.1));
             assert!(call < at);
         }),

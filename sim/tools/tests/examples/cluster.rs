@@ -355,7 +355,8 @@ impl ModelCluster {
 
     /// The correct result of a read at this moment.
     fn read(&self, op: usize) -> Result<Response, Status> {
-        let (Op { request, credentials, .. }, view) = (&self.history.ops[op], self.model.now());
+        let Op { request, credentials, .. } = &self.history.ops[op];
+        let view = self.model.now();
         if let Some(status) = refusal_at(&self.model, view.position, credentials, request) {
             return Err(status);
         }

@@ -102,7 +102,8 @@ pub fn grant_role(name: &str, role: &str) -> Request {
 }
 
 pub fn permit(role: &str, key: &'static str, range_end: &'static str) -> Request {
-    let (key, range_end) = (bytes(key), bytes(range_end));
+    let key = bytes(key);
+    let range_end = bytes(range_end);
     let permission = Permission { kind: PermissionKind::ReadWrite, key, range_end };
     Request::Auth(AuthRequest::RoleGrantPermission { role: role.to_owned(), permission: Some(permission) })
 }

@@ -134,7 +134,8 @@ fn order() -> Vec<Steps> {
         valid("with passwords, a refused grant fits any refused entry", |c| {
             c.call(add_user("bob"));
             c.call(grant(5, 10));
-            let (chosen, named) = (c.send(grant(0, 10)), c.send(grant(5, 10)));
+            let chosen = c.send(grant(0, 10));
+            let named = c.send(grant(5, 10));
             c.commit(named);
             c.entry(entry(grant(5, 10)));
             c.respond_with(chosen, Err(Status::LeaseExist));
@@ -167,7 +168,8 @@ fn unanswered() -> Vec<Steps> {
             c.commit(op);
         }),
         valid("a grant that names its id gets the entry with this id", |c| {
-            let (chosen, named) = (c.send(grant(0, 10)), c.send(grant(5, 10)));
+            let chosen = c.send(grant(0, 10));
+            let named = c.send(grant(5, 10));
             c.commit(named);
             c.commit(chosen);
         }),
@@ -220,8 +222,10 @@ fn repeats() -> Vec<Steps> {
             c.commit(op);
         }),
         refused("write", "a repeated entry is acknowledged as another write", |c| {
-            let (first, again) = (c.send(put("a", "1")), c.send(put("a", "1")));
-            let (first, repeat) = (c.commit(first), c.commit(again));
+            let first = c.send(put("a", "1"));
+            let again = c.send(put("a", "1"));
+            let first = c.commit(first);
+            let repeat = c.commit(again);
             c.history.log[repeat].id = c.history.log[first].id;
             c.respond(again);
         }),

@@ -327,7 +327,8 @@ impl Forger {
         state.kv.end();
         let mut encoder = StateEncoder::begin(&state, self.identity);
         self.transfers += self.rng.below(3);
-        let (transfer, index) = (self.transfers, state.applied);
+        let transfer = self.transfers;
+        let index = state.applied;
         let mut chunks = Vec::new();
         while !encoder.is_finished() {
             let (bytes, is_last) = match encoder.next_step(&state.kv, 60) {

@@ -48,7 +48,8 @@ pub fn wrong_answers(
 }
 
 fn without(incident: &Incident, positions: &[usize]) -> Incident {
-    let (mut timelines, mut missing) = (Vec::new(), incident.missing.clone());
+    let mut timelines = Vec::new();
+    let mut missing = incident.missing.clone();
     for (position, timeline) in incident.timelines.iter().enumerate() {
         if positions.contains(&position) {
             missing.push(Missing::new(timeline.member, String::new(), "does not respond".to_owned()));

@@ -37,39 +37,47 @@ const NUMBER: u64 = 1 << 20;
 fn entries() -> Vec<WorldExample> {
     vec![
         valid("a follower overwrites an entry that is not committed", |w| {
-            let ((_, m), next) = (pair(w), last_index(w) + 1);
+            let (_, m) = pair(w);
+            let next = last_index(w) + 1;
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("raft", "a leader overwrites its own entry", |w| {
-            let ((m, _), next) = (pair(w), last_index(w) + 1);
+            let (m, _) = pair(w);
+            let next = last_index(w) + 1;
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("append", "a log has a gap", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             append_entry(w, m, NUMBER, last + 2, Bytes::new());
         }),
         refused("append", "a committed entry is overwritten", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a leader of an earlier term overwrites an entry that was committed later", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             w.env.history.log[last as usize - 1].committed_in += 1;
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a snapshot replaces a log", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             let term = Term(w.env.history.log[last as usize - 1].term);
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), term)), ..ready() });
         }),
         refused("append", "a snapshot is of another term than the entry", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), Term(99))), ..ready() });
         }),
         refused("append", "a snapshot is of an entry that is not committed", |w| {
-            let ((_, m), last) = (pair(w), last_index(w));
+            let (_, m) = pair(w);
+            let last = last_index(w);
             append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last + 1), Term(1))), ..ready() });
         }),
     ]

@@ -200,7 +200,8 @@ fn messages() -> Vec<WorldExample> {
             send(w, m, MessageType::MsgAppendResponse, |message| message.index += 1);
         }),
         refused("durability", "a leader reports a membership change whose commit is not on its disk", |w| {
-            let ((m, _), last) = (pair(w), last_index(w));
+            let (m, _) = pair(w);
+            let last = last_index(w);
             let mut config = w.checks.configs.list[0].clone();
             config.from = last + 1;
             w.checks.configs.list.push(config);

@@ -138,7 +138,8 @@ pub fn run_failed() -> ExitCode {
         Ok(failed_runs) => failed_runs,
         Err(why) => return refuse(&why),
     };
-    let (mut code, mut failed_again) = (0, 0);
+    let mut code = 0;
+    let mut failed_again = 0;
     for run in &failed_runs {
         match repeat(run) {
             Ok(None) => {

@@ -47,7 +47,8 @@ impl Demo {
         for line in &run.lines {
             println!("{line}");
         }
-        let (counts, checked) = (&run.report.counts, &run.report.checked);
+        let counts = &run.report.counts;
+        let checked = &run.report.checked;
         println!(
             "\nAll checks passed: {} requests, {} of their writes are in the log, {} reads have a valid position; \
              {} turns, {} messages.",
@@ -74,10 +75,13 @@ impl Demo {
     /// Shrinks the failing plan and writes it as a scenario file.
     fn shrink(&self, failure: &Failure) -> Result<(), String> {
         let recorded = failure.recorded_plan.as_ref().ok_or("the run has no recorded plan")?;
-        let (start, before, check) = (Instant::now(), Size::of(recorded), failure.violation.check);
+        let start = Instant::now();
+        let before = Size::of(recorded);
+        let check = failure.violation.check;
         let mut report = |_: &Size, _: u64| {};
         let (plan, _) = Shrink::new((**recorded).clone(), check, 2, SHRINK, &mut report).run()?;
-        let (after, wall_s) = (Size::of(&plan), start.elapsed().as_secs_f64());
+        let after = Size::of(&plan);
+        let wall_s = start.elapsed().as_secs_f64();
         println!(
             "Shrunk in {wall_s:.1} s from {} requests and {} faults to {} and {}. The result is a scenario file.",
             before.ops, before.faults, after.ops, after.faults

@@ -32,7 +32,8 @@ impl Explain {
             Ok(plan) => plan,
             Err(error) => return refuse(&error),
         };
-        let (seed, arguments) = (plan.seed, arguments(&plan));
+        let seed = plan.seed;
+        let arguments = arguments(&plan);
         let (result, output) = run_world(World::new(plan, false).with_record());
         let failure = result.as_ref().err();
         let subject = Subject {

@@ -72,7 +72,8 @@ impl IncidentArgs {
         let is_repeated = |answer: &Answer| is_repeated(table.cause, answer);
         let same_count = outcomes.iter().flatten().filter(|answer| is_repeated(answer)).count();
         let is_same = !is_varied && 2 * same_count > outcomes.len();
-        let (subject, seeds) = (subject(table), self.seeds);
+        let subject = subject(table);
+        let seeds = self.seeds;
         if is_same {
             println!(
                 "The same thing happens: {subject} for the same reason in {same_count} of {seeds} seeds."

@@ -51,7 +51,8 @@ impl Recording {
             Ok(replay) => replay,
             Err(error) => return refuse_file(&error),
         };
-        let (name, version) = (printable(&replay.opening.config.name), printable(&replay.opening.version));
+        let name = printable(&replay.opening.config.name);
+        let version = printable(&replay.opening.version);
         println!("The recording of {name}, by Holdfast {version}, contains its keys, values and passwords.");
         if version != env!("CARGO_PKG_VERSION") {
             println!("This simulator is of release {}, whose turns may differ.", env!("CARGO_PKG_VERSION"));

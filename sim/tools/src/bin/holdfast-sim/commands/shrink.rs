@@ -42,7 +42,8 @@ impl ShrinkArgs {
         let Some(recorded) = failure.recorded_plan.clone() else {
             return refuse("the run has no recorded plan");
         };
-        let (start, before) = (Instant::now(), Size::of(&recorded));
+        let start = Instant::now();
+        let before = Size::of(&recorded);
         let on_terminal = std::io::stderr().is_terminal();
         let mut report = |size: &Size, tried: u64| {
             if on_terminal {
