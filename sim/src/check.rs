@@ -109,7 +109,8 @@ counts! {
         modest,
         /// Responses to membership changes.
         changes,
-        /// `unanswered_applied`: requests without a response that are in the log. `unanswered_lost`: those that are not.
+        /// `unanswered_applied`: requests without a response that are in the log. `unanswered_lost`: those that are
+        /// not.
         unanswered_applied,
         unanswered_lost,
     }

@@ -29,9 +29,9 @@ trait Variant {
 }
 
 variants! {
-    Request: Range Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList
-        MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader HandOver AlarmList AlarmSet Status Hash HashKv
-        Defragment Downgrade Backup BackupHistory Auth;
+    Request: Range Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases
+        MemberList MemberAdd MemberRemove MemberUpdate MemberPromote MoveLeader HandOver AlarmList AlarmSet Status Hash
+        HashKv Defragment Downgrade Backup BackupHistory Auth;
     AuthRequest: Enable Disable Status Authenticate UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission;
     Action: Put DeleteRange Txn Compact LeaseGrant LeaseRevoke LeaseExpire LeaseCheckpoint Alarm Publish StateVersionSet

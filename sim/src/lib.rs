@@ -1,8 +1,8 @@
 //! The simulator of ring 1, and the models that ring 2 shares with it.
 //!
-//! Ring 1 runs the real core of each member. Disks, network, clocks and clients are simulated, with faults that one seed
-//! determines. A process can crash between any two effects. An invariant checker compares all members, and an oracle
-//! without any code of the core checks every response.
+//! Ring 1 runs the real core of each member. Disks, network, clocks and clients are simulated, with faults that one
+//! seed determines. A process can crash between any two effects. An invariant checker compares all members, and an
+//! oracle without any code of the core checks every response.
 //!
 //! This package has the code in which runs spend their time, and is optimised even for tests. The command line and its
 //! tools are in `sim/tools`, and ring 2 is in `sim/madsim`.

@@ -1,4 +1,5 @@
-//! Performs the steps of a script one after the other, on the simulated core (ring 1) and the simulated server (ring 2).
+//! Performs the steps of a script one after the other, on the simulated core (ring 1) and the simulated server (ring
+//! 2).
 //!
 //! A step waits for a time, a condition, or the response to the previous step. `Stage` is what a ring adds: its clock,
 //! and what each action does.

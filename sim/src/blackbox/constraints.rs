@@ -502,7 +502,8 @@ fn check_hashes(history: &ClientHistory, compactions: &[(i64, Time)]) -> Result<
         let is_compacted = compactions.iter().any(|(to, _)| to == compact_revision);
         if *hash_revision != requested || (*compact_revision != -1 && !is_compacted) {
             let what = format!(
-                "the hash of revision {requested} is that of revision {hash_revision} after a compaction at {compact_revision}"
+                "the hash of revision {requested} is that of revision {hash_revision} after a compaction \
+                 at {compact_revision}"
             );
             return Err(Conflict::of("blackbox_hash", what, [index]));
         }

@@ -107,7 +107,8 @@ fn records(history: &ClientHistory, explanation: &Explanation) -> Vec<Record> {
     records
 }
 
-/// Whether a range has no limit, filter, explicit revision or other option that the model for porcupine does not support.
+/// Whether a range has no limit, filter, explicit revision or other option that the model for porcupine does not
+/// support.
 fn can_be_exported(request: &RangeRequest) -> bool {
     let shape = RangeRequest {
         key: request.key.clone(),

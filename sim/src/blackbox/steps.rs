@@ -131,7 +131,8 @@ impl Search<'_> {
         if until_ns > seen.at_ns {
             let what = brief!(
                 self.formatting,
-                "lease {id} lasts until {until_ns} ns, but must end before revision {revision}, which was seen at {} ns",
+                "lease {id} lasts until {until_ns} ns, but must end before revision {revision}, which \
+                 was seen at {} ns",
                 seen.at_ns
             );
             let calls: Vec<usize> =

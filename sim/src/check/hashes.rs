@@ -27,7 +27,10 @@ pub struct Formulas {
 
 impl Formulas {
     pub fn of(history: &History) -> Formulas {
-        let raises = |payload: &Payload| matches!(payload, Payload::Command(bytes) if Command::state_version_of(bytes) >= Some(ETCD_SINCE));
+        let raises = |payload: &Payload| match payload {
+            Payload::Command(bytes) => Command::state_version_of(bytes) >= Some(ETCD_SINCE),
+            _ => false,
+        };
         let raising = || {
             history.log.iter().zip(1..).filter(|(entry, _)| raises(&entry.payload)).map(|(_, index)| index)
         };

@@ -92,7 +92,8 @@ fn check_not_early(
             let age_ns = entry.seen.at_ns.saturating_sub(renewal.call.at_ns) as f64;
             if age_ns < floor {
                 let what = format!(
-                    "lease {id} of {} s expired (entry {}) {:.3} s after a renewal that was sent at {:.3} s and acknowledged at {:.3} s",
+                    "lease {id} of {} s expired (entry {}) {:.3} s after a renewal that was sent at \
+                     {:.3} s and acknowledged at {:.3} s",
                     renewal.ttl,
                     i + 1,
                     age_ns / SECOND_NS,
@@ -138,7 +139,8 @@ fn check_remaining_ttls(
             checked.leases += 1;
             if *left_s >= ttl || (*left_s as f64) * SECOND_NS < least_ns {
                 let what = format!(
-                    "entry {} records {left_s} s as the remaining TTL of lease {id} of {ttl} s, but the renewals guarantee {:.3} s",
+                    "entry {} records {left_s} s as the remaining TTL of lease {id} of {ttl} s, but the \
+                     renewals guarantee {:.3} s",
                     i + 1,
                     least_ns / SECOND_NS
                 );
@@ -189,7 +191,8 @@ fn check_remaining(history: &History, renewals: &[Renewal]) -> Result<(), Violat
         // An expired lease that is still to be revoked has 0 or less.
         if *ttl > limit || minimum.is_some_and(|minimum| minimum > 0 && *ttl < minimum) {
             let what = format!(
-                "lease {id} of {granted_ttl} s has a remaining TTL of {ttl} s, which must be between {minimum:?} and {limit}"
+                "lease {id} of {granted_ttl} s has a remaining TTL of {ttl} s, which must be between \
+                 {minimum:?} and {limit}"
             );
             return Err(Violation { check: "lease_remaining", what, at: response.at });
         }

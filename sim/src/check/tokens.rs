@@ -63,7 +63,10 @@ fn last_use(
         |credentials: &Credentials| matches!(credentials, Credentials::Token(other) if other == token);
     let calls = of_run().filter(|other| has_token(&other.credentials)).filter_map(|other| other.arrived);
     let streams = history.streams.iter().filter(|stream| {
-        let is_opened = |message: &StreamMessage| matches!(message, StreamMessage::Op(StreamOp::Open { credentials }) if has_token(credentials));
+        let is_opened = |message: &StreamMessage| match message {
+            StreamMessage::Op(StreamOp::Open { credentials }) => has_token(credentials),
+            _ => false,
+        };
         stream.run == op.run && stream.messages.iter().any(|(_, message)| is_opened(message))
     });
     let message = streams.flat_map(|stream| stream.messages.iter().map(|(at, _)| *at));

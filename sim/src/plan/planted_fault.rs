@@ -59,7 +59,8 @@ named_enum! {
         FalseVersion = "false-version",
         /// The leader reports a later revision than the one at which it compacts automatically.
         EarlyCompaction = "early-compaction",
-        /// One follower receives another value than the leader has. Only the members' own integrity checks can detect it.
+        /// One follower receives another value than the leader has. Only the members' own integrity checks can detect
+        /// it.
         DivergentValue = "divergent-value",
     }
 }

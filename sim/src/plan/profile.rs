@@ -21,7 +21,8 @@ named_enum! {
         NoFaults = "no-faults",
         /// Many elections: short timeouts, crashes just after a granted vote, quick restarts.
         Votes = "votes",
-        /// Leaders that are cut off while their clocks run slowly, and late or repeated messages: looks for stale reads.
+        /// Leaders that are cut off while their clocks run slowly, and late or repeated messages: looks for stale
+        /// reads.
         StaleReads = "stale-reads",
         /// Leases with inaccurate clocks and changing leaders.
         LeaseClocks = "lease-clocks",

@@ -11,7 +11,8 @@ use super::{Plan, Profile};
 pub struct Recording {
     /// The properties of the original plan.
     pub properties: RunProperties,
-    /// By time in ns: for each step at this instant, the number of the cluster's events at this instant that precede it.
+    /// By time in ns: for each step at this instant, the number of the cluster's events at this instant that precede
+    /// it.
     /// At other instants, steps precede all events.
     pub events_before: BTreeMap<u64, Vec<u64>>,
 }

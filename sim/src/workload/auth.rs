@@ -30,7 +30,8 @@ pub struct AuthWorkload {
     tokens: Vec<Secret>,
     /// Highest auth revision in a response.
     revision: u64,
-    /// Whether the run is about tokens. Faults lose requests of the setup, so it is then repeated until a login succeeds.
+    /// Whether the run is about tokens. Faults lose requests of the setup, so it is then repeated until a login
+    /// succeeds.
     needs_tokens: bool,
 }
 

@@ -276,7 +276,10 @@ impl Checks {
                 env.counts.leaders += 1;
             }
             Note::LeaseExpired { id } => {
-                let is_grant = |entry: &&LogEntry| matches!(&entry.command, ModelCommand::Request(Request::LeaseGrant(grant)) if grant.id.0 == *id);
+                let is_grant = |entry: &&LogEntry| match &entry.command {
+                    ModelCommand::Request(Request::LeaseGrant(grant)) => grant.id.0 == *id,
+                    _ => false,
+                };
                 let state = machines[m].process.as_ref().map(|process| process.node.state());
                 let has_auth = state.is_some_and(|state| state.auth.is_enabled());
                 env.marks.hit_if(Mark::LeaseExpiredUnderAuth, has_auth);

@@ -69,8 +69,8 @@ impl World {
         }
     }
 
-    /// The database ends at a random committed entry. `None`: it has no command yet, so the files stay as they are, like
-    /// those of a member that has received etcd's log from its beginning.
+    /// The database ends at a random committed entry. `None`: it has no command yet, so the files stay as they are,
+    /// like those of a member that has received etcd's log from its beginning.
     fn read_etcd_files(&mut self, m: usize) -> Option<EtcdFiles> {
         let found = recover_disk(&self.machines[m].disk, STATE_VERSION).ok()?.found?;
         self.checks.logs[m].restart(Some(&found)).ok()?;

@@ -419,7 +419,10 @@ fn shift_a_response(history: &mut History, rng: &mut Rng) -> bool {
 }
 
 fn change_a_value(history: &mut History, rng: &mut Rng) -> bool {
-    let has_keys = |_: &Op, a: &RecordedResponse| matches!(&a.result, Ok(Response::Range(range)) if !range.kvs.is_empty());
+    let has_keys = |_: &Op, a: &RecordedResponse| match &a.result {
+        Ok(Response::Range(range)) => !range.kvs.is_empty(),
+        _ => false,
+    };
     let Some(op) = pick_op(history, rng, has_keys) else { return false };
     let Response::Range(range) = response(history, op) else { unreachable!("chosen as a range") };
     range.kvs[0].value = Bytes::from_static(b"never");

@@ -162,8 +162,8 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
     let member = if question == Question::Lease { rng.below(nodes) } else { 0 };
     let mut text = format!(
         "about = \"x\"\nnodes = {nodes}\nnetwork = {{ base = [\"100us\", \"10ms\"], tail = 0.5 }}\n\
-         timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {election_ticks}, sync = [\"200us\", \"20ms\"], \
-         work_unit = \"{}\" }}\nstep = [\n",
+         timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {election_ticks}, \
+         sync = [\"200us\", \"20ms\"], work_unit = \"{}\" }}\nstep = [\n",
         if faults.contains(&Overload) { "1ms" } else { "1us" }
     );
     for m in (0..nodes).filter(|_| rng.chance(0.3)).collect::<Vec<_>>() {
@@ -189,13 +189,15 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
             writeln!(slow, "{{ between = {one}, and = {other}, {times} }},").expect("it is a string");
         }
     }
-    text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n[incident]\ncause = \"network\"\n";
+    text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n\
+             [incident]\ncause = \"network\"\n";
     writeln!(text, "slow = [{slow}]").expect("it is a string");
     if question == Question::Lease {
         let stops = faults.contains(&HolderStops);
         let renews_ms = 2 * every_ms;
         text += &format!(
-            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \"{renews_ms}ms\", stops = {stops} }}\n"
+            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \
+             \"{renews_ms}ms\", stops = {stops} }}\n"
         );
     }
     let mut plan = parse(text).plan(seed);

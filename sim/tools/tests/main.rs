@@ -1,4 +1,5 @@
-//! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each file.
+//! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each
+//! file.
 
 mod blackbox;
 mod blackbox_brute;

@@ -1,5 +1,5 @@
-//! A bug that needs more than one batch is found only if seeds lower the size of that batch. So each size in the core is
-//! a field of `Sizes` or `Limits`, or is listed here with the reason why it is a constant.
+//! A bug that needs more than one batch is found only if seeds lower the size of that batch. So each size in the core
+//! is a field of `Sizes` or `Limits`, or is listed here with the reason why it is a constant.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -41,7 +41,8 @@ const CONSTANTS: [(&str, &[&str]); 7] = [
     ("It is the lower bound of a size that seeds vary.", &["COLLECTED_EVENTS_MIN"]),
     ("The server applies it, not the node.", &["STREAM_RENEWALS_MAX"]),
     (
-        "It is the layout of the store. Seeds with many keys or large values exceed it, and so do the store's own tests.",
+        "It is the layout of the store. Seeds with many keys or large values exceed it, and so do the \
+         store's own tests.",
         &[
             "CHUNK_BYTES_MAX",
             "CHUNK_RECORDS_MAX",

@@ -13,7 +13,8 @@ use crate::plan::SECOND;
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
 
-/// A member is healthy after a connection of this length. Source: etcd 3.7.4 server/etcdserver/server.go (HealthInterval).
+/// A member is healthy after a connection of this length. Source: etcd 3.7.4 server/etcdserver/server.go
+/// (HealthInterval).
 const HEALTHY_NS: u64 = 5 * SECOND;
 
 /// The messages that a process has received, by its own clock.

@@ -10,8 +10,8 @@ use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
 impl Checks {
-    /// Checks at the end of the recovery phase that members have replaced their damaged checkpoints. An older one can only
-    /// be replaced after a further entry.
+    /// Checks at the end of the recovery phase that members have replaced their damaged checkpoints. An older one can
+    /// only be replaced after a further entry.
     pub fn check_repaired(&self, env: &mut Environment, machines: &Machines) {
         for m in self.healthy(machines).collect::<Vec<_>>() {
             let newest =
@@ -53,7 +53,10 @@ impl Checks {
     pub fn check_wiped_member(&self, env: &mut Environment, machines: &Machines, m: usize) {
         let Some(process) = &machines[m].process else { return };
         if process.inbox.inputs.is_empty() && self.runs[m].required_index > process.node.gauges().last_index {
-            return env.fail("wiped", format!("m{m} lost its disk and continues, although a message showed which entries it had acknowledged"));
+            let what = format!(
+                "m{m} lost its disk and continues, although a message showed which entries it had acknowledged"
+            );
+            return env.fail("wiped", what);
         }
         let epoch = process.node.epoch();
         let status = self.statuses[m];
@@ -61,7 +64,10 @@ impl Checks {
         let is_of_later_run =
             |entry: &LogEntry| entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch);
         if applied.iter().any(is_of_later_run) {
-            env.fail("wiped", format!("m{m} lost its disk and continues, although it received an entry of a later run of its own"));
+            let what = format!(
+                "m{m} lost its disk and continues, although it received an entry of a later run of its own"
+            );
+            env.fail("wiped", what);
         }
     }
 }

@@ -137,8 +137,8 @@ impl Checks {
         }
     }
 
-    /// After the faults, the cluster has the version of its downgrade. Without one, it has the newer version as soon as all
-    /// members run that release.
+    /// After the faults, the cluster has the version of its downgrade. Without one, it has the newer version as soon as
+    /// all members run that release.
     pub fn check_cluster_version(&self, env: &mut Environment, machines: &Machines) {
         let versions = self.versions.at(u64::MAX);
         let is_newer =

@@ -59,8 +59,8 @@ impl Checks {
     }
 
     /// Checks that checkpoints free space of the log, as otherwise restarts take ever longer. Only in runs without
-    /// faults, since stalled disks delay checkpoints. A checkpoint is due when the log is as large as the state, which may
-    /// have shrunk since the last one.
+    /// faults, since stalled disks delay checkpoints. A checkpoint is due when the log is as large as the state, which
+    /// may have shrunk since the last one.
     fn check_log_space(&self, env: &mut Environment, machines: &Machines, m: usize) {
         if env.plan.profile != Profile::NoFaults {
             return;

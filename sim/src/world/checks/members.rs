@@ -204,7 +204,8 @@ impl Checks {
         let on_disk = self.logs[m].commit_on_disk();
         if change > on_disk {
             let what = format!(
-                "m{m} reports the membership change {change} as committed, but the commit index on its disk is {on_disk}"
+                "m{m} reports the membership change {change} as committed, but the commit index on its \
+                 disk is {on_disk}"
             );
             env.fail("durability", what);
         }

@@ -109,8 +109,8 @@ impl Checks {
         }
     }
 
-    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn may
-    /// have removed records since.
+    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn
+    /// may have removed records since.
     pub fn note_fullness(&mut self, env: &Environment, machines: &Machines, m: usize) {
         let Some(quota) = env.plan.member(m).quota_bytes else { return };
         let process = machines[m].process.as_ref().expect("it has just taken a turn");

@@ -433,7 +433,8 @@ impl Checks {
         let log = &self.logs[m];
         if index > log.base().0 && log.term_of(index) != Some(expected_term) {
             let what = format!(
-                "m{m} leads in term {term} without the committed entry {index} of term {expected_term}; its own entry has term {:?}",
+                "m{m} leads in term {term} without the committed entry {index} of term {expected_term}; \
+                 its own entry has term {:?}",
                 log.term_of(index)
             );
             env.fail("election", what);

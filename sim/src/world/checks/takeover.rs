@@ -1,4 +1,5 @@
-//! Checks that Holdfast never leads etcd, that etcd never leads after the takeover, and that no proposal is applied twice.
+//! Checks that Holdfast never leads etcd, that etcd never leads after the takeover, and that no proposal is applied
+//! twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! The work of turns: it takes time, and it has a budget.
 //!
-//! A node counts its own work, but a bug may be exactly that it does not count something. So the checks also measure what
-//! the turns have achieved: applied entries, responses, and chunks of snapshots.
+//! A node counts its own work, but a bug may be exactly that it does not count something. So the checks also measure
+//! what the turns have achieved: applied entries, responses, and chunks of snapshots.
 
 use std::collections::BTreeMap;
 

@@ -34,8 +34,8 @@ counts! {
         messages_repeated,
         partitions,
         clogs,
-        /// Faults of every kind except those of single messages: crashes, partitions, clogs, failed and stalled flushes,
-        /// flipped bits, refused writes on a full disk, pauses.
+        /// Faults of every kind except those of single messages: crashes, partitions, clogs, failed and stalled
+        /// flushes, flipped bits, refused writes on a full disk, pauses.
         faults,
         pauses,
         flips,

@@ -1,5 +1,5 @@
-//! What operators do to the files of a member that is down, at random or as a script requests. The member must start with
-//! everything that it has acknowledged, or refuse to start.
+//! What operators do to the files of a member that is down, at random or as a script requests. The member must start
+//! with everything that it has acknowledged, or refuse to start.
 
 use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_core::wal::segment::DIR as LOG;

@@ -46,7 +46,8 @@ impl Machines {
             .collect()
     }
 
-    /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node, once.
+    /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node,
+    /// once.
     /// Further scrubs only notice when they are replaced. Returns the damaged ones, if there was a scrub.
     pub fn scrub(&mut self, env: &mut Environment, m: usize) -> Option<Vec<LogIndex>> {
         let machine = &mut self[m];

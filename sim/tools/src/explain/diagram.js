@@ -28,8 +28,8 @@ const uAt = (y) => view.top + (y - HEAD) * view.perPx;
 const uFirst = () => (view.byTime ? run.window.from : -1);
 const uLast = () => (view.byTime ? Math.max(run.window.to, times[count - 1]) : count);
 
-// Start and end of each message on both axes. For quick searches, the messages are ordered by their start, and the latest
-// end in each block of them is stored.
+// Start and end of each message on both axes. For quick searches, the messages are ordered by their start, and the
+// latest end in each block of them is stored.
 const BLOCK = 256;
 function indexMessages(byTime) {
   const n = run.messages.length;

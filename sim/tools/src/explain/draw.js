@@ -300,7 +300,8 @@ function drawNotes(low, high, filter) {
     if (kind === NOTE) {
       drawn++;
       const row = run.notes[indexes[i]], x = xOf(i);
-      context.strokeStyle = context.fillStyle = row[N.cls] === 0 ? colours.bad : row[N.cls] === 1 ? colours.good : colours.faint;
+      context.strokeStyle = context.fillStyle =
+        row[N.cls] === 0 ? colours.bad : row[N.cls] === 1 ? colours.good : colours.faint;
       context.lineWidth = row[N.cls] === 5 ? 1 : 2.5;
       if (row[N.cls] === 0) cross(x, y, 6);
       else if (row[N.member] < 0) line(AXIS, y, view.width, y);

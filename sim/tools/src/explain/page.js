@@ -40,7 +40,8 @@ function applyFilter() {
   const passing = [];
   for (let i = 0; i < count; i++) {
     const { members, clients } = subjectsOf(i);
-    const isKept = filter.families[familyOf(i)] && members.every((m) => filter.members[m]) && (!clients || filter.clients);
+    const isKept = filter.families[familyOf(i)] && members.every((m) => filter.members[m])
+      && (!clients || filter.clients);
     if (isKept || i === failureEvent) passing.push(i);
   }
   shown = Int32Array.from(passing);

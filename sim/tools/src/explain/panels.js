@@ -27,7 +27,8 @@ const STATE_ROWS = [
 
 function deadlineText(deadline, at) {
   if (deadline < 0) return "";
-  return deadline >= at ? "in " + ((deadline - at) / 1e9).toFixed(2) + " s" : ((at - deadline) / 1e9).toFixed(2) + " s ago";
+  const distance = (Math.abs(deadline - at) / 1e9).toFixed(2);
+  return deadline >= at ? `in ${distance} s` : `${distance} s ago`;
 }
 
 function showMembers(selected) {
@@ -63,7 +64,8 @@ function showMembers(selected) {
 }
 
 function showNow(selected) {
-  const position = `event ${(selected + 1).toLocaleString("en")} of ${count.toLocaleString("en")}, turn ${turns[selected]}, ${seconds(times[selected])} s`;
+  const position = `event ${(selected + 1).toLocaleString("en")} of ${count.toLocaleString("en")}, `
+    + `turn ${turns[selected]}, ${seconds(times[selected])} s`;
   document.getElementById("now").textContent = position + "\n" + describe(selected);
   document.body.dataset.event = selected;
 }
@@ -101,9 +103,11 @@ function revealRow(position) {
 
 function showPart() {
   const { from, to, fromTurn, toTurn, before, after } = run.window;
-  const whole = `${run.run.events.toLocaleString("en")} events, ${run.run.turns.toLocaleString("en")} turns, ${(run.run.end / 1e9).toFixed(1)} s`;
+  const whole = `${run.run.events.toLocaleString("en")} events, ${run.run.turns.toLocaleString("en")} turns, `
+    + `${(run.run.end / 1e9).toFixed(1)} s`;
   const part = before || after
-    ? `This page has ${(from / 1e9).toFixed(3)} s to ${(to / 1e9).toFixed(3)} s (turns ${fromTurn} to ${toTurn}) of ${whole}; `
+    ? `This page has ${(from / 1e9).toFixed(3)} s to ${(to / 1e9).toFixed(3)} s `
+      + `(turns ${fromTurn} to ${toTurn}) of ${whole}; `
       + "--from and --to of cargo sim explain choose another part."
     : `This page has the whole run: ${whole}.`;
   document.getElementById("part").textContent = part;

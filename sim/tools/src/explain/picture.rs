@@ -81,8 +81,9 @@ impl Picture {
 
     fn frame(&mut self, members: usize) {
         let height = self.bottom + 24.0;
+        let font = r#"font-family="monospace" font-size="12""#;
         self.put(format_args!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH:.0} {height:.0}" font-family="monospace" font-size="12">"#
+            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH:.0} {height:.0}" {font}>"#
         ));
         self.put(format_args!(r#"<rect width="{WIDTH:.0}" height="{height:.0}" fill="white"/>"#));
         let seconds = self.from_ns.div_ceil(1_000_000_000)..=self.to_ns / 1_000_000_000;
@@ -107,8 +108,9 @@ impl Picture {
             let top = TOP - 22.0;
             let height = self.bottom - TOP + 22.0;
             let width = x1 - x0;
+            let style = format!(r#"fill="{FAILURE}" opacity="0.08""#);
             self.put(format_args!(
-                r#"<rect x="{x0:.1}" y="{top:.0}" width="{width:.1}" height="{height:.0}" fill="{FAILURE}" opacity="0.08"/>"#
+                r#"<rect x="{x0:.1}" y="{top:.0}" width="{width:.1}" height="{height:.0}" {style}/>"#
             ));
             self.text(x0 + 6.0, TOP - 8.0, FAILURE, &span.text);
         }

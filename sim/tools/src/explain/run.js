@@ -110,7 +110,7 @@ function memberStateAt(member, event) {
 // Whether a member's process runs at an event.
 function isUp(member, event) {
   const at = times[event];
-  return run.processRuns.some((processRun) => processRun[0] === member && processRun[1] <= at && (processRun[2] < 0 || at < processRun[2]));
+  return run.processRuns.some(([m, from, until]) => m === member && from <= at && (until < 0 || at < until));
 }
 
 const seconds = (ns) => (ns / 1e9).toFixed(6);
@@ -156,7 +156,8 @@ function changesOf(i) {
   const changes = [];
   const add = (label, column, show = (x) => x) => {
     if (!before || before[column] !== now[column]) {
-      changes.push(before ? `${label} ${show(before[column])} -> ${show(now[column])}` : `${label} ${show(now[column])}`);
+      const earlier = before ? `${show(before[column])} -> ` : "";
+      changes.push(`${label} ${earlier}${show(now[column])}`);
     }
   };
   add("role", F.role, (role) => ROLES[role]);
@@ -170,7 +171,9 @@ function changesOf(i) {
   add("rev", F.revision);
   add("compacted", F.compact);
   add("leases", F.leases);
-  if (!changes.length) changes.push("next lease ends " + (now[F.deadline] < 0 ? "never" : "at " + seconds(now[F.deadline]) + " s"));
+  if (!changes.length) {
+    changes.push("next lease ends " + (now[F.deadline] < 0 ? "never" : "at " + seconds(now[F.deadline]) + " s"));
+  }
   return changes.join(", ");
 }
 
@@ -186,7 +189,8 @@ function describe(i, isShort = false) {
     case COMMITTED: {
       const row = run.committed[index];
       if (isShort) return `entry ${row[D.index]} is committed: ${textOf(row[D.text])}`;
-      return `entry ${row[D.index]} of term ${row[D.term]} is committed (${name(row[D.member])} applies it first): ${textOf(row[D.text])}`;
+      return `entry ${row[D.index]} of term ${row[D.term]} is committed `
+        + `(${name(row[D.member])} applies it first): ${textOf(row[D.text])}`;
     }
     case NOTE: return textOf(run.notes[index][N.text]);
     case WATCH_MESSAGE: {
@@ -212,7 +216,8 @@ function shortText(text) {
   if (!raftMessage) return text.length > 40 ? text.slice(0, 38) + ".." : text;
   const [, kind, term, index, commit, entries, refused] = raftMessage;
   const more = entries !== "0" ? ` +${entries}` : "";
-  return `${kind} t${term}${index !== "0" ? " i" + index : ""}${more}${commit !== "0" ? " c" + commit : ""}${refused ?? ""}`;
+  return `${kind} t${term}${index !== "0" ? " i" + index : ""}${more}`
+    + `${commit !== "0" ? " c" + commit : ""}${refused ?? ""}`;
 }
 
 function describeMessage(row, isSent, show) {
@@ -220,7 +225,7 @@ function describeMessage(row, isSent, show) {
   const line = `${name(row[L.from])} => ${name(row[L.to])} ${show(textOf(row[L.text]))}${note}`;
   if (!isSent) {
     const age = took(row[L.ended] - row[L.sent]);
-    return row[L.result] === ARRIVED ? `${line}: arrives after ${age}` : `${line}: ${run.deliveryResults[row[L.result]]}`;
+    return `${line}: ` + (row[L.result] === ARRIVED ? `arrives after ${age}` : run.deliveryResults[row[L.result]]);
   }
   return isUnsent(row) ? `${line}: ${run.deliveryResults[row[L.result]]}` : line + ": sent";
 }

@@ -40,8 +40,8 @@ fn parse_timeout(text: &str) -> Result<u64, &'static str> {
 }
 
 impl IncidentArgs {
-    /// Exit code 0: the incident has happened again, or a setting was changed; 1: it has not happened again; 2: the file or
-    /// a setting is invalid; 10 to 13: a check of the simulator has failed.
+    /// Exit code 0: the incident has happened again, or a setting was changed; 1: it has not happened again; 2: the
+    /// file or a setting is invalid; 10 to 13: a check of the simulator has failed.
     pub fn run(&self) -> ExitCode {
         let members = self.members.map(usize::from);
         let variation = Variation { election_ns: self.election_timeout, ttl_s: self.ttl, members };
