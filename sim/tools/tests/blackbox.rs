@@ -11,6 +11,8 @@ use holdfast_sim::rng::derive;
 use holdfast_sim::threads;
 use holdfast_sim::world::World;
 
+use crate::sample_or_full;
+
 /// Seeds of each profile.
 const SEEDS: u64 = 12;
 
@@ -26,6 +28,8 @@ struct Totals {
 fn histories_of_ring_1_are_accepted_without_their_log() {
     let profiles = Profile::ALL.into_iter().filter(|profile| profile.suits_blackbox());
     let runs = (0..).zip(profiles).flat_map(|(p, profile)| (0..SEEDS).map(move |n| (p, profile, n)));
+    // The sample has a seed of nearly every profile, with one member and with three in turn.
+    let runs = runs.step_by(sample_or_full(SEEDS as usize + 1, 1));
     let totals = Mutex::new(Totals::default());
     threads::map(threads::processor_count(), runs, |(p, profile, n)| check_history(p, profile, n, &totals));
     let Totals { ops, undecided, mut spent_ms } = totals.into_inner().expect("every history was accepted");
@@ -39,7 +43,8 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
     );
     std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
     // About a fifth of the runs with targeted crashes remain undecided, and hardly any others.
-    assert!(undecided.len() as u64 <= runs / 12, "{} of {runs}: {undecided:#?}", undecided.len());
+    let undecided_max = runs / sample_or_full(4, 12);
+    assert!(undecided.len() as u64 <= undecided_max, "{} of {runs}: {undecided:#?}", undecided.len());
 }
 
 /// Runs a seed, and checks what its clients observed.

@@ -27,6 +27,7 @@ use holdfast_sim::history::{
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 use holdfast_sim::rng::{Rng, derive};
 
+use crate::sample_or_full;
 use search::is_explained;
 
 /// Number of correct histories. Each is also corrupted in every way.
@@ -491,7 +492,7 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
 #[test]
 fn brute_force_black_box_and_log_agree() {
     let mut table: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    for n in 0..HISTORIES {
+    for n in 0..sample_or_full(HISTORIES / 10, HISTORIES) {
         let valid = TinyDatabase::new(derive(base(), n)).run();
         assert_eq!(check::check(&valid).map(|_| ()), Ok(()), "history {n}");
         assert_eq!(run_checks("as it is", n, &valid), (true, true), "history {n}");
@@ -513,9 +514,11 @@ fn brute_force_black_box_and_log_agree() {
     let lines = table.iter().map(|(name, (tried, illegal))| format!("  {name} {tried} {illegal}\n"));
     let text = format!("corruption, histories, found illegal by all three\n{}", lines.collect::<String>());
     std::io::stdout().write_all(text.as_bytes()).expect("standard output is open");
+    // Some corruptions make only one history in a hundred invalid, so a sample may have none.
+    let illegal_min = sample_or_full(0, 11);
     for (name, _) in CORRUPTIONS {
         assert!(
-            table.get(name).is_some_and(|(_, illegal)| *illegal > 10),
+            table.get(name).is_some_and(|(_, illegal)| *illegal >= illegal_min),
             "{name} made too few invalid histories: {table:?}"
         );
     }

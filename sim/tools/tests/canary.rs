@@ -19,7 +19,7 @@ fn seeds_to_find(fault: PlantedFault) -> (u64, &'static str) {
 #[test]
 fn every_planted_fault_is_detected() {
     let mut table = String::from("planted fault, seeds until it is detected, failed check\n");
-    for fault in PlantedFault::ALL {
+    for &fault in planted::faults() {
         let (seeds, check) = seeds_to_find(fault);
         table.push_str(&format!("  {fault:?} {seeds} {check}\n"));
     }

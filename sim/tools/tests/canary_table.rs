@@ -126,6 +126,7 @@ fn every_check_has_a_canary() {
     }
     for (name, canary) in &TABLE {
         match canary {
+            Canary::Fault(fault) if !planted::faults().contains(fault) => {}
             Canary::Fault(fault) => assert!(is_detected(*fault, name), "{name}: does not detect {fault:?}"),
             Canary::Example => assert!(examples.contains(&Some(name)), "{name}: no example"),
             Canary::ThisFile => {}

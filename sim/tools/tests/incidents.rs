@@ -1,5 +1,5 @@
 //! The simulator knows which fault it has injected, so it can grade the answers of `why`, and the scenarios that are
-//! written from the timelines.
+//! written from the timelines. The shares in a sample vary more, so it has lower thresholds than the full run.
 
 mod missing_evidence;
 
@@ -21,6 +21,8 @@ use holdfast_sim::threads::{map, processor_count};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::incident::replay;
 use holdfast_sim_tools::story::describe_run;
+
+use crate::sample_or_full;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -271,37 +273,43 @@ fn grade(
         *counts.entry((*question, faults[0])).or_default() += 1;
     }
     println!("{all:?} in {runs} runs; those with an incident: {counts:?}");
-    assert_eq!(counts.len(), cases.len(), "each fault has had its effect");
+    let cases_min = sample_or_full(cases.len() / 2, cases.len());
+    assert!(counts.len() >= cases_min, "too few kinds of faults have had their effect");
     all
 }
 
 #[test]
 fn one_hidden_fault_is_named_and_no_other() {
-    let Grades { right, unknown, wrong } = grade(&cases(), 2100, |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } = grade(&cases(), sample_or_full(45, 2100), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(right + unknown >= 2000, "most faults have their effect");
-    assert!(100 * right >= 95 * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(right + unknown >= sample_or_full(38, 2000), "most faults have their effect");
+    assert!(100 * right >= sample_or_full(85, 95) * (right + unknown), "{right} right, {unknown} unknown");
 }
 
 /// A link is known to be slow only if two of its probes return, so some answers name only the network.
 #[test]
 fn slow_links_and_restart_loops_are_not_mistaken_for_losses() {
-    let Grades { right, unknown, wrong } = grade(&LOOKALIKES, 400, |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } =
+        grade(&LOOKALIKES, sample_or_full(15, 400), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(100 * right >= 70 * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(100 * right >= sample_or_full(50, 70) * (right + unknown), "{right} right, {unknown} unknown");
 }
 
 #[test]
 fn one_of_two_hidden_faults_is_usually_named() {
     let second = |seed| OF_MEMBERS[Rng::named(seed, "second").below(OF_MEMBERS.len() as u64) as usize];
-    let Grades { right, unknown, wrong } = grade(&cases(), 450, |seed, fault| vec![fault, second(seed)]);
-    assert!(100 * right >= 85 * (right + unknown + wrong), "{right} right, {unknown} unknown, {wrong} wrong");
+    let Grades { right, unknown, wrong } =
+        grade(&cases(), sample_or_full(15, 450), |seed, fault| vec![fault, second(seed)]);
+    assert!(
+        100 * right >= sample_or_full(70, 85) * (right + unknown + wrong),
+        "{right} right, {unknown} unknown, {wrong} wrong"
+    );
 }
 
 #[test]
 fn scenario_of_an_incident_repeats_its_outcome() {
     let cases = cases();
-    let results = map(processor_count(), 0..150, |seed| {
+    let results = map(processor_count(), 0..sample_or_full(15, 150), |seed| {
         let (question, fault) = cases[seed as usize % cases.len()];
         let (incident, answer) = run(seed, question, &[fault])?;
         let text = scenario::write(&incident, &answer).ok()?;
@@ -316,7 +324,7 @@ fn scenario_of_an_incident_repeats_its_outcome() {
         Some(is_same)
     });
     let repeated = results.iter().flatten().filter(|is_same| **is_same).count();
-    assert!(repeated >= 135, "{repeated} of 150");
+    assert!(repeated >= sample_or_full(11, 135), "{repeated} of {}", results.len());
 }
 
 /// Checks the cause that `why` names after a scenario, and that the scenario of this incident repeats it.

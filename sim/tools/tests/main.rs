@@ -21,3 +21,8 @@ mod shrink;
 mod sizes;
 mod transcripts;
 mod world_examples;
+
+/// The size of a slow test: `cargo test` runs a sample, and `.ci/run` all of it.
+fn sample_or_full<T>(sample: T, full: T) -> T {
+    if holdfast_report::is_full_run() { full } else { sample }
+}

@@ -6,6 +6,8 @@ use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, run_plan};
 
+use crate::sample_or_full;
+
 /// Number of seeds after which a fault counts as undetected.
 pub const SEEDS_MAX: usize = 400;
 
@@ -13,6 +15,15 @@ pub const SEEDS_MAX: usize = 400;
 static RESULTS: LazyLock<Vec<Vec<OnceLock<Option<Failure>>>>> = LazyLock::new(|| {
     PlantedFault::ALL.iter().map(|_| (0..SEEDS_MAX).map(|_| OnceLock::new()).collect()).collect()
 });
+
+/// The faults that the tests plant. The sample has some that few seeds detect.
+pub fn faults() -> &'static [PlantedFault] {
+    use PlantedFault::*;
+    sample_or_full(
+        &[EarlyAck, GarbledAppend, HaltsWithoutReason, WrongSender, WrongReceiver, EarlyCompaction][..],
+        &PlantedFault::ALL,
+    )
+}
 
 /// The results of the seeds of a fault, in order; `None`: the seed has passed all checks.
 pub fn results(fault: PlantedFault) -> impl Iterator<Item = Option<&'static Failure>> {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_sim::history::History;
-use holdfast_sim::plan::{CrashPoint, Plan, PlantedFault, Profile, WipePlan};
+use holdfast_sim::plan::{CrashPoint, Plan, Profile, WipePlan};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{arguments, run_plan};
 use holdfast_sim::scenario::Scenario;
@@ -14,8 +14,17 @@ use holdfast_sim::workspace::{scenarios, workspace};
 use holdfast_sim::world::recorded_plan::recorded_plan;
 use holdfast_sim::world::{RunOutput, World};
 
-/// Seeds of each profile. `HOLDFAST_RECORDED_SEEDS` sets another number.
+use crate::sample_or_full;
+
+/// Seeds of each profile in a full run. `HOLDFAST_RECORDED_SEEDS` sets another number.
 const SEEDS: u64 = 4;
+
+fn profiles() -> Vec<Profile> {
+    sample_or_full(
+        vec![Profile::Standard, Profile::TargetedCrashes, Profile::Membership],
+        Profile::ALL.to_vec(),
+    )
+}
 
 /// The plan that is read from the file of a recorded plan.
 fn through_file(recorded: &Plan, failed_check: &'static str) -> Plan {
@@ -71,12 +80,12 @@ fn check_replays(plans: Vec<Plan>) {
 
 #[test]
 fn recorded_plan_repeats_runs_of_every_profile() {
-    let seeds =
-        std::env::var("HOLDFAST_RECORDED_SEEDS").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = std::env::var("HOLDFAST_RECORDED_SEEDS")
+        .map_or(sample_or_full(1, SEEDS), |text| text.parse().expect("a number"));
     // A run with large values takes as long as many others.
     let is_wanted = |round: u64, profile: Profile| profile != Profile::Large || round.is_multiple_of(SEEDS);
-    let profiles = (0..seeds)
-        .flat_map(|round| Profile::ALL.into_iter().filter(move |profile| is_wanted(round, *profile)));
+    let profiles =
+        (0..seeds).flat_map(|round| profiles().into_iter().filter(move |profile| is_wanted(round, *profile)));
     check_replays((0..).zip(profiles).map(|(n, profile)| Plan::draw(derive(17, n), profile)).collect());
 }
 
@@ -87,7 +96,7 @@ fn recorded_plan_repeats_every_scenario() {
     let plan = |(n, scenario): (u64, &Scenario)| {
         if n.is_multiple_of(2) { scenario.fixed_plan(n) } else { scenario.plan(n) }
     };
-    check_replays((0..).zip(&scenarios).map(plan).collect());
+    check_replays((0..).zip(&scenarios).step_by(sample_or_full(9, 1)).map(plan).collect());
 }
 
 #[test]
@@ -100,10 +109,10 @@ fn recorded_plan_repeats_a_crash_at_a_planned_point() {
 /// Repeats the first failures of each planted fault.
 #[test]
 fn recorded_plan_of_a_failed_run_fails_the_same_check_at_the_same_moment() {
-    for planted in PlantedFault::ALL {
+    for &planted in crate::planted::faults() {
         let mut results = crate::planted::results(planted);
         let first = results.by_ref().flatten().next().expect("every planted fault is detected");
-        for failure in std::iter::once(first).chain(results.take(10).flatten().take(2)) {
+        for failure in std::iter::once(first).chain(results.take(sample_or_full(0, 10)).flatten().take(2)) {
             let expected = (failure.violation.check, failure.violation.at, failure.trace_hash);
             let recorded = *failure.recorded_plan.clone().expect("a failure has a recorded plan");
             for plan in [through_file(&recorded, failure.violation.check), recorded] {
@@ -130,7 +139,7 @@ fn recorded_plan_without_its_recording_still_runs() {
 
 #[test]
 fn recorded_plan_is_equal_after_writing_and_reading() {
-    for (n, profile) in (0..).zip(Profile::ALL) {
+    for (n, profile) in (0..).zip(profiles()) {
         let plan = Plan::draw(derive(23, n), profile);
         let mut recorded = recorded_plan(&World::new(plan, false).run());
         let mut read = through_file(&recorded, "read");
