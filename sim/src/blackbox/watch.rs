@@ -114,9 +114,10 @@ impl StreamCheck {
             return Ok(());
         }
         if response.events.is_empty() {
-            return match watched.create.progress_notify {
-                true => watched.on_progress(response, at),
-                false => Err(format!("{response:?} was not requested")),
+            return if watched.create.progress_notify {
+                watched.on_progress(response, at)
+            } else {
+                Err(format!("{response:?} was not requested"))
             };
         }
         watched.on_events(response, at)
@@ -194,7 +195,7 @@ impl ObservedWatch {
     }
 
     /// Checks the events that the watch received for a revision against the store.
-    pub(super) fn check(
+    pub fn check(
         &self,
         store: &Store,
         revision: i64,

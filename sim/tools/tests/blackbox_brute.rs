@@ -1,6 +1,8 @@
 //! Compares the checks with each other: on small histories, both correct and corrupted ones, the log-directed checks,
 //! the black-box checker and the brute-force search must agree.
 
+mod search;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
@@ -15,7 +17,6 @@ use holdfast_core::request::{
     LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use holdfast_core::status::Status;
-use holdfast_sim::blackbox::brute::is_explained;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
 use holdfast_sim::check;
@@ -25,6 +26,9 @@ use holdfast_sim::history::{
 };
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 use holdfast_sim::rng::{Rng, derive};
+
+use crate::sample_or_full;
+use search::is_explained;
 
 /// Number of correct histories. Each is also corrupted in every way.
 const HISTORIES: u64 = 3000;
@@ -416,7 +420,10 @@ fn shift_a_response(history: &mut History, rng: &mut Rng) -> bool {
 }
 
 fn change_a_value(history: &mut History, rng: &mut Rng) -> bool {
-    let has_keys = |_: &Op, a: &RecordedResponse| matches!(&a.result, Ok(Response::Range(range)) if !range.kvs.is_empty());
+    let has_keys = |_: &Op, a: &RecordedResponse| match &a.result {
+        Ok(Response::Range(range)) => !range.kvs.is_empty(),
+        _ => false,
+    };
     let Some(op) = pick_op(history, rng, has_keys) else { return false };
     let Response::Range(range) = response(history, op) else { unreachable!("chosen as a range") };
     range.kvs[0].value = Bytes::from_static(b"never");
@@ -485,7 +492,7 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
 #[test]
 fn brute_force_black_box_and_log_agree() {
     let mut table: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    for n in 0..HISTORIES {
+    for n in 0..sample_or_full(HISTORIES / 10, HISTORIES) {
         let valid = TinyDatabase::new(derive(base(), n)).run();
         assert_eq!(check::check(&valid).map(|_| ()), Ok(()), "history {n}");
         assert_eq!(run_checks("as it is", n, &valid), (true, true), "history {n}");
@@ -507,9 +514,11 @@ fn brute_force_black_box_and_log_agree() {
     let lines = table.iter().map(|(name, (tried, illegal))| format!("  {name} {tried} {illegal}\n"));
     let text = format!("corruption, histories, found illegal by all three\n{}", lines.collect::<String>());
     std::io::stdout().write_all(text.as_bytes()).expect("standard output is open");
+    // Some corruptions make only one history in a hundred invalid, so a sample may have none.
+    let illegal_min = sample_or_full(0, 11);
     for (name, _) in CORRUPTIONS {
         assert!(
-            table.get(name).is_some_and(|(_, illegal)| *illegal > 10),
+            table.get(name).is_some_and(|(_, illegal)| *illegal >= illegal_min),
             "{name} made too few invalid histories: {table:?}"
         );
     }

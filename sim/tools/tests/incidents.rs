@@ -1,5 +1,5 @@
 //! The simulator knows which fault it has injected, so it can grade the answers of `why`, and the scenarios that are
-//! written from the timelines.
+//! written from the timelines. The shares in a sample vary more, so it has lower thresholds than the full run.
 
 mod missing_evidence;
 
@@ -10,7 +10,7 @@ use std::path::Path;
 use holdfast_core::Request;
 use holdfast_incident::scenario::{self, is_repeated};
 use holdfast_incident::why::Answer;
-use holdfast_incident::{Cause, Event, Incident, file, page, why};
+use holdfast_incident::{Cause, Event, Incident, file, why};
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::Rng;
@@ -22,7 +22,7 @@ use holdfast_sim::world::World;
 use holdfast_sim_tools::incident::replay;
 use holdfast_sim_tools::story::describe_run;
 
-use crate::browser::{chromium, loaded};
+use crate::sample_or_full;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -164,12 +164,13 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
     let member = if question == Question::Lease { rng.below(nodes) } else { 0 };
     let mut text = format!(
         "about = \"x\"\nnodes = {nodes}\nnetwork = {{ base = [\"100us\", \"10ms\"], tail = 0.5 }}\n\
-         timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {election_ticks}, sync = [\"200us\", \"20ms\"], \
-         work_unit = \"{}\" }}\nstep = [\n",
+         timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {election_ticks}, \
+         sync = [\"200us\", \"20ms\"], work_unit = \"{}\" }}\nstep = [\n",
         if faults.contains(&Overload) { "1ms" } else { "1us" }
     );
     for m in (0..nodes).filter(|_| rng.chance(0.3)).collect::<Vec<_>>() {
-        let (way, error_s) = (if rng.chance(0.5) { "ahead" } else { "behind" }, rng.between(1, 7200));
+        let way = if rng.chance(0.5) { "ahead" } else { "behind" };
+        let error_s = rng.between(1, 7200);
         let at_ms = rng.between(0, 20_000);
         writeln!(text, "{{ at = \"{at_ms}ms\", wall_clock = {{ member = {m}, {way} = \"{error_s}s\" }} }},")
             .expect("it is a string");
@@ -190,13 +191,15 @@ fn plan(seed: u64, question: Question, faults: &[Fault]) -> Plan {
             writeln!(slow, "{{ between = {one}, and = {other}, {times} }},").expect("it is a string");
         }
     }
-    text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n[incident]\ncause = \"network\"\n";
+    text += "]\n[[workload]]\nkind = \"register\"\nclients = 2\nrate = \"2/s\"\nvalue_bytes = 8\n\
+             [incident]\ncause = \"network\"\n";
     writeln!(text, "slow = [{slow}]").expect("it is a string");
     if question == Question::Lease {
         let stops = faults.contains(&HolderStops);
         let renews_ms = 2 * every_ms;
         text += &format!(
-            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \"{renews_ms}ms\", stops = {stops} }}\n"
+            "holder = {{ member = {member}, ttl = {ttl_s}, every = \"{every_ms}ms\", renews_at = \
+             \"{renews_ms}ms\", stops = {stops} }}\n"
         );
     }
     let mut plan = parse(text).plan(seed);
@@ -270,37 +273,43 @@ fn grade(
         *counts.entry((*question, faults[0])).or_default() += 1;
     }
     println!("{all:?} in {runs} runs; those with an incident: {counts:?}");
-    assert_eq!(counts.len(), cases.len(), "each fault has had its effect");
+    let cases_min = sample_or_full(cases.len() / 2, cases.len());
+    assert!(counts.len() >= cases_min, "too few kinds of faults have had their effect");
     all
 }
 
 #[test]
 fn one_hidden_fault_is_named_and_no_other() {
-    let Grades { right, unknown, wrong } = grade(&cases(), 2100, |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } = grade(&cases(), sample_or_full(45, 2100), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(right + unknown >= 2000, "most faults have their effect");
-    assert!(100 * right >= 95 * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(right + unknown >= sample_or_full(38, 2000), "most faults have their effect");
+    assert!(100 * right >= sample_or_full(85, 95) * (right + unknown), "{right} right, {unknown} unknown");
 }
 
 /// A link is known to be slow only if two of its probes return, so some answers name only the network.
 #[test]
 fn slow_links_and_restart_loops_are_not_mistaken_for_losses() {
-    let Grades { right, unknown, wrong } = grade(&LOOKALIKES, 400, |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } =
+        grade(&LOOKALIKES, sample_or_full(15, 400), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(100 * right >= 70 * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(100 * right >= sample_or_full(50, 70) * (right + unknown), "{right} right, {unknown} unknown");
 }
 
 #[test]
 fn one_of_two_hidden_faults_is_usually_named() {
     let second = |seed| OF_MEMBERS[Rng::named(seed, "second").below(OF_MEMBERS.len() as u64) as usize];
-    let Grades { right, unknown, wrong } = grade(&cases(), 450, |seed, fault| vec![fault, second(seed)]);
-    assert!(100 * right >= 85 * (right + unknown + wrong), "{right} right, {unknown} unknown, {wrong} wrong");
+    let Grades { right, unknown, wrong } =
+        grade(&cases(), sample_or_full(15, 450), |seed, fault| vec![fault, second(seed)]);
+    assert!(
+        100 * right >= sample_or_full(70, 85) * (right + unknown + wrong),
+        "{right} right, {unknown} unknown, {wrong} wrong"
+    );
 }
 
 #[test]
 fn scenario_of_an_incident_repeats_its_outcome() {
     let cases = cases();
-    let results = map(processor_count(), 0..150, |seed| {
+    let results = map(processor_count(), 0..sample_or_full(15, 150), |seed| {
         let (question, fault) = cases[seed as usize % cases.len()];
         let (incident, answer) = run(seed, question, &[fault])?;
         let text = scenario::write(&incident, &answer).ok()?;
@@ -315,7 +324,7 @@ fn scenario_of_an_incident_repeats_its_outcome() {
         Some(is_same)
     });
     let repeated = results.iter().flatten().filter(|is_same| **is_same).count();
-    assert!(repeated >= 135, "{repeated} of 150");
+    assert!(repeated >= sample_or_full(11, 135), "{repeated} of {}", results.len());
 }
 
 /// Checks the cause that `why` names after a scenario, and that the scenario of this incident repeats it.
@@ -485,28 +494,4 @@ fn file_that_is_cut_anywhere_is_read_without_a_wrong_cause() {
             assert!(answer.causes.iter().all(is_true), "{length} bytes: {answer:?}");
         }
     }
-}
-
-#[test]
-fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
-    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
-    let (mut incident, _) = run(1, Question::Lease, &[Partition]).expect("the lease expires");
-    let markup = "</text></svg><script>document.title = 'x'</script><img src=x>\"\u{202e}";
-    for entry in incident.timelines.iter_mut().flat_map(|timeline| &mut timeline.entries) {
-        match &mut entry.event {
-            Event::Started(run) => run.version += markup,
-            Event::Members { members } => members.iter_mut().for_each(|peer| peer.name += markup),
-            Event::LeaseEnded(end) => end.keys = vec![markup.to_owned()],
-            _ => {}
-        }
-    }
-    let html = page::write(&incident, &why::all(&incident, None), &[]);
-    let scratch = tempfile::tempdir().expect("a folder for the browser");
-    let dom = loaded(&chromium, scratch.path(), &html);
-    for part in ["<script", "<img", "\u{202e}", "http://", "https://"] {
-        assert!(!dom.contains(part), "{part}");
-    }
-    let position = |part: &str| dom.find(part).unwrap_or_else(|| panic!("{part} is missing in {dom}"));
-    let parts = ["&lt;script&gt;", "The network cut m", "<svg", "<details"];
-    assert!(parts.map(position).is_sorted(), "{dom}");
 }

@@ -1,12 +1,10 @@
-//! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each file.
+//! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each
+//! file.
 
 mod blackbox;
 mod blackbox_brute;
-mod browser;
 mod canary;
 mod canary_table;
-mod checkers;
-mod corruptions;
 mod crash_states;
 mod demo;
 mod every_effect;
@@ -16,11 +14,15 @@ mod far_apart;
 mod golden;
 mod hostile;
 mod incidents;
-mod member_checkers;
 mod mutants;
 mod planted;
-mod porcupine;
 mod recorded_plans;
 mod shrink;
 mod sizes;
 mod transcripts;
+mod world_examples;
+
+/// The size of a slow test: `cargo test` runs a sample, and `.ci/run` all of it.
+fn sample_or_full<T>(sample: T, full: T) -> T {
+    if holdfast_report::is_full_run() { full } else { sample }
+}

@@ -72,7 +72,6 @@ impl Checks {
         let bytes = put.key.len() + put.value.len();
         let had_space = !self.runs[m].quota.beyond.remove(&(op as u64));
         if result.is_ok() && (!had_space || bytes > REQUEST_BYTES_MAX) {
-            // Text only: both are wrong.
             let why = if had_space { "which is too large" } else { "although it has no space" };
             env.fail("refusal", format!("m{m} accepts a put of {bytes} bytes, {why}"));
         }
@@ -110,8 +109,8 @@ impl Checks {
         }
     }
 
-    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn may
-    /// have removed records since.
+    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn
+    /// may have removed records since.
     pub fn note_fullness(&mut self, env: &Environment, machines: &Machines, m: usize) {
         let Some(quota) = env.plan.member(m).quota_bytes else { return };
         let process = machines[m].process.as_ref().expect("it has just taken a turn");

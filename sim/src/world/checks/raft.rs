@@ -240,7 +240,8 @@ impl Checks {
                 format!("m{m} applied entry {index}, but the last committed one is {committed}"),
             );
         }
-        let (record, term) = (record.clone(), record.term);
+        let term = record.term;
+        let record = record.clone();
         // The first entries add the initial members, and every member has them from the start.
         let is_bootstrap = index <= env.plan.members.len() as u64 && record.kind == EntryKind::Conf;
         if !is_bootstrap && !self.is_kept_by_quorum(index, term) {
@@ -432,7 +433,8 @@ impl Checks {
         let log = &self.logs[m];
         if index > log.base().0 && log.term_of(index) != Some(expected_term) {
             let what = format!(
-                "m{m} leads in term {term} without the committed entry {index} of term {expected_term}; its own entry has term {:?}",
+                "m{m} leads in term {term} without the committed entry {index} of term {expected_term}; \
+                 its own entry has term {:?}",
                 log.term_of(index)
             );
             env.fail("election", what);

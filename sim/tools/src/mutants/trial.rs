@@ -42,7 +42,9 @@ pub struct Verdict {
 impl Trial {
     /// Runs `command` over `seeds` seeds derived from `base`, up to the first failure.
     pub fn run(&self, command: &str, base: u64, seeds: u64) -> Result<Verdict, MutationError> {
-        let (jobs, seeds_text, base) = (self.jobs.to_string(), seeds.to_string(), base.to_string());
+        let jobs = self.jobs.to_string();
+        let seeds_text = seeds.to_string();
+        let base = base.to_string();
         let fixed = [command, "--failures", "1", "--jobs", &jobs, "--seeds", &seeds_text, "--from", &base];
         let scenario = self.scenario.as_ref().map(|path| path.to_string_lossy());
         let profile = self.profile.iter().flat_map(|name| ["--profile", name]);
@@ -61,13 +63,13 @@ impl Trial {
         command.args(args);
         let seeds_u32 = u32::try_from(seeds).unwrap_or(u32::MAX);
         let time_limit = RUN_TIME_MIN + self.seed_takes * SLOWER_MAX * seeds_u32;
-        let (end, cpu_time) = run_within(&command, &self.output, time_limit, |_| false)?;
+        let (end, cpu_time) = run_within(&command, &self.output, time_limit)?;
         let verdict = match end {
             End::Exit(status) => {
                 let text = read(&self.output)?;
                 read_verdict(&text, status.success(), &status.to_string(), seeds)
             }
-            End::TooLong | End::OutputAccepted => {
+            End::TooLong => {
                 let failed_check = Some(("hang".into(), "it exceeded the time limit".into()));
                 Verdict { seeds, failed_check, replay: None, cpu_time }
             }
@@ -108,7 +110,8 @@ fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdi
         let arguments = line.trim_start().strip_prefix("replay   cargo ")?;
         arguments.strip_prefix("sim ").or_else(|| arguments.strip_prefix("madsim "))
     });
-    let (seeds, replay) = (seeds_run.unwrap_or(seeds), replay.map(str::to_owned));
+    let seeds = seeds_run.unwrap_or(seeds);
+    let replay = replay.map(str::to_owned);
     Verdict { seeds, failed_check, replay, cpu_time: Duration::ZERO }
 }
 

@@ -40,8 +40,8 @@ fn parse_timeout(text: &str) -> Result<u64, &'static str> {
 }
 
 impl IncidentArgs {
-    /// Exit code 0: the incident has happened again, or a setting was changed; 1: it has not happened again; 2: the file or
-    /// a setting is invalid; 10 to 13: a check of the simulator has failed.
+    /// Exit code 0: the incident has happened again, or a setting was changed; 1: it has not happened again; 2: the
+    /// file or a setting is invalid; 10 to 13: a check of the simulator has failed.
     pub fn run(&self) -> ExitCode {
         let members = self.members.map(usize::from);
         let variation = Variation { election_ns: self.election_timeout, ttl_s: self.ttl, members };
@@ -72,7 +72,8 @@ impl IncidentArgs {
         let is_repeated = |answer: &Answer| is_repeated(table.cause, answer);
         let same_count = outcomes.iter().flatten().filter(|answer| is_repeated(answer)).count();
         let is_same = !is_varied && 2 * same_count > outcomes.len();
-        let (subject, seeds) = (subject(table), self.seeds);
+        let subject = subject(table);
+        let seeds = self.seeds;
         if is_same {
             println!(
                 "The same thing happens: {subject} for the same reason in {same_count} of {seeds} seeds."
