@@ -283,7 +283,7 @@ async fn fill(cluster: &ProcessCluster) {
 
 /// Q73: a learner serves only serializable ranges, Status and Snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn learner_serves_few_requests_until_promoted() {
+async fn q73_learner_serves_few_requests_until_promoted() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 1, &[]);
     cluster.ctl_text(&["put", "a", "1"]);
     let learner = cluster.new_member();

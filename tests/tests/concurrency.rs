@@ -71,7 +71,7 @@ async fn unlock(client: &mut Client, key: &str) -> Result<i64, Status> {
 
 /// Q80: a lock can be released by any client that names its key, not only by its holder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lock_is_granted_in_the_order_of_requests() {
+async fn lock_is_granted_in_the_order_of_requests_and_q80_any_client_releases_it() {
     for_each_program(async |mut client| {
         for id in [10, 11, 12] {
             lease(&mut client, id).await;
@@ -100,7 +100,7 @@ async fn lock_is_granted_in_the_order_of_requests() {
 
 /// Q79: a lock without a lease gets one of 60 seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lock_ends_with_its_lease() {
+async fn q79_lock_ends_with_its_lease() {
     for_each_program(async |mut client| {
         lease(&mut client, 10).await;
         lease(&mut client, 11).await;

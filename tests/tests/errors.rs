@@ -158,7 +158,6 @@ fn provoke_user_errors(transcript: &mut Transcript) {
     transcript.request_by(root(), put("a", ""));
 }
 
-/// Q65: a signed token is valid until users or roles change.
 async fn provoke_token_errors(program: Program, errors: &mut ReceivedErrors) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let secret = scratch.path().join("secret");
@@ -169,6 +168,7 @@ async fn provoke_token_errors(program: Program, errors: &mut ReceivedErrors) {
     transcript.request(give("root", "root"));
     transcript.request(Call::Enable);
     transcript.request(login("root", "pw"));
+    transcript.about("Q65 a signed token is valid until users or roles change");
     transcript.request_by(By::User("root"), user("ann", "pw"));
     transcript.request_by(By::User("root"), put("a", ""));
     errors.record_transcript(&transcript.describe(program, &[&flag]).await);
@@ -187,8 +187,10 @@ async fn provoke_membership_errors(program: Program, errors: &mut ReceivedErrors
     versioned.metadata_mut().insert("client-api-version", version);
     errors.record(client.kv.range(versioned).await);
     let id = status(&server.endpoint()).await.expect("served").leader;
-    // Q53: the code of `not enough started members` is Unknown. Q72: the last voter cannot be removed.
-    errors.record(client.cluster.member_remove(pb::MemberRemoveRequest { id }).await);
+    // Q53: the code of `not enough started members` is Unknown.
+    let removed = client.cluster.member_remove(pb::MemberRemoveRequest { id }).await;
+    assert!(removed.is_err(), "Q72: the last voter cannot be removed");
+    errors.record(removed);
     errors.record(client.cluster.member_remove(pb::MemberRemoveRequest { id: 404 }).await);
     errors.record(client.cluster.member_promote(pb::MemberPromoteRequest { id }).await);
     errors.record(client.cluster.member_add(member_add_request("nowhere", true)).await);
@@ -198,7 +200,7 @@ async fn provoke_membership_errors(program: Program, errors: &mut ReceivedErrors
     // same id.
     let url = "http://127.0.0.1:1";
     let mut learner = 0;
-    until("the same URL is added twice within a second", async || {
+    until("Q71: the same URL is added twice within a second", async || {
         let first = client.cluster.member_add(member_add_request(url, true)).await.expect("the only learner");
         learner = first.into_inner().member.expect("a member").id;
         let is_same = errors

@@ -221,7 +221,7 @@ fn compare(responses: &str) {
 }
 
 #[tokio::test]
-async fn gateway_responses_match_the_recorded_ones() {
+async fn q81_q82_q83_q84_gateway_responses_match_the_recorded_ones() {
     compare(&responses(Program::holdfast()).await);
 }
 

@@ -139,7 +139,7 @@ async fn hundred_watchers_of_a_key_share_one_watch() {
 
 /// Q85: the proxy answers serializable reads from its cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn serializable_reads_of_the_proxy_see_direct_writes_later() {
+async fn q85_serializable_reads_of_the_proxy_see_direct_writes_later() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let server = Server::start(Program::holdfast(), scratch.path(), &[]);
     let proxy = start(&[server.endpoint()], &[]);

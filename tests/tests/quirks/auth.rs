@@ -56,9 +56,10 @@ fn rights(transcript: &mut Transcript) {
     transcript.request_by(ANN, txn([], [put("a", "").into()], []));
     transcript.about("Q64 a lease with a key that the user may not write cannot be used");
     transcript.request_by(ANN, put_leased("a", 7));
-    transcript.about("Q66 AuthStatus needs no login; MemberList needs one, but no permission");
+    transcript.about(
+        "Q66 AuthStatus needs no login; MemberList needs one, but no permission; Q70 it has no revision",
+    );
     transcript.request(Call::AuthStatus);
-    // Q70: the header of a MemberList response has no revision.
     transcript.request(Call::MemberList { linearizable: true });
     transcript.request_by(ANN, Call::MemberList { linearizable: true });
     transcript.request(Call::Status);

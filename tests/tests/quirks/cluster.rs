@@ -46,7 +46,7 @@ async fn q30_hashes_are_equal_and_q50_new_leader_resets_the_ttl_of_leases() {
         let kept = stream::iter([pb::LeaseKeepAliveRequest { id: 7 }]);
         let mut kept = other.lease.lease_keep_alive(kept).await.expect("served").into_inner();
         let kept = kept.message().await.expect("served").expect("a response");
-        assert_eq!((kept.ttl, kept.header.expect("a header").member_id), (1000, id));
+        assert_eq!((kept.ttl, kept.header.expect("a header").member_id), (1000, id), "Q51");
         let mut hashes = Vec::new();
         for member in &cluster.members {
             let mut client = Client::new(&member.endpoint());
@@ -67,7 +67,7 @@ async fn q30_hashes_are_equal_and_q50_new_leader_resets_the_ttl_of_leases() {
         assert!(left >= 999 - began.elapsed().as_secs() as i64, "the TTL is not reset: {left}");
         // Q75: only the leader can transfer leadership.
         let refused = client.maintenance.move_leader(moved).await;
-        assert_eq!(describe(refused), (Code::FailedPrecondition, "etcdserver: not leader".to_owned()));
+        assert_eq!(describe(refused), (Code::FailedPrecondition, "etcdserver: not leader".to_owned()), "Q75");
     })
     .await;
 }
@@ -111,7 +111,7 @@ async fn some_requests_succeed_without_a_quorum() {
         .await;
         // Q07: a transaction without operations is answered without a quorum. Q08: a nested transaction makes it a
         // write, even if it only reads.
-        client.kv.txn(txn([], [], [])).await.expect("no quorum is needed");
+        client.kv.txn(txn([], [], [])).await.expect("Q07: no quorum is needed");
         let serializable_get = || pb::RangeRequest { serializable: true, ..get("a") };
         client.kv.txn(txn([], [serializable_get().into()], [])).await.expect("no quorum is needed");
         let within = |request: pb::TxnRequest| {
@@ -121,7 +121,7 @@ async fn some_requests_succeed_without_a_quorum() {
         };
         let nested = txn([], [txn([], [serializable_get().into()], []).into()], []);
         let (code, _) = describe(client.kv.txn(within(nested)).await);
-        assert!(matches!(code, Code::DeadlineExceeded | Code::Cancelled), "{code:?}");
+        assert!(matches!(code, Code::DeadlineExceeded | Code::Cancelled), "Q08: {code:?}");
         // Q52: leases are listed without a quorum.
         let leases = client
             .lease
@@ -129,12 +129,12 @@ async fn some_requests_succeed_without_a_quorum() {
             .await
             .expect("no quorum is needed")
             .into_inner();
-        assert_eq!(leases.leases.len(), 1);
+        assert_eq!(leases.leases.len(), 1, "Q52");
         // Q54: a write that requires a leader fails at once.
         let mut request = Request::new(put("b", ""));
         request.metadata_mut().insert("hasleader", "true".parse().expect("ASCII text"));
         let refused = describe(client.kv.put(request).await);
-        assert_eq!(refused, (Code::Unavailable, "etcdserver: no leader".to_owned()));
+        assert_eq!(refused, (Code::Unavailable, "etcdserver: no leader".to_owned()), "Q54");
         check_timed_out(&cluster.members[0].endpoint()).await;
         // Q76: a member that starts without a quorum does not serve clients.
         cluster.members[0].kill();
@@ -147,7 +147,7 @@ async fn some_requests_succeed_without_a_quorum() {
         .await;
         let mut client = Client::new(&endpoint);
         let refused = tokio::time::timeout(Duration::from_secs(1), client.kv.range(serializable_get())).await;
-        assert!(!matches!(refused, Ok(Ok(_))), "{refused:?}");
+        assert!(!matches!(refused, Ok(Ok(_))), "Q76: {refused:?}");
     })
     .await;
 }

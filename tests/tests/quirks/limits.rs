@@ -61,7 +61,7 @@ async fn exceed_quota(program: Program) {
     assert_eq!(refused.message(), "etcdserver: mvcc: database space exceeded");
     // Q55: the lack of space is reported before an error in the request.
     let refused = client.put("", vec![b'x'; 400_000]).await.expect_err("neither space nor a key");
-    assert_eq!(refused.message(), "etcdserver: mvcc: database space exceeded");
+    assert_eq!(refused.message(), "etcdserver: mvcc: database space exceeded", "Q55");
     let before = client.get(format!("k{:03}", last - 1), 0).await.expect("reads still succeed");
     assert!(before.is_some(), "an acknowledged write is lost");
 }
