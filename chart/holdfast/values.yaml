@@ -26,7 +26,7 @@ backup:
   storage: { size: 50Gi, class: "" }
   resources: {}
 
-# The name of a backup. While it is set, no member runs, and a Job restores the backup. See docs/kubernetes.md.
+# The name of a backup. While it is set, no member runs, and a Job restores the backup. See docs/operate/kubernetes.md.
 restore: ""
 
 # A PodMonitor and a PrometheusRule, which need the Prometheus Operator. `labels` are those by which it selects them.
@@ -41,7 +41,7 @@ startTimeoutSeconds: 3600
 # false lets members share a node, for a trial. The loss of that node can then stop the cluster.
 oneMemberPerNode: true
 
-# A member keeps its data in memory. See docs/tuning.md.
+# A member keeps its data in memory. See docs/operate/tuning.md.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
 

@@ -1,6 +1,6 @@
 # /etc/kubernetes/manifests/etcd.yaml of a control plane node, with the flags that kubeadm writes there.
 # Keep the names, addresses and --initial-cluster of your own file. --from-etcd converts the data of etcd, and
-# docs/migration.md says how a cluster moves, one node at a time.
+# docs/operate/migration.md says how a cluster moves, one node at a time.
 apiVersion: v1
 kind: Pod
 metadata:

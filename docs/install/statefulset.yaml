@@ -1,5 +1,6 @@
-# Three members in Kubernetes, for your applications. docs/clustering.md describes how to replace a pod that has lost
-# its volume. The members need each other before they are ready, hence `Parallel` and `publishNotReadyAddresses`.
+# Three members in Kubernetes, for your applications. docs/operate/clustering.md describes how to replace a pod that
+# has lost its volume. The members need each other before they are ready, hence `Parallel` and
+# `publishNotReadyAddresses`.
 apiVersion: v1
 kind: Service
 metadata: { name: holdfast }

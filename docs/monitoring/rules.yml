@@ -1,4 +1,4 @@
-# Recording and alert rules for Prometheus. docs/monitoring.md describes how to load them.
+# Recording and alert rules for Prometheus. docs/operate/monitoring.md describes how to load them.
 # Alerts for which etcd's users have a name keep that name. `runbook` is a page of this repository.
 
 groups:
@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} does not respond.'
-          runbook: docs/troubleshooting.md#a-member-is-down
+          runbook: docs/operate/troubleshooting.md#a-member-is-down
 
       # Half of the members are no majority.
       - alert: etcdInsufficientMembers
@@ -31,7 +31,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Only {{ $value | humanizePercentage }} of the members of {{ $labels.job }} respond, which is no majority.'
-          runbook: docs/troubleshooting.md#no-leader
+          runbook: docs/operate/troubleshooting.md#no-leader
 
       - alert: etcdNoLeader
         expr: etcd_server_has_leader == 0
@@ -39,7 +39,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has no leader, so it serves neither writes nor linearizable reads.'
-          runbook: docs/troubleshooting.md#no-leader
+          runbook: docs/operate/troubleshooting.md#no-leader
 
       # `increase` extrapolates, so that three changes may count as 3.2.
       - alert: etcdHighNumberOfLeaderChanges
@@ -48,7 +48,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The leader of {{ $labels.job }} changed {{ $value | humanize }} times in 15 minutes.'
-          runbook: docs/troubleshooting.md#slow-requests
+          runbook: docs/operate/troubleshooting.md#slow-requests
 
       - alert: etcdHighNumberOfFailedProposals
         expr: increase(etcd_server_proposals_failed_total[15m]) >= 6
@@ -56,7 +56,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanize }} writes through {{ $labels.instance }} of {{ $labels.job }} failed in 15 minutes.'
-          runbook: docs/troubleshooting.md#no-leader
+          runbook: docs/operate/troubleshooting.md#no-leader
 
   - name: holdfast-member
     rules:
@@ -66,14 +66,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The disk of {{ $labels.instance }} of {{ $labels.job }} does not return a write. It is full, broken, or hangs.'
-          runbook: docs/troubleshooting.md#no-space
+          runbook: docs/operate/troubleshooting.md#no-space
 
       - alert: HoldfastCheckpointDamaged
         expr: holdfast_disk_damaged_checkpoints_total > 0
         labels: { severity: warning }
         annotations:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has found a damaged checkpoint on its disk since it started.'
-          runbook: docs/troubleshooting.md#a-checkpoint-is-damaged
+          runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
 
       - alert: etcdHighFsyncDurations
         expr: instance:etcd_disk_wal_fsync_duration_seconds:p99 > 0.5
@@ -81,7 +81,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'One of 100 flushes on {{ $labels.instance }} of {{ $labels.job }} takes longer than {{ $value | humanizeDuration }}.'
-          runbook: docs/troubleshooting.md#slow-requests
+          runbook: docs/operate/troubleshooting.md#slow-requests
 
       - alert: etcdDatabaseQuotaLowSpace
         expr: instance:etcd_server_quota_used:ratio > 0.8
@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota. Writes fail when it is full.'
-          runbook: docs/troubleshooting.md#no-space
+          runbook: docs/operate/troubleshooting.md#no-space
 
       - alert: HoldfastFewFilesLeft
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) etcd_server_has_leader
@@ -97,7 +97,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} has opened {{ $value | humanizePercentage }} of the files that it may.'
-          runbook: docs/tuning.md#cpu-connections-and-requests
+          runbook: docs/operate/tuning.md#cpu-connections-and-requests
 
       - alert: HoldfastCertificateExpiresSoon
         expr: holdfast_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -105,7 +105,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A certificate in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-          runbook: docs/tls.md#expiry-and-rotation
+          runbook: docs/operate/tls.md#expiry-and-rotation
 
   # These need node_exporter on the machines of the members, and on the one that saves the backups.
   - name: holdfast-machine
@@ -119,7 +119,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.host }}, on which a member runs, is not synchronized.'
-          runbook: docs/past.md#the-journal
+          runbook: docs/use/past.md#the-journal
 
       - alert: HoldfastBackupTooOld
         expr: time() - holdfast_backup_last_success_timestamp_seconds > 2 * holdfast_backup_interval_seconds
@@ -127,4 +127,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'No backup in {{ $labels.directory }} on {{ $labels.instance }} has succeeded for more than two intervals.'
-          runbook: docs/backup.md#scheduled-backups
+          runbook: docs/operate/backup.md#scheduled-backups

@@ -89,88 +89,88 @@ tests:
           - exp_labels: { severity: warning, job: etcd, instance: 'b:2379' }
             exp_annotations:
               summary: 'Member b:2379 of etcd does not respond.'
-              runbook: docs/troubleshooting.md#a-member-is-down
+              runbook: docs/operate/troubleshooting.md#a-member-is-down
           - exp_labels: { severity: warning, job: etcd, instance: 'c:2379' }
             exp_annotations:
               summary: 'Member c:2379 of etcd does not respond.'
-              runbook: docs/troubleshooting.md#a-member-is-down
+              runbook: docs/operate/troubleshooting.md#a-member-is-down
       - alertname: etcdInsufficientMembers
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd }
             exp_annotations:
               summary: 'Only 33.33% of the members of etcd respond, which is no majority.'
-              runbook: docs/troubleshooting.md#no-leader
+              runbook: docs/operate/troubleshooting.md#no-leader
       - alertname: etcdNoLeader
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'Member a:2379 of etcd has no leader, so it serves neither writes nor linearizable reads.'
-              runbook: docs/troubleshooting.md#no-leader
+              runbook: docs/operate/troubleshooting.md#no-leader
       - alertname: etcdHighNumberOfLeaderChanges
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd }
             exp_annotations:
               summary: 'The leader of etcd changed 15 times in 15 minutes.'
-              runbook: docs/troubleshooting.md#slow-requests
+              runbook: docs/operate/troubleshooting.md#slow-requests
       - alertname: etcdHighNumberOfFailedProposals
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: '30 writes through a:2379 of etcd failed in 15 minutes.'
-              runbook: docs/troubleshooting.md#no-leader
+              runbook: docs/operate/troubleshooting.md#no-leader
       - alertname: HoldfastDiskStalled
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'The disk of a:2379 of etcd does not return a write. It is full, broken, or hangs.'
-              runbook: docs/troubleshooting.md#no-space
+              runbook: docs/operate/troubleshooting.md#no-space
       - alertname: HoldfastCheckpointDamaged
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'Member a:2379 of etcd has found a damaged checkpoint on its disk since it started.'
-              runbook: docs/troubleshooting.md#a-checkpoint-is-damaged
+              runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
       - alertname: etcdHighFsyncDurations
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'One of 100 flushes on a:2379 of etcd takes longer than 1.99s.'
-              runbook: docs/troubleshooting.md#slow-requests
+              runbook: docs/operate/troubleshooting.md#slow-requests
       - alertname: etcdDatabaseQuotaLowSpace
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'a:2379 of etcd uses 90% of its quota. Writes fail when it is full.'
-              runbook: docs/troubleshooting.md#no-space
+              runbook: docs/operate/troubleshooting.md#no-space
       - alertname: HoldfastFewFilesLeft
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
             exp_annotations:
               summary: 'a:2379 of etcd has opened 95% of the files that it may.'
-              runbook: docs/tuning.md#cpu-connections-and-requests
+              runbook: docs/operate/tuning.md#cpu-connections-and-requests
       - alertname: HoldfastCertificateExpiresSoon
         eval_time: 60m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd, instance: 'a:2379', port: peer, file: m1.pem }
             exp_annotations:
               summary: 'A certificate in m1.pem on a:2379 expires in 9d 23h 0m 0s.'
-              runbook: docs/tls.md#expiry-and-rotation
+              runbook: docs/operate/tls.md#expiry-and-rotation
       - alertname: HoldfastClockNotSynchronized
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: node, instance: 'a:9100', host: a }
             exp_annotations:
               summary: 'The clock of a, on which a member runs, is not synchronized.'
-              runbook: docs/past.md#the-journal
+              runbook: docs/use/past.md#the-journal
       - { alertname: HoldfastBackupTooOld, eval_time: 25m, exp_alerts: [] }
       - alertname: HoldfastBackupTooOld
         eval_time: 30m
@@ -178,4 +178,4 @@ tests:
           - exp_labels: { severity: critical, directory: /backup, instance: 'a:9100' }
             exp_annotations:
               summary: 'No backup in /backup on a:9100 has succeeded for more than two intervals.'
-              runbook: docs/backup.md#scheduled-backups
+              runbook: docs/operate/backup.md#scheduled-backups

@@ -1,4 +1,4 @@
-//! Writes an incident as a scenario for the simulator. docs/scenarios.md describes the format.
+//! Writes an incident as a scenario for the simulator. docs/reference/scenarios.md describes the format.
 //!
 //! The scenario has the faults that the timelines show, at the same times. It does not have the data or the requests of
 //! the cluster, which no timeline contains.

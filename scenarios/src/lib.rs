@@ -1,7 +1,7 @@
 //! The language of scenarios: what happens to a cluster, step by step, and what clients must observe.
 //!
 //! A step is plain data (`ScenarioStep`). It is read from a table of a scenario file, or from a short text such as
-//! `isolate leader` (`parse_step`). `docs/scenarios.md` describes the files.
+//! `isolate leader` (`parse_step`). `docs/reference/scenarios.md` describes the files.
 //!
 //! Each type lists its fields once, in a function that reads them, writes them, and finds the members in them
 //! (`Fields`). Programs that perform steps implement `Cluster`, which finds the members that a step refers to and

@@ -57,9 +57,9 @@ fn value(text: &str, name: &str) -> f64 {
     line.map_or(0.0, |value| value.parse().expect("a number"))
 }
 
-/// Names in the list of `docs/metrics.md` under this heading.
+/// Names in the list of `docs/reference/metrics.md` under this heading.
 pub fn listed(heading: &str) -> Vec<String> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let text = std::fs::read_to_string(path).expect("the docs are in the repository");
     let (_, section) = text.split_once(heading).expect("the page has this heading");
     let section = section.split("\n## ").next().unwrap_or_default();
@@ -120,7 +120,7 @@ async fn names_types_labels_and_help_match_etcd() {
         line.contains("Old name of") || own.iter().any(|name| line.starts_with(&format!("# HELP {name} ")))
     };
     let unknown: Vec<_> = our_help.difference(&their_help).filter(|line| !is_known(line)).collect();
-    assert_eq!(unknown, Vec::<&String>::new(), "neither etcd nor docs/metrics.md has these");
+    assert_eq!(unknown, Vec::<&String>::new(), "neither etcd nor docs/reference/metrics.md has these");
     assert_eq!(
         their_help.difference(&our_help).collect::<Vec<_>>(),
         Vec::<&String>::new(),

@@ -12,7 +12,7 @@ use holdfast_tests::process::Program;
 
 use self::comparison::Comparison;
 
-/// The differences that `docs/metrics.md` lists are ignored.
+/// The differences that `docs/reference/metrics.md` lists are ignored.
 #[tokio::test]
 async fn log_and_metrics_of_each_member_match_etcd_over_the_life_of_a_cluster() {
     let Some(etcd) = or_skip(real_etcd()) else { return };

@@ -1,9 +1,10 @@
-//! The Markdown pages: the tests, pages and files that they name exist, and their commands print what they show.
+//! The Markdown pages: the pages and files that they name exist, and their commands print what they show.
 
 mod commands;
 mod example;
 mod references;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The text of a page, by its path from `docs`.
@@ -12,52 +13,34 @@ fn text_of(page: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Checks that a file exists, and for `path::function` that the file has this function.
-fn check_test(name: &str) {
-    let (path, function) = name.split_once("::").map_or((name, None), |(path, test)| (path, Some(test)));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{name}: {error}"));
-    let has = |function| text.contains(&format!("fn {function}("));
-    assert!(function.is_none_or(has), "{name} does not exist");
+/// The words of a source file in upper case, without its comments. An underscore separates words.
+fn words_of_code(source: &str) -> impl Iterator<Item = String> {
+    let code = source.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code));
+    code.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric())).map(str::to_uppercase)
 }
 
-#[test]
-fn every_feature_of_the_checklist_names_tests_that_exist() {
-    let text = text_of("../tests/checklist.md");
-    let features: Vec<&str> = text.split("\n- ").skip(1).collect();
-    assert!(!features.is_empty(), "the page has a list");
-    for feature in features {
-        let tests = feature.lines().filter_map(|line| line.strip_prefix("  - "));
-        let tests: Vec<&str> = tests.map(|test| test.trim_matches('`')).collect();
-        assert!(!tests.is_empty(), "no test shows: {feature}");
-        tests.into_iter().for_each(check_test);
-    }
-}
-
-/// Adds the text of all source files in a folder.
-fn read_tests(folder: &Path, text: &mut String) {
-    for entry in std::fs::read_dir(folder).expect("a folder of the repository") {
-        let path = entry.expect("readable").path();
-        if path.is_dir() {
-            read_tests(&path, text);
-        } else if path.extension().is_some_and(|kind| kind == "rs") {
-            *text += &std::fs::read_to_string(&path).expect("a source file");
-        }
-    }
-}
-
+/// A test cites a quirk in the name of a function, the title of a transcript or the message of an assertion.
 #[test]
 fn every_quirk_is_cited_by_a_test() {
-    let page = text_of("quirks.md");
+    let page = text_of("reference/quirks.md");
     let numbers = page.lines().filter_map(|line| Some(line.strip_prefix("- ")?.split_once(": ")?.0));
-    let numbers: Vec<&str> = numbers.collect();
+    let mut numbers: Vec<&str> = numbers.collect();
     assert_eq!(numbers, (1..=86).map(|number| format!("Q{number:02}")).collect::<Vec<_>>());
-    let mut tests = String::new();
-    for folder in ["tests/tests", "net/tests"] {
-        read_tests(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder), &mut tests);
+    let mut words = BTreeSet::new();
+    for path in references::files() {
+        let is_test =
+            path.starts_with("tests") || (path.starts_with("net") && path.iter().any(|part| part == "tests"));
+        if is_test && path.extension().is_some_and(|kind| kind == "rs") {
+            let source = std::fs::read_to_string(references::root().join(path)).expect("a source file");
+            words.extend(words_of_code(&source));
+        }
     }
-    for number in numbers {
-        let is_cited = tests.contains(number) || tests.contains(&number.to_lowercase());
-        assert!(is_cited, "no test cites {number}");
-    }
+    numbers.retain(|number| !words.contains(*number));
+    assert!(numbers.is_empty(), "no test cites {numbers:?} outside of a comment");
+}
+
+#[test]
+fn comment_cites_no_quirk() {
+    let words = words_of_code("/// Q97\nfn q98_holds() {} // Q99");
+    assert_eq!(words.filter(|word| word.starts_with('Q')).collect::<Vec<_>>(), ["Q98"]);
 }

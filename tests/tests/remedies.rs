@@ -22,9 +22,10 @@ const CLAUSE_STARTS: [&str; 8] = ["; ", ": ", ". ", ", ", ", or ", ", and ", "th
 const PASSIVES: [&str; 5] =
     ["can be deleted", "can be removed", "must be deleted", "must be removed", "must be replaced"];
 
-const SOURCES: [&str; 4] = ["core/src", "net/src", "ctl/src", "server/src"];
+const SOURCES: [&str; 4] = ["core", "net", "ctl", "server"];
 /// The pages to which messages and alerts refer.
-const PAGES: [&str; 3] = ["docs/troubleshooting.md", "docs/clustering.md", "docs/monitoring/rules.yml"];
+const PAGES: [&str; 3] =
+    ["docs/operate/troubleshooting.md", "docs/operate/clustering.md", "docs/monitoring/rules.yml"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

@@ -43,7 +43,7 @@ Arguments: the root, and the checksum of the members' pod template.
 {{- else if and $rolls $restarts $ready }}
   {{- /* Kubernetes restarts the last pod first, and waits only for the pods that it has passed. */}}
   {{- if le (sub $size (add1 $downBelowReady)) (div $size 2) }}
-    {{- fail (printf "a restart would stop the majority, because these pods are not ready: %s; repair them first (see docs/kubernetes.md)" (join ", " $down)) }}
+    {{- fail (printf "a restart would stop the majority, because these pods are not ready: %s; repair them first (see docs/operate/kubernetes.md)" (join ", " $down)) }}
   {{- end }}
 {{- end }}
 {{- end }}

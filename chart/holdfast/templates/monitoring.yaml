@@ -29,6 +29,6 @@ spec:
           labels: { severity: critical }
           annotations:
             summary: The pod {{ $name }}-backup does not respond.
-            runbook: docs/kubernetes.md#backups
+            runbook: docs/operate/kubernetes.md#backups
     {{- end }}
 {{- end }}

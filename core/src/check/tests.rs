@@ -1,4 +1,5 @@
-//! Static checks, with one test for each rule. A name like `q16_...` contains the number of a rule in docs/quirks.md.
+//! Static checks, with one test for each rule. A name like `q16_...` contains the number of a rule in
+//! docs/reference/quirks.md.
 
 use super::*;
 use crate::command::{Action, Command, CommandHeader};

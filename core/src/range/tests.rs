@@ -1,4 +1,5 @@
-//! Ranges, with one test for each rule. A name like `q01_...` contains the number of a rule in docs/quirks.md.
+//! Ranges, with one test for each rule. A name like `q01_...` contains the number of a rule in
+//! docs/reference/quirks.md.
 
 use super::*;
 use crate::base::KeyValue;

@@ -1,5 +1,5 @@
 //! Writes and txns, with one test for each rule. A name like `q13_...` contains the number of a rule in
-//! docs/quirks.md.
+//! docs/reference/quirks.md.
 
 use super::*;
 use crate::kv_fixture::*;

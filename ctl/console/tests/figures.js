@@ -1,4 +1,4 @@
-// Measures the figures of docs/console.md on Linux. The argument is the number of keys.
+// Measures the loading times, memory and CPU of the console on Linux. The argument is the number of keys.
 
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";

@@ -1,4 +1,4 @@
-<!-- For the tests in `test`: run `mvn test` in a lab (docs/lab.md). The recipes themselves need only the JDK. -->
+<!-- For the tests in `test`: run `mvn test` in a lab (docs/use/lab.md). The recipes themselves need only the JDK. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>recipes</groupId>

@@ -48,7 +48,7 @@ fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) 
     }
     let free =
         rustix::fs::statvfs(&config.storage.data_dir).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-    // docs/tuning.md has the reason.
+    // docs/operate/tuning.md has the reason.
     let needed_bytes = 5 * database_bytes;
     if let Some(free_bytes) = free.ok().filter(|free_bytes| *free_bytes < needed_bytes) {
         report.refuse(format!(

@@ -1,5 +1,5 @@
 //! Records the system calls on a member directory, in order. From the record, tests construct the possible contents of
-//! the disk after a power loss at any moment (docs/testing.md).
+//! the disk after a power loss at any moment (docs/internals/testing.md).
 //!
 //! All writes go through this module, so that the record contains exactly the calls that were made. When recording is
 //! off, a call costs one check of an `Option`.

@@ -1,5 +1,5 @@
 //! The control port of a lab: HTTP with JSON, for `holdfast lab do` and for tests in any language.
-//! docs/lab.md has the routes.
+//! docs/use/lab.md has the routes.
 
 use std::convert::Infallible;
 use std::io;

@@ -1,5 +1,5 @@
 //! Metrics for parts of etcd that do not exist here. They are always zero, so that dashboards and collectors find all
-//! names that etcd has. `docs/metrics.md` lists the metrics to use instead.
+//! names that etcd has. `docs/reference/metrics.md` lists the metrics to use instead.
 //!
 //! Source: `/metrics` of etcd 3.7.4.
 

@@ -161,29 +161,6 @@ fn every_check_has_a_canary() {
     }
 }
 
-/// Items of docs/checks.md name checks as `file::function`.
-#[test]
-fn every_guarantee_names_existing_checks() {
-    let folders = [workspace().join("sim/src"), workspace()];
-    let table = include_str!("../../../docs/checks.md").replace("\n  ", " ");
-    for number in 1..=71 {
-        let start = format!("- G{number}: ");
-        let rows: Vec<&str> = table.lines().filter(|line| line.starts_with(&start)).collect();
-        let [row] = rows[..] else { panic!("G{number} has {} rows", rows.len()) };
-        let named = row.split('`').skip(1).step_by(2).filter_map(|name| name.split_once("::"));
-        let mut checks = 0;
-        for (file, function) in named {
-            let text = folders.iter().find_map(|folder| std::fs::read_to_string(folder.join(file)).ok());
-            let text = text.unwrap_or_else(|| panic!("{file} does not exist: {row}"));
-            let exists =
-                [format!("fn {function}("), format!("fn {function}<")].iter().any(|f| text.contains(f));
-            assert!(exists, "{file} has no function {function}: {row}");
-            checks += 1;
-        }
-        assert!(checks > 0, "{row}");
-    }
-}
-
 /// Whether this check detects a planted fault in at least one seed.
 fn is_detected(fault: PlantedFault, check: &str) -> bool {
     planted::results(fault).take(200).flatten().any(|failure| failure.violation.check == check)

@@ -1,4 +1,4 @@
-//! Figures of the three rings (docs/testing.md) in one run of `cargo test`.
+//! Figures of the three rings (docs/internals/testing.md) in one run of `cargo test`.
 
 use std::collections::BTreeMap;
 

@@ -72,7 +72,7 @@ struct Cli {
     /// Measure only holdfast.
     #[arg(long)]
     alone: bool,
-    /// Write the results to docs/figures.md.
+    /// Write the results to docs/reference/figures.md.
     #[arg(long, conflicts_with = "alone")]
     write: bool,
 }
@@ -143,7 +143,7 @@ enum Bench {
     Resumed,
     /// 200 lists of 100 MB at once, and the latency of other requests meanwhile.
     Lists,
-    /// The CPU time that the journal and an exact recording add. docs/incidents.md has the results.
+    /// The CPU time that the journal and an exact recording add. docs/reference/figures.md has the results.
     Records,
 }
 

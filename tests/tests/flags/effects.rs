@@ -114,7 +114,7 @@ fn each_row_of_the_table_of_effects_names_a_test_that_uses_its_setting() {
 
 #[test]
 fn manual_lists_all_settings_without_effect() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let section = page.split("\n## ").find(|section| section.starts_with("Flags without effect"));
     let section = section.expect("the page has this heading");
     for (setting, help) in [server_settings(), proxy_settings()].concat() {

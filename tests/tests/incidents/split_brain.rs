@@ -78,7 +78,7 @@ fn member_that_was_forced_into_a_new_cluster_is_found() {
     check_split(cluster.endpoints()[..1].to_vec(), 2);
 }
 
-/// Follows the advice for `permanently removed from the cluster` in docs/troubleshooting.md.
+/// Follows the advice for `permanently removed from the cluster` in docs/operate/troubleshooting.md.
 #[test]
 fn majority_that_a_forced_member_has_stopped_returns_with_its_data() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);

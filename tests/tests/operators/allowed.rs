@@ -1,4 +1,4 @@
-//! The differences from etcd that `docs/metrics.md` lists.
+//! The differences from etcd that `docs/reference/metrics.md` lists.
 
 use crate::metrics::listed;
 

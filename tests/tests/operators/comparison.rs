@@ -182,7 +182,7 @@ impl Comparison {
             }
             assert!(
                 started.elapsed() < WITHIN,
-                "After {step}, docs/metrics.md does not list these differences:\n{}",
+                "After {step}, docs/reference/metrics.md does not list these differences:\n{}",
                 differences.join("\n")
             );
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -33,6 +33,11 @@ const ADDRESS_FLAGS: [(&str, &str); 5] = [
     ("initial-cluster", "default=http://127.0.0.1:2380"),
 ];
 
+// Headings of sections whose examples need a cluster of their own.
+const STANDBY: &str = "A standby in another region";
+const WHY_LEADER: &str = "Why did we lose the leader?";
+const WHY_LEASE: &str = "Why did this lease expire?";
+
 /// A page with what its examples need.
 struct Page {
     name: &'static str,
@@ -45,7 +50,14 @@ struct Page {
 impl Page {
     /// `name`: the path from `docs`.
     fn new(name: &'static str) -> Page {
-        let examples = examples(&text_of(name));
+        Page::sections(name, |_| true)
+    }
+
+    /// The sections of a page whose headings are selected, for a page with examples that do not build on each other.
+    fn sections(name: &'static str, is_selected: impl Fn(&str) -> bool) -> Page {
+        let text = text_of(name);
+        let sections = text.split("\n## ").filter(|section| section.lines().next().is_some_and(&is_selected));
+        let examples: Vec<Example> = sections.flat_map(examples).collect();
         assert!(!examples.is_empty(), "{name} has no examples");
         Page { name, examples, numbers: Numbers::Masked, etcd: None }
     }
@@ -181,86 +193,90 @@ fn readme_prints_what_it_shows() {
 
 #[test]
 fn getting_started_prints_what_it_shows() {
-    Page::new("getting-started.md").check();
+    Page::new("start/getting-started.md").check();
 }
 
 #[test]
 fn guarantees_prints_what_it_shows() {
-    Page::new("guarantees.md").check();
+    Page::new("use/guarantees.md").check();
 }
 
 #[test]
 fn lab_prints_what_it_shows() {
-    Page::new("lab.md").check();
+    Page::new("use/lab.md").check();
 }
 
 #[test]
 fn standby_prints_what_it_shows() {
-    Page::new("standby.md").check();
+    Page::sections("operate/clustering.md", |heading| heading == STANDBY).check();
 }
 
 #[test]
 fn clustering_prints_what_it_shows() {
-    Page::new("clustering.md").check();
+    Page::sections("operate/clustering.md", |heading| heading != STANDBY).check();
 }
 
 #[test]
-fn certificates_prints_what_it_shows() {
-    Page::new("certificates.md").check();
+fn tls_prints_what_it_shows() {
+    Page::new("operate/tls.md").check();
 }
 
 #[test]
-fn users_prints_what_it_shows() {
-    Page::new("users.md").after("certificates.md", 2).check();
+fn security_prints_what_it_shows() {
+    Page::new("operate/security.md").after("operate/tls.md", 2).check();
 }
 
 #[test]
 fn backup_prints_what_it_shows() {
-    Page::new("backup.md").after("clustering.md", 1).check();
+    Page::new("operate/backup.md").after("operate/clustering.md", 1).check();
 }
 
 #[test]
 fn migration_prints_what_it_shows() {
     let Some(etcd) = or_skip(real_etcd()) else { return };
-    Page { etcd: Some(etcd.path().to_owned()), ..Page::new("migration.md") }.check();
+    Page { etcd: Some(etcd.path().to_owned()), ..Page::new("operate/migration.md") }.check();
 }
 
 #[test]
 fn monitoring_prints_what_it_shows() {
-    Page::new("monitoring.md").after("clustering.md", 1).check();
+    Page::new("operate/monitoring.md").after("operate/clustering.md", 1).check();
 }
 
 #[test]
 fn troubleshooting_prints_what_it_shows() {
-    Page::new("troubleshooting.md").check();
+    Page::new("operate/troubleshooting.md").check();
 }
 
 #[test]
 fn why_leader_prints_what_it_shows() {
-    Page::new("why-leader.md").after("clustering.md", 1).check();
+    Page::sections("operate/incidents.md", |heading| heading == WHY_LEADER)
+        .after("operate/clustering.md", 1)
+        .check();
 }
 
 #[test]
 fn why_lease_prints_what_it_shows() {
-    Page::new("why-lease.md").after("clustering.md", 1).check();
+    Page::sections("operate/incidents.md", |heading| heading == WHY_LEASE)
+        .after("operate/clustering.md", 1)
+        .check();
 }
 
 #[test]
 fn incidents_prints_what_it_shows() {
-    Page::new("incidents.md").check();
+    Page::sections("operate/incidents.md", |heading| heading != WHY_LEADER && heading != WHY_LEASE).check();
 }
 
 #[test]
 fn tuning_prints_what_it_shows() {
-    Page::new("tuning.md").check();
+    Page::new("operate/tuning.md").check();
 }
 
 #[test]
 fn past_prints_what_it_shows() {
-    Page { numbers: Numbers::Exact, ..Page::new("past.md") }.check();
+    Page { numbers: Numbers::Exact, ..Page::new("use/past.md") }.check();
 }
 
 #[test]
 fn quirks_prints_what_it_shows() {
-    Page { numbers: Numbers::Exact, ..Page::new("quirks.md") }.check();
+    Page { numbers: Numbers::Exact, ..Page::new("reference/quirks.md") }.check();
 }

@@ -1,27 +1,44 @@
-//! The links and paths in all Markdown files of the repository lead to files and headings that exist.
+//! The links and paths in all Markdown files of the repository lead to files and headings that exist. So do
+//! the references to the manual in all other files.
 
 use std::path::{Path, PathBuf};
 
 /// The folders at the root of the repository.
-const FOLDERS: [&str; 12] =
-    [".cargo", ".ci", ".github", "ci", "core", "ctl", "docs", "net", "scenarios", "server", "sim", "tests"];
+const FOLDERS: [&str; 15] = [
+    ".cargo",
+    ".ci",
+    ".github",
+    "chart",
+    "ci",
+    "core",
+    "ctl",
+    "docs",
+    "incident",
+    "lab",
+    "net",
+    "scenarios",
+    "server",
+    "sim",
+    "tests",
+];
 
 /// A name with one of these endings is a file of the repository, even if the page omits its folders.
 const SOURCE_ENDINGS: [&str; 4] = [".md", ".patch", ".proto", ".rs"];
 
-fn root() -> &'static Path {
+pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in the repository")
 }
 
 /// The paths of all files from the root, without those that builds and tools have created.
-fn files() -> Vec<PathBuf> {
+pub fn files() -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
         let is_root = folder.as_os_str().is_empty();
         for entry in std::fs::read_dir(root().join(&folder)).expect("a folder of the repository") {
             let name = entry.expect("the folder is readable").file_name().to_string_lossy().into_owned();
-            let is_created = name.starts_with('.') || ["node_modules", "target"].contains(&name.as_str());
+            let is_created =
+                name.starts_with('.') || ["__pycache__", "node_modules", "target"].contains(&name.as_str());
             let is_tracked = if is_root { FOLDERS.contains(&name.as_str()) } else { !is_created };
             let path = folder.join(name);
             if root().join(&path).is_file() {
@@ -75,6 +92,22 @@ fn fragments(text: &str) -> Vec<String> {
     headings.map(slug).collect()
 }
 
+/// Whether a file exists, and has the heading of `fragment` unless that is empty.
+fn exists(target: &Path, fragment: &str) -> bool {
+    let has_heading = || fragments(&prose(target)).iter().any(|heading| heading == fragment);
+    root().join(target).exists() && (fragment.is_empty() || has_heading())
+}
+
+/// The pages of the manual that a text names by their path from the root, each with its fragment or an empty one.
+fn pages_named_in(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.match_indices("docs/").filter_map(|(at, _)| {
+        let word = text[at..].split(|c: char| !c.is_alphanumeric() && !"/.#-_".contains(c)).next()?;
+        let word = word.trim_end_matches('.');
+        let (page, fragment) = word.split_once('#').unwrap_or((word, ""));
+        Path::new(page).extension().is_some_and(|kind| kind == "md").then_some((page, fragment))
+    })
+}
+
 /// The words in backticks that name a file or folder of the repository, without a function or line after the name.
 /// Patterns such as `sim/mutants/*.patch` and `scenarios/NAME.toml` are left out.
 fn paths(text: &str) -> impl Iterator<Item = &str> {
@@ -96,9 +129,7 @@ fn links_lead_to_files_and_headings_that_exist() {
         for link in links(&prose(&page)) {
             let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let has_heading = || fragments(&prose(&target)).iter().any(|heading| heading == fragment);
-            let is_there = root().join(&target).exists() && (fragment.is_empty() || has_heading());
-            if !is_there {
+            if !exists(&target, fragment) {
                 broken.push(format!("{}: {link}", page.display()));
             }
         }
@@ -107,12 +138,35 @@ fn links_lead_to_files_and_headings_that_exist() {
 }
 
 #[test]
-fn readme_links_to_every_page_of_the_docs() {
-    let readme = prose(Path::new("README.md"));
+fn pages_that_sources_alerts_and_packages_name_exist() {
+    let mut broken = Vec::new();
+    for file in files() {
+        let bytes = std::fs::read(root().join(&file)).expect("the file is readable");
+        let Ok(text) = String::from_utf8(bytes) else { continue };
+        for (page, fragment) in pages_named_in(&text) {
+            if !exists(Path::new(page), fragment) {
+                broken.push(format!("{}: {page}#{fragment}", file.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "the manual does not have these pages or headings:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn pages_are_recognized_in_any_text() {
+    let text = "runbook: docs/README.md#use\n(see ../docs/README.md.) docs/openapi.json, docs/*.md";
+    assert_eq!(pages_named_in(text).collect::<Vec<_>>(), [("docs/README.md", "use"), ("docs/README.md", "")]);
+    assert!(!exists(Path::new("docs/README.md"), "no-such-heading"));
+}
+
+#[test]
+fn index_links_to_every_page_of_the_manual() {
+    let index = Path::new("docs/README.md");
+    let text = prose(index);
     let mut missing = pages();
-    missing.retain(|page| page.parent() == Some(Path::new("docs")));
-    missing.retain(|page| !links(&readme).any(|link| Path::new(link) == page));
-    assert!(missing.is_empty(), "README.md has no link to {missing:?}");
+    missing.retain(|page| page.starts_with("docs") && page != index);
+    missing.retain(|page| !links(&text).any(|link| index.with_file_name(link) == *page));
+    assert!(missing.is_empty(), "the index has no link to {missing:?}");
 }
 
 #[test]

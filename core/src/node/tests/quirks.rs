@@ -1,5 +1,5 @@
 //! Unexpected behavior of etcd that involves a whole node. A name like `q30_...` contains the number of a rule in
-//! docs/quirks.md.
+//! docs/reference/quirks.md.
 
 use super::*;
 use crate::boundary::{EventKind, StreamOp, WatchCreate};

@@ -1,5 +1,5 @@
 //! Puts, deletions and revocations, with one test for each rule. A name like `q26_...` contains the number of a rule in
-//! docs/quirks.md.
+//! docs/reference/quirks.md.
 
 use crate::base::LeaseId;
 use crate::kv_fixture::*;

@@ -10,7 +10,7 @@ use crate::go::humanize;
 use crate::output::screen::plain;
 use crate::probe::ClockOffset;
 
-/// Part of the quota that a member may use. docs/monitoring.md has the same limit for an alert.
+/// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.
 const QUOTA_PERCENT_MAX: i64 = 80;
 /// A certificate is reported from this many days before it expires, like in the log of the server.
 const CERTIFICATE_DAYS_MIN: i64 = 30;

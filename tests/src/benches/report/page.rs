@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::rows::{Benchmark, INTRODUCTION, Row, SECTIONS, Section};
+use super::rows::{Benchmark, INTRODUCTION, OTHER_MEASUREMENTS, Row, SECTIONS, Section};
 use super::{ETCD, LIMIT, OURS, Ratio, Results, number, plot};
 
 const COLUMNS_MAX: usize = 120;
@@ -16,12 +16,13 @@ impl Results {
         for section in SECTIONS {
             let plot = format!("img/figures-{}.svg", section.name);
             let table = self.table(section);
-            write!(page, "\n## {}\n\n![Ratios to etcd]({plot})\n\n{table}\n", section.title)
+            write!(page, "\n## {}\n\n![Ratios to etcd](../{plot})\n\n{table}\n", section.title)
                 .expect("a string");
             page.extend(section.benchmarks.iter().map(|benchmark| self.method(benchmark)));
             files.push((plot.into(), plot::plot(self, section)));
         }
-        files.push(("figures.md".into(), page));
+        page.push_str(OTHER_MEASUREMENTS);
+        files.push(("reference/figures.md".into(), page));
         files
     }
 

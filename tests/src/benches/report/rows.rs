@@ -50,14 +50,15 @@ impl Row {
 pub const INTRODUCTION: &str = "# Figures
 
 This page compares Holdfast with etcd 3.7.4. `cargo bench-all --write` runs all benchmarks and writes the page, and
-`cargo bench-all --write put get` renews two of them. [Where the time goes](costs.md) explains the main results.
+`cargo bench-all --write put get` renews two of them. [Where the time goes](../internals/costs.md) explains the main
+results.
 
 ## Method
 
 - The machine is a Linux VM with 2 cores, 24 GiB of memory and ext4. All members and clients share these cores.
   Latencies depend on the disk and on other load, so ratios and CPU time carry over best to other machines.
 - The servers take turns, each with an empty data directory and a quota that no benchmark reaches. A figure is the
-  median of all runs, whose values are in [figures.tsv](figures.tsv). A single run shows only large differences.
+  median of all runs, whose values are in [figures.tsv](../figures.tsv). A single run shows only large differences.
 - Unless stated otherwise, there is one member, and 64 clients on 10 connections send requests for 5 seconds. Each
   client waits for a response before its next request. Keys have 36 bytes, values 256, and gets are linearizable.
 - *CPU* is the user and system time of the server. *Memory* is its resident set. For etcd, that includes the pages of
@@ -66,7 +67,41 @@ This page compares Holdfast with etcd 3.7.4. `cargo bench-all --write` runs all 
   of two consecutive runs; under 1, the other server won that pair. The bars in the plots show the same span.
 - *No-op* is a server that returns constant responses and, for writes, flushes one block. It shows how much of a figure
   is due to the machine, the clients and gRPC.
-- The list after each table has the workloads, and the commit at which each result was recorded.
+- The list after each table has the workloads, and the commit at which each result was recorded. These commits differ,
+  so the page does not describe one build, and the current one may be faster or slower.
+";
+
+/// The end of the page: figures that are not among the stored results.
+pub const OTHER_MEASUREMENTS: &str = "
+## Other measurements
+
+`--write` does not renew these figures.
+
+**Shares of CPU time** come from `perf record` of the server during `cargo bench-all --alone put` and `get`, at commit
+`12e9b896`:
+
+| part | put | get |
+| --- | --- | --- |
+| kernel | 39 %, of which 15 are for the log | 24 % |
+| HTTP/2 | 19 % | 26 % |
+| tokio, memory allocation and copies | 19 % | 23 % |
+| gRPC, protobuf, credentials, metrics | 8 % | 12 % |
+| core | 6 % | 9 % |
+| other | 9 % | 6 % |
+
+**The journal.** `cargo bench-all records` sends the same requests to three servers in turn. The journal adds no CPU
+time to a put, 3 % while 100,000 leases expire, and 8 % to renewals. An exact recording adds none to a put, and another
+2 % to renewals.
+
+**A lab** of three members starts and ends in 59 ms, and at most 89 ms: the median and maximum of 200 calls of
+`holdfast_lab.start().close()` in Python, with a release build.
+
+**The conversion** of an etcd database of 2 GB takes about 17 s, until the member serves clients.
+
+**A mapped checkpoint**, which Holdfast [does not use](../internals/costs.md#a-key), serves 10,000 random reads of 1M
+keys in 1.5 ms from the page cache, and in 320 ms without it.
+
+**The console** can be measured with [figures.js](../../ctl/console/tests/figures.js).
 ";
 
 pub const SECTIONS: &[Section] = &[
@@ -314,7 +349,9 @@ const GREEDY_CLIENTS: &[Benchmark] = &[
     },
     Benchmark {
         name: "renewals",
-        method: "Each of ten streams renews 1,000 leases at once, waits for all responses, and starts again.",
+        // Remove the last sentence when the stored results are renewed.
+        method: "Each of ten streams renews 1,000 leases at once, waits for all responses, and starts again. \
+            The table overstates the lead: a later measurement gave 2.14x the rate of etcd, with 0.40x its CPU time.",
         figures: &[
             ("renewals/s", "renewals per second, 1,000 at once"),
             ("CPU us/renewal", "CPU per renewal, 1,000 at once, µs"),

@@ -79,19 +79,20 @@ fn page_and_plots_show_the_stored_results() {
     }
 }
 
-/// A table quotes a figure by its label, followed by the values of Holdfast and etcd.
+/// The README quotes a figure by its label, followed by the values of Holdfast and etcd.
 #[test]
 fn quoted_figures_are_current_and_the_comparison_has_all_in_which_etcd_is_better() {
     let results = stored_results();
-    let comparison = read("comparison.md");
+    let comparison = read("start/comparison.md");
     let readme = read("../README.md");
     for row in all_rows() {
         let start = format!("| {} |", row.label);
         let expected = format!("{start} {} | {} |", results.cell(row, OURS), results.cell(row, ETCD));
-        for line in comparison.lines().chain(readme.lines()).filter(|line| line.starts_with(&start)) {
+        for line in readme.lines().filter(|line| line.starts_with(&start)) {
             assert!(line.starts_with(&expected), "{line} should be {expected}");
         }
         let is_etcd_better = results.cost(row).is_some_and(|cost| verdict(cost).starts_with(ETCD));
-        assert!(!is_etcd_better || comparison.contains(&expected), "comparison.md lacks {expected}");
+        let is_listed = comparison.contains(&format!("\n- {}\n", row.label));
+        assert_eq!(is_listed, is_etcd_better, "the list in comparison.md: {}", row.label);
     }
 }

@@ -27,7 +27,7 @@ use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
 use holdfast_sim::scenario::Scenario;
 
-/// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/simulator.md.
+/// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/internals/simulator.md.
 #[derive(Parser)]
 #[command(name = "holdfast-sim", version)]
 struct Cli {
