@@ -67,8 +67,7 @@ results.
   of two consecutive runs; under 1, the other server won that pair. The bars in the plots show the same span.
 - *No-op* is a server that returns constant responses and, for writes, flushes one block. It shows how much of a figure
   is due to the machine, the clients and gRPC.
-- The list after each table has the workloads, and the commit at which each result was recorded. These commits differ,
-  so the page does not describe one build, and the current one may be faster or slower.
+- Each workload names the commit of its result. These commits differ, and the current build may be faster or slower.
 ";
 
 /// The end of the page: figures that are not among the stored results.
@@ -88,6 +87,9 @@ pub const OTHER_MEASUREMENTS: &str = "
 | gRPC, protobuf, credentials, metrics | 8 % | 12 % |
 | core | 6 % | 9 % |
 | other | 9 % | 6 % |
+
+**Renewals.** In `cargo bench-all renewals`, each of ten streams renews 1,000 leases at once, waits for all responses,
+and starts again. The last measurement gave 2.14x the rate of etcd, with 0.40x its CPU time.
 
 **The journal.** `cargo bench-all records` sends the same requests to three servers in turn. The journal adds no CPU
 time to a put, 3 % while 100,000 leases expire, and 8 % to renewals. An exact recording adds none to a put, and another
@@ -345,16 +347,6 @@ const GREEDY_CLIENTS: &[Benchmark] = &[
         figures: &[
             ("alive, through the leader", "leases kept alive through the leader"),
             ("alive, through a follower", "leases kept alive through a follower"),
-        ],
-    },
-    Benchmark {
-        name: "renewals",
-        // Remove the last sentence when the stored results are renewed.
-        method: "Each of ten streams renews 1,000 leases at once, waits for all responses, and starts again. \
-            The table overstates the lead: a later measurement gave 2.14x the rate of etcd, with 0.40x its CPU time.",
-        figures: &[
-            ("renewals/s", "renewals per second, 1,000 at once"),
-            ("CPU us/renewal", "CPU per renewal, 1,000 at once, µs"),
         ],
     },
     Benchmark {
