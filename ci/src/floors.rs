@@ -6,7 +6,7 @@ use crate::tree::{Finding, Tree};
 /// The top-level modules of a crate, lowest floor first.
 type Floors = &'static [&'static [&'static str]];
 
-const FOLDERS: &[(&str, Floors)] = &[("core/src/", CORE), ("server/src/", SERVER)];
+const FOLDERS: &[(&str, Floors)] = &[("core/src/", CORE), ("server/member/src/", MEMBER)];
 
 const CORE: Floors = &[
     &["base", "byte_queue", "codec", "disk", "sizes", "status", "url", "work"],
@@ -22,16 +22,15 @@ const CORE: Floors = &[
     &["node"],
 ];
 
-const SERVER: Floors = &[
+const MEMBER: Floors = &[
     &["config"],
-    &["event", "host", "relay", "users"],
+    &["event", "host", "users"],
     &["logs", "tls"],
     &["journal", "metrics"],
     &["disk", "http"],
     &["peers"],
     &["member"],
-    &["check_config", "lab", "proxy", "serve"],
-    &["command"],
+    &["check_config", "serve"],
 ];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
@@ -44,7 +43,7 @@ fn check_folder(tree: &Tree, folder: &str, floors: Floors) -> Vec<Finding> {
     for (path, code) in tree.code_without_tests(folder) {
         let names: Vec<&str> = path[folder.len()..].trim_end_matches(".rs").split('/').collect();
         let module = names[0];
-        if ["bin", "earlier_names", "lib"].contains(&module) {
+        if ["earlier_names", "lib"].contains(&module) {
             continue;
         }
         let Some(floor) = floor_of(module) else {

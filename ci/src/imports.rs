@@ -10,12 +10,18 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("incident", &["core"]),
     ("scenarios", &["core"]),
-    ("net", &["core"]),
-    ("ctl", &["net", "incident", "core"]),
-    ("server", &["ctl", "net", "scenarios", "incident", "core"]),
+    ("api", &["core"]),
+    ("client", &["api", "core"]),
+    ("etcd-files", &["api", "core"]),
+    ("net", &["etcd-files", "api", "core"]),
+    ("ctl", &["client", "etcd-files", "api", "incident", "core"]),
+    ("member", &["net", "client", "api", "incident", "core"]),
+    ("lab-server", &["member", "ctl", "net", "api", "scenarios", "incident", "core"]),
+    ("proxy", &["member", "ctl", "net", "client", "api", "core"]),
+    ("server", &["lab-server", "proxy", "member", "ctl", "net", "api", "incident", "core"]),
     ("sim", &["scenarios", "incident", "core"]),
     ("sim-tools", &["sim", "scenarios", "incident", "core"]),
-    ("madsim", &["server", "net", "sim", "scenarios", "core"]),
+    ("madsim", &["member", "net", "sim", "scenarios", "core"]),
     ("tests", &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
     (REPORT, &[]),
     ("lab", &[]),
@@ -23,7 +29,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
 ];
 
 /// The imports that are allowed only under `cfg(madsim)`.
-const ONLY_UNDER_MADSIM: &[(&str, &str)] = &[("madsim", "server")];
+const ONLY_UNDER_MADSIM: &[(&str, &str)] = &[("madsim", "member")];
 
 /// The package that the tests of all others may use.
 const REPORT: &str = "report";
@@ -70,6 +76,8 @@ fn is_allowed(name: &str, allowed: &[&str], dependency: &Value) -> bool {
     let is_for_tests = dependency["kind"] == "dev";
     match short_name(dependency) {
         Some(REPORT) if is_for_tests => true,
+        // The recipes in Rust are examples of ctl, and import the messages as users do.
+        Some("net") if name == "ctl" => is_for_tests,
         Some(other) if ONLY_UNDER_MADSIM.contains(&(name, other)) => dependency["target"] == "cfg(madsim)",
         Some(other) => allowed.contains(&other),
         None => {
@@ -101,8 +109,8 @@ mod tests {
             ("holdfast-core", json!({"name": "tokio"}), 1),
             ("holdfast-core", json!({"name": "holdfast-report", "kind": "dev"}), 0),
             ("holdfast-core", json!({"name": "holdfast-report"}), 1),
-            ("holdfast-madsim", json!({"name": "holdfast", "target": "cfg(madsim)"}), 0),
-            ("holdfast-madsim", json!({"name": "holdfast"}), 1),
+            ("holdfast-madsim", json!({"name": "holdfast-member", "target": "cfg(madsim)"}), 0),
+            ("holdfast-madsim", json!({"name": "holdfast-member"}), 1),
             ("holdfast-unknown", json!({"name": "bytes"}), 1),
         ] {
             let mut tree = Tree::of(&[("a/Cargo.toml", "")]);

@@ -19,20 +19,12 @@ pub mod from_etcd;
 pub mod gateway;
 pub mod headers;
 pub mod journal;
-#[cfg(not(madsim))]
+#[cfg_attr(madsim, path = "listen/simulated.rs")]
 pub mod listen;
 pub mod peer;
 pub mod request_memory;
 pub mod service;
 pub mod tokens;
-
-/// The ports of the simulated transport, which has no HTTP.
-#[cfg(madsim)]
-pub mod listen {
-    mod simulated;
-
-    pub use simulated::{PACE, listen_madsim, listen_peers_madsim, serve_waiting_host};
-}
 
 #[cfg(not(madsim))]
 #[doc(hidden)]
