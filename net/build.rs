@@ -21,7 +21,8 @@ fn main() -> io::Result<()> {
 /// The source of the function of `listen::GrpcServices` that adds all methods of a service.
 fn add_service(package: &str, service: &ServiceDescriptorProto) -> String {
     let module = if package == "grpc.health.v1" { "healthpb".to_owned() } else { package.replace('.', "::") };
-    let (name, snake_name) = (service.name(), service.name().to_snake_case());
+    let name = service.name();
+    let snake_name = service.name().to_snake_case();
     let bound = format!("holdfast_api::proto::{module}::{snake_name}_server::{}", name.to_upper_camel_case());
     let mut source = format!("    pub fn add_{snake_name}<T: {bound}>(&mut self, service: T) {{\n");
     source += "        let service = &Arc::new(service);\n";

@@ -71,8 +71,8 @@ pub struct Style {
     pub hex: bool,
     /// `--print-value-only`.
     pub value_only: bool,
-    /// Whether the output goes to a terminal, which would interpret the control characters in a name. Programs that read
-    /// the output receive names unchanged, as from etcdctl.
+    /// Whether the output goes to a terminal, which would interpret the control characters in a name. Programs that
+    /// read the output receive names unchanged, as from etcdctl.
     pub is_terminal: bool,
 }
 

@@ -1,9 +1,9 @@
 //! The interface between the services and the core loop: one queue for inputs, and one response channel for each call.
 //!
 //! Cost of a call: one queue push, one oneshot channel (one allocation), two relaxed atomic additions. Callers with a
-//! `CallBatcher` share wake-ups in both directions. The queue needs no limit of its own: each caller has a limited number
-//! of calls in it, the transport limits the number of streams and so of callers, and the core refuses proposals above
-//! `Limits::proposals_max`.
+//! `CallBatcher` share wake-ups in both directions. The queue needs no limit of its own: each caller has a limited
+//! number of calls in it, the transport limits the number of streams and so of callers, and the core refuses proposals
+//! above `Limits::proposals_max`.
 
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
@@ -46,7 +46,8 @@ pub enum Inbound {
     Stream { stream: StreamId, op: StreamOp },
     /// Not an input: the core loop itself knows the clients.
     Clients { reply: oneshot::Sender<ClientsResponse> },
-    /// Not an input: checks that the credentials belong to a user with the role root, or that authentication is disabled.
+    /// Not an input: checks that the credentials belong to a user with the role root, or that authentication is
+    /// disabled.
     CheckRoot { credentials: Credentials, reply: oneshot::Sender<Result<(), Status>> },
     /// The inputs of the callers that share a `CallBatcher`, in the order in which they were sent.
     Batch(Vec<Inbound>),
@@ -122,7 +123,8 @@ impl CoreHandle {
         signed_tokens: Option<Arc<dyn SignedTokens>>,
     ) -> (CoreHandle, Inbox) {
         let (inbound, inbox) = mpsc::unbounded_channel();
-        let (state, changed) = (Mutex::default(), Notify::new());
+        let state = Mutex::default();
+        let changed = Notify::new();
         let next_id = AtomicU64::new(1);
         let request_memory = RequestMemory::default();
         let shared = Shared { inbound, next_id, state, changed, identity, signed_tokens, request_memory };
@@ -214,8 +216,8 @@ impl CoreHandle {
         result.unwrap_or((Err(Status::Stopped), None))
     }
 
-    /// Sends a request. The caller has to wait for the response, or to call `abandon`. If the core loop is gone, the channel
-    /// is closed.
+    /// Sends a request. The caller has to wait for the response, or to call `abandon`. If the core loop is gone, the
+    /// channel is closed.
     pub(crate) fn begin_call(
         &self,
         origin: Origin,
@@ -289,8 +291,8 @@ impl CoreHandle {
         response.await.map_err(|_| Status::Stopped)
     }
 
-    /// Checks in the state of this member that a caller has the role root. The check needs no quorum. It does not notice
-    /// that a simple token has expired since the last tick, so it must follow a call with the same credentials.
+    /// Checks in the state of this member that a caller has the role root. The check needs no quorum. It does not
+    /// notice that a simple token has expired since the last tick, so it must follow a call with the same credentials.
     /// Errors: those of UserList.
     pub(crate) async fn check_root(&self, credentials: Credentials) -> Result<(), Status> {
         let (reply, response) = oneshot::channel();

@@ -1,8 +1,8 @@
 //! The connections to the members that still run etcd.
 //!
-//! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So `dial`
-//! receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have requests of their
-//! own. The node sees only its usual messages, within the limits of `holdfast_core::etcd_peer`.
+//! A member of etcd *receives* on a stream that it opens, and sends on the one that the other member has opened. So
+//! `dial` receives and `send` answers etcd's request, which `routes` accepts. Snapshots, leases and hashes have
+//! requests of their own. The node sees only its usual messages, within the limits of `holdfast_core::etcd_peer`.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp.
 
@@ -61,8 +61,8 @@ pub struct EtcdPeers {
 /// How far the move has come, according to the state of this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The log is being replayed, or the data is from a backup. The member may have left etcd's cluster, which its messages
-    /// would then disturb.
+    /// The log is being replayed, or the data is from a backup. The member may have left etcd's cluster, which its
+    /// messages would then disturb.
     Unknown,
     Following {
         cluster: ClusterVersion,

@@ -316,7 +316,8 @@ where
             if length > bytes_max {
                 return Err(too_long(bytes_max));
             }
-            // A body that will be too long is not kept. It is read all the same, or else its client might miss the error.
+            // A body that will be too long is not kept. It is read all the same, or else its client might miss the
+            // error.
             if announced_bytes <= bytes_max as u64 {
                 held.grow(part.len())?;
                 json.extend_from_slice(&part);

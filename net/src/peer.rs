@@ -220,14 +220,16 @@ impl Shared {
 
     /// Updates the number of connections on which this member sends messages to the member `to`.
     pub(crate) fn count_active(&self, to: MemberId, is_active: bool) {
-        let (local, remote) = (format!("{:x}", self.identity.member_id), format!("{to:x}"));
+        let local = format!("{:x}", self.identity.member_id);
+        let remote = format!("{to:x}");
         let active = self.metrics.active.with_label_values(&[&local, &remote]);
         if is_active { active.inc() } else { active.dec() }
     }
 
     /// Counts the end of an active connection.
     pub(crate) fn count_disconnected(&self, to: MemberId) {
-        let (local, remote) = (format!("{:x}", self.identity.member_id), format!("{to:x}"));
+        let local = format!("{:x}", self.identity.member_id);
+        let remote = format!("{to:x}");
         self.metrics.disconnected.with_label_values(&[&local, &remote]).inc();
     }
 

@@ -1,7 +1,8 @@
 //! The budget for the memory of large requests, from their first byte until their response.
 //!
-//! Bytes count when they arrive, so a client cannot reserve memory by announcing a length. A request beyond the budget is
-//! refused at once. If it waited, its unread bytes would fill the window of its connection, and stop the others there.
+//! Bytes count when they arrive, so a client cannot reserve memory by announcing a length. A request beyond the budget
+//! is refused at once. If it waited, its unread bytes would fill the window of its connection, and stop the others
+//! there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

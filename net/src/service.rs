@@ -116,7 +116,8 @@ async fn check_user(
     }
 }
 
-/// Like `check_user`, but the user must have the role root. Responses that contain other users need it, as UserList does.
+/// Like `check_user`, but the user must have the role root. Responses that contain other users need it, as UserList
+/// does.
 async fn check_root(
     core_handle: &CoreHandle,
     metadata: &MetadataMap,

@@ -62,8 +62,8 @@ pub fn find(root: &'static Spec, words: &[OsString]) -> FoundCommand {
     }
 }
 
-/// Finds a subcommand of `spec` by its name, or by a prefix that no other subcommand has. Prefixes of etcdctl's commands
-/// never select an extension, so that abbreviations in scripts keep their meaning.
+/// Finds a subcommand of `spec` by its name, or by a prefix that no other subcommand has. Prefixes of etcdctl's
+/// commands never select an extension, so that abbreviations in scripts keep their meaning.
 pub fn named(spec: &'static Spec, word: &OsStr) -> Option<&'static Spec> {
     let word = word.to_str()?;
     let by_name = spec.commands.iter().find(|command| command.name() == word);

@@ -46,9 +46,10 @@ pub fn error_text(program: &str, path: &Path, unknown: &str) -> String {
 
 /// Returns advice for a flag that has moved to the other program with its work, or an empty text.
 pub fn moved_flag(program: &str, path: &Path, error: &str) -> String {
-    match path.words(path.root().name()) == "etcdctl defrag" && error.contains("unknown flag: --data-dir") {
-        true => format!("; for a stopped member, use `{} defrag --data-dir`", sibling(program, "utl")),
-        false => String::new(),
+    if path.words(path.root().name()) == "etcdctl defrag" && error.contains("unknown flag: --data-dir") {
+        format!("; for a stopped member, use `{} defrag --data-dir`", sibling(program, "utl"))
+    } else {
+        String::new()
     }
 }
 

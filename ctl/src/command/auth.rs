@@ -48,7 +48,9 @@ async fn enable(parsed: &ParsedArgs) -> CommandResult {
 
 /// Creates the role root and grants it to the user root. Authentication can be enabled only then.
 async fn make_root(client: &Client) -> Result<(), CallError> {
-    let (name, user, role) = ("root".to_owned(), "root".to_owned(), "root".to_owned());
+    let name = "root".to_owned();
+    let user = "root".to_owned();
+    let role = "root".to_owned();
     client.role_add(pb::AuthRoleAddRequest { name }).await?;
     client.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
     Ok(())

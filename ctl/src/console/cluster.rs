@@ -80,7 +80,12 @@ fn member(overview: &Overview, view: &MemberView) -> Value {
         })
     });
     let id = view.member.id;
-    json!({ "id": format!("{id:x}"), "name": overview.name_of(id), "role": view.role(overview.leader), "report": report })
+    json!({
+        "id": format!("{id:x}"),
+        "name": overview.name_of(id),
+        "role": view.role(overview.leader),
+        "report": report,
+    })
 }
 
 /// The counters of each member, from which the page computes rates.

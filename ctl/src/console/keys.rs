@@ -141,5 +141,10 @@ pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item =
 
 fn update(revision: i64, events: &[Event], is_compacted: bool) -> Value {
     let changes = events.iter().rev().take(CHANGES_MAX).map(|event| change(event, b""));
-    json!({ "revision": revision, "count": events.len(), "changes": Value::from_iter(changes), "is_compacted": is_compacted })
+    json!({
+        "revision": revision,
+        "count": events.len(),
+        "changes": Value::from_iter(changes),
+        "is_compacted": is_compacted,
+    })
 }

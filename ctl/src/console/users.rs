@@ -50,9 +50,11 @@ pub async fn rights(console: &Console, user: &[u8], key: &[u8]) -> Answer {
         let roles = roles.iter().filter(|role| grants(role, key, right));
         Value::from_iter(roles.map(|(name, _)| escaped(name.as_bytes())))
     };
-    Ok(
-        json!({ "is_enabled": is_enabled(console).await?, "read": granting(Right::Read), "write": granting(Right::Write) }),
-    )
+    Ok(json!({
+        "is_enabled": is_enabled(console).await?,
+        "read": granting(Right::Read),
+        "write": granting(Right::Write),
+    }))
 }
 
 /// Asks the code of the server about a user who has only this role.

@@ -152,7 +152,8 @@ const STATUS_HEADER: &[&str] = &[
 
 fn status_table(all: &[Located<pb::StatusResponse>]) -> Table {
     let row = |located: &Located<pb::StatusResponse>| {
-        let (status, size) = (&located.response, |bytes: i64| humanize::bytes(bytes.cast_unsigned()));
+        let status = &located.response;
+        let size = |bytes: i64| humanize::bytes(bytes.cast_unsigned());
         let member = status.header.map_or(0, |header| header.member_id);
         let downgrade = status.downgrade_info.clone().unwrap_or_default();
         let in_use = status.db_size_in_use.saturating_mul(100).checked_div(status.db_size).unwrap_or(100);

@@ -25,7 +25,8 @@ impl Overview {
             leader => format!("{} leads", self.name_of(leader)),
         };
         let time = time_text(self.at_unix_ms);
-        let (cluster, revision) = (self.cluster_id, self.revision);
+        let cluster = self.cluster_id;
+        let revision = self.revision;
         format!("Cluster {cluster:x} at {time}: {members}, {leader}, revision {revision}")
     }
 

@@ -54,7 +54,9 @@ fn roles_show_ranges_prefixes_and_open_ends() {
     assert_eq!(
         json(&response),
         format!(
-            r#"{{"header":{{{HEADER_JSON}}},"perm":[{{"permType":2,"key":"YXBwLw==","range_end":"YXBwMA=="}},{{"key":"aw=="}},{{"permType":1,"key":"eg==","range_end":"AA=="}},{{"key":"YQ==","range_end":"Yw=="}}]}}"#
+            "{{\"header\":{{{HEADER_JSON}}},\"perm\":[{{\"permType\":2,\"key\":\"YXBwLw==\",\
+             \"range_end\":\"YXBwMA==\"}},{{\"key\":\"aw==\"}},{{\"permType\":1,\"key\":\"eg==\",\
+             \"range_end\":\"AA==\"}},{{\"key\":\"YQ==\",\"range_end\":\"Yw==\"}}]}}"
         )
     );
     let root = RoleGot { role: "root", response: pb::AuthRoleGetResponse::default() };
@@ -143,7 +145,10 @@ fn compacted_watch_reports_its_error() {
     assert_eq!(update.error().as_deref(), Some("etcdserver: mvcc: required revision has been compacted"));
     assert_eq!(
         json(&update),
-        r#"{"Header":{"cluster_id":6930805681439470907,"member_id":9265619892315062708,"raft_term":2},"Events":null,"CompactRevision":3,"Canceled":true,"Created":false,"CancelReason":""}"#
+        concat!(
+            r#"{"Header":{"cluster_id":6930805681439470907,"member_id":9265619892315062708,"raft_term":2},"#,
+            r#""Events":null,"CompactRevision":3,"Canceled":true,"Created":false,"CancelReason":""}"#
+        )
     );
     let closed = WatchUpdate {
         canceled: true,

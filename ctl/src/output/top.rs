@@ -53,10 +53,12 @@ impl Top {
 
     /// What was read, and what is missing.
     pub(crate) fn notes(&self) -> Vec<String> {
-        let (sample, keys) = (&self.sample, self.total.keys);
-        let sizes = match self.is_estimate() {
-            true => format!("estimated from {} of {keys} values", sample.value_count),
-            false => "all keys".to_owned(),
+        let sample = &self.sample;
+        let keys = self.total.keys;
+        let sizes = if self.is_estimate() {
+            format!("estimated from {} of {keys} values", sample.value_count)
+        } else {
+            "all keys".to_owned()
         };
         let Changes { first_revision, last_revision, .. } = self.changes;
         let unused = match self.leases.unused {

@@ -136,7 +136,10 @@ into_core_response! {
     };
     a in AlarmResponse is core::Response::AlarmList {
         header: header(&a.header),
-        alarms: a.alarms.iter().filter_map(|m| Some((MemberId(m.member_id), core::Alarm::from_number(m.alarm)?))).collect(),
+        alarms: a.alarms
+            .iter()
+            .filter_map(|m| Some((MemberId(m.member_id), core::Alarm::from_number(m.alarm)?)))
+            .collect(),
     };
     a in MemberRemoveResponse is
         core::Response::MemberRemove { header: header(&a.header), members: members(&a.members) };

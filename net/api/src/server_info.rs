@@ -4,8 +4,8 @@ use holdfast_core::base::{ClusterId, MemberId};
 
 use crate::clock::WallClock;
 
-/// Key in the metadata of a status response, with the release of Holdfast. The fields of the response are those of etcd,
-/// so tools recognize the server by this key.
+/// Key in the metadata of a status response, with the release of Holdfast. The fields of the response are those of
+/// etcd, so tools recognize the server by this key.
 pub const VERSION_KEY: &str = "holdfast-version";
 
 /// Ids and settings that do not change while a member runs.

@@ -120,7 +120,9 @@ mod tests {
             ("unix://a.sock", unix("a.sock"), Security::AsConfigured, "a.sock", "a.sock"),
             ("unixs:localhost:0", unix("localhost:0"), Security::Tls, "localhost:0", "localhost"),
         ] {
-            let (text, authority, server_name) = (text.to_owned(), authority.to_owned(), name.to_owned());
+            let text = text.to_owned();
+            let authority = authority.to_owned();
+            let server_name = name.to_owned();
             let wanted = Endpoint { text: text.clone(), address, security, authority, server_name };
             assert_eq!(Endpoint::parse(&text), wanted);
         }

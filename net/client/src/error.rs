@@ -26,7 +26,8 @@ impl From<Status> for CallError {
         // A status that was received from a server has no source error.
         match std::error::Error::source(&status) {
             Some(source) => {
-                let (endpoint, why) = (String::new(), innermost(source));
+                let endpoint = String::new();
+                let why = innermost(source);
                 CallError::Connection { endpoint, why, unsent: is_connect_error(source) }
             }
             None => CallError::Status { code: status.code(), text: status.message().to_owned() },

@@ -279,7 +279,8 @@ impl Client {
             return Err(CallError::TimedOut);
         }
         let picked = self.pool.pick(self.deadline).await?;
-        let (channel, request) = (picked.channel.clone(), self.request(request));
+        let channel = picked.channel.clone();
+        let request = self.request(request);
         let response = match self.deadline {
             Some(deadline) => {
                 timeout_at(deadline, call(channel, request)).await.map_err(|_| CallError::TimedOut)?

@@ -20,7 +20,8 @@ pub struct Visit {
     pub response: io::Result<Response<Bytes>>,
     /// The server's certificate, if the connection uses TLS.
     pub certificate: Option<CertificateDer<'static>>,
-    /// When the request was sent and when the response was complete, in milliseconds since 1970 by this machine's clock.
+    /// When the request was sent and when the response was complete, in milliseconds since 1970 by this machine's
+    /// clock.
     pub sent_unix_ms: i64,
     pub received_unix_ms: i64,
 }

@@ -1,8 +1,9 @@
-//! Reads the data directory of an etcd member, so that a member of Holdfast can continue with its id, term, vote and log.
+//! Reads the data directory of an etcd member, so that a member of Holdfast can continue with its id, term, vote and
+//! log.
 //!
 //! etcd's database lags behind its log, and after a crash it lacks acknowledged writes. So the state comes from the
-//! database, and all later entries of the log are translated, also those that are not known to be committed. Raft decides
-//! about them, as it would in etcd.
+//! database, and all later entries of the log are translated, also those that are not known to be committed. Raft
+//! decides about them, as it would in etcd.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/bootstrap.go, server/storage/backend.go (RecoverSnapshotBackend).
 
@@ -70,7 +71,8 @@ pub enum Unusable {
     MissingEntry(LogIndex),
     #[error("entry {index} of its log is {why}")]
     Entry { index: LogIndex, why: UnknownEntry },
-    #[error("its cluster has the version {0}, and only {EARLIEST} to {ours} are supported", ours = ClusterVersion::OURS)]
+    #[error("its cluster has the version {0}, and only {EARLIEST} to {ours} are \
+        supported", ours = ClusterVersion::OURS)]
     Version(String),
     #[error("it has not applied any entry; run etcd with it until it serves clients")]
     Empty,

@@ -122,7 +122,8 @@ impl Snapshots {
             other => mismatched("Snapshot", &other),
         };
         let (to_disk, chunks) = mpsc::channel(QUEUED_MAX);
-        let (directory, mut request) = (self.shared.directory.clone(), HistoryRequest::first(&backup));
+        let directory = self.shared.directory.clone();
+        let mut request = HistoryRequest::first(&backup);
         let work = move || write_file(directory, &backup, version, chunks);
         let writing = tokio::spawn(background::run("snapshot", work));
         loop {
@@ -210,7 +211,8 @@ fn send(snapshot: SnapshotFile, client: &mpsc::Sender<Message>, _permit: OwnedSe
         blob,
         version: version.with_patch(),
     };
-    let (mut remaining, mut hash) = (bytes, Sha256::new());
+    let mut remaining = bytes;
+    let mut hash = Sha256::new();
     while remaining > 0 {
         let mut blob = vec![0; remaining.min(MESSAGE_BYTES as u64) as usize];
         if let Err(error) = file.read_exact(&mut blob) {

@@ -130,8 +130,8 @@ impl EtcdPeers {
         self.comparisons.is_verified.store(is_verified, Ordering::Relaxed);
     }
 
-    /// Asks one of `members` who leads now. Unlike a read of the node, this also works on a learner. It must not be called
-    /// again before it returns.
+    /// Asks one of `members` who leads now. Unlike a read of the node, this also works on a learner. It must not be
+    /// called again before it returns.
     pub async fn leadership(&self, member: MemberId) -> Option<Leadership> {
         let Comparisons { question, response, .. } = &self.comparisons;
         let number = question.borrow().number + 1;

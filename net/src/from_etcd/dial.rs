@@ -1,7 +1,8 @@
 //! The two streams on which this member receives from an etcd: one for entries, and one for all other messages.
 //!
 //! etcd could send everything on the second. But it would first write to the stream for entries that this member's
-//! previous program has left, and count the member as inactive when that fails. It then does not hand over when it stops.
+//! previous program has left, and count the member as inactive when that fails. It then does not hand over when it
+//! stops.
 
 use std::convert::Infallible;
 

@@ -1,7 +1,7 @@
 //! The frames of etcd's streams.
 //!
-//! Shape: the length of a message in 8 bytes, big-endian, and the message. On the stream for entries, a byte with its kind
-//! precedes each frame.
+//! Shape: the length of a message in 8 bytes, big-endian, and the message. On the stream for entries, a byte with its
+//! kind precedes each frame.
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp/msg_codec.go, msgappv2_codec.go.
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The requests that etcd's members send to the peer port.
 //!
-//! etcd *exits* if a stream is answered with 410, or a message with 403. Only a dismissed member receives the first, and
-//! none the second. `/members/hashkv` is not served, because a wrong hash would raise an alarm in etcd's cluster.
+//! etcd *exits* if a stream is answered with 410, or a message with 403. Only a dismissed member receives the first,
+//! and none the second. `/members/hashkv` is not served, because a wrong hash would raise an alarm in etcd's cluster.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/api/rafthttp/http.go, stream.go (dial), util.go (checkPostResponse).
 
@@ -92,7 +92,8 @@ impl EtcdPeers {
         response
     }
 
-    /// Claims the earliest release among etcd's members, so that this one neither raises nor holds back their cluster's.
+    /// Claims the earliest release among etcd's members, so that this one neither raises nor holds back their
+    /// cluster's.
     fn versions(&self) -> Response {
         let Stage::Following { cluster } = self.stage() else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");

@@ -67,7 +67,8 @@ impl SendingStream {
         }
     }
 
-    /// Keeps the stream for entries open, although it never has any. Otherwise etcd would count this member as inactive.
+    /// Keeps the stream for entries open, although it never has any. Otherwise etcd would count this member as
+    /// inactive.
     pub async fn send_no_entries(self) {
         while self.write(Bytes::from_static(&[frames::kind::HEARTBEAT])).await {
             tokio::time::sleep(HEARTBEAT_EVERY).await;

@@ -107,7 +107,8 @@ impl Translation {
         (!message.entries.is_empty()).then_some(message)
     }
 
-    /// The context must be unique among all members and their runs. It has 16 bytes, the most that a heartbeat may repeat.
+    /// The context must be unique among all members and their runs. It has 16 bytes, the most that a heartbeat may
+    /// repeat.
     pub fn read_index_request(&self, to: MemberId, epoch: u64, number: u64) -> RaftMessage {
         let context = [epoch ^ self.local.0, number].map(u64::to_be_bytes).concat();
         self.request(MessageType::MsgReadIndex, to, [context.into()])

@@ -36,9 +36,10 @@ impl Access {
     /// The headers that allow a page in a browser to read the response. `None`: the origin of the page is not allowed.
     pub fn cors_headers(&self, request: &HeaderMap) -> Option<[(http::HeaderName, HeaderValue); 3]> {
         let origin = request.get(ORIGIN);
-        let origin = match allows(&self.origins, "*") {
-            true => HeaderValue::from_static("*"),
-            false => origin.filter(|origin| origin.to_str().is_ok_and(|o| allows(&self.origins, o)))?.clone(),
+        let origin = if allows(&self.origins, "*") {
+            HeaderValue::from_static("*")
+        } else {
+            origin.filter(|origin| origin.to_str().is_ok_and(|o| allows(&self.origins, o)))?.clone()
         };
         Some([
             (ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE")),

@@ -53,9 +53,10 @@ pub fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
 }
 
 fn is_base64(value: &[u8]) -> bool {
-    match value.len().is_multiple_of(4) {
-        true => STANDARD.decode(value).is_ok(),
-        false => STANDARD_NO_PAD.decode(value).is_ok(),
+    if value.len().is_multiple_of(4) {
+        STANDARD.decode(value).is_ok()
+    } else {
+        STANDARD_NO_PAD.decode(value).is_ok()
     }
 }
 

@@ -50,10 +50,7 @@ impl Schemas {
             Kind::Uint32 | Kind::Fixed32 => json!({ "type": "integer", "format": "uint32" }),
             Kind::Double | Kind::Float => json!({ "type": "number" }),
         };
-        match field.is_list() {
-            true => json!({ "type": "array", "items": schema }),
-            false => schema,
-        }
+        if field.is_list() { json!({ "type": "array", "items": schema }) } else { schema }
     }
 
     fn refer_enum(&mut self, names: &EnumDescriptor) -> Value {
@@ -74,7 +71,8 @@ fn comment(file: &FileDescriptor, path: &[i32]) -> Option<String> {
 fn operation(route: &str, method: &Method, schemas: &mut Schemas) -> Value {
     let call = method.path.trim_start_matches('/');
     let (service, _) = call.split_once('/').expect("a path has a service and a method");
-    let (request, reply) = (schemas.refer(&method.input), schemas.refer(&method.output));
+    let request = schemas.refer(&method.input);
+    let reply = schemas.refer(&method.output);
     let content = |schema: Value| json!({ "application/json": { "schema": schema } });
     let mut operation = json!({
         "tags": [service],
@@ -108,7 +106,8 @@ const REFUSAL: &str = "#/components/schemas/refusal";
 fn document() -> Value {
     let methods = methods();
     let mut schemas = Schemas::default();
-    let (mut paths, mut tags) = (Map::new(), BTreeMap::new());
+    let mut paths = Map::new();
+    let mut tags = BTreeMap::new();
     for (route, service, _) in ROUTES {
         let method = &methods[route];
         paths.insert((*route).to_owned(), json!({ "post": operation(route, method, &mut schemas) }));

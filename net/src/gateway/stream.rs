@@ -58,7 +58,8 @@ async fn read(
     bytes_max: usize,
     frames: &mpsc::Sender<Bytes>,
 ) -> Result<(), Status> {
-    let (mut bytes, mut scanner) = (BytesMut::new(), ValueScanner::default());
+    let mut bytes = BytesMut::new();
+    let mut scanner = ValueScanner::default();
     loop {
         while scanner.may_end(&bytes) {
             let Some(length) = first_value_bytes(&bytes)? else { continue };

@@ -1,7 +1,8 @@
 //! Converts a long message to JSON in parts, while it arrives.
 //!
-//! A list of all keys would otherwise take many times its size in memory, and block the other clients of the thread. The
-//! message is split into its fields, and long nested messages into theirs. Each field is converted like a message of its own.
+//! A list of all keys would otherwise take many times its size in memory, and block the other clients of the thread.
+//! The message is split into its fields, and long nested messages into theirs. Each field is converted like a message
+//! of its own.
 
 use bytes::{Buf, BytesMut};
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -175,7 +176,8 @@ mod tests {
 
     fn range(value_lengths: &[usize]) -> ResponseOp {
         let kv = |bytes: &usize| {
-            let (key, value) = (b"k"[..].into(), vec![b'v'; *bytes].into());
+            let key = b"k"[..].into();
+            let value = vec![b'v'; *bytes].into();
             KeyValue(base::KeyValue {
                 key,
                 value,
@@ -203,8 +205,9 @@ mod tests {
         let expected = to_json(&descriptor, message.clone().into()).expect("the message is valid");
         for chunk_bytes in [1, 999, message.len()] {
             let mut writer = JsonWriter::new(descriptor.clone(), message.len());
-            let (mut chunks, mut bytes, mut json) =
-                (message.chunks(chunk_bytes), BytesMut::new(), Vec::new());
+            let mut chunks = message.chunks(chunk_bytes);
+            let mut bytes = BytesMut::new();
+            let mut json = Vec::new();
             while !writer.is_complete() {
                 match writer.write(&mut bytes).expect("the message is valid") {
                     Some(part) => {

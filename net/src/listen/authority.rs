@@ -258,7 +258,8 @@ mod tests {
 
     #[tokio::test]
     async fn authorities_are_replaced_in_all_kinds_of_frames() {
-        let (sent, expected) = (requests(b"/a:b"), requests(b"-a-b"));
+        let sent = requests(b"/a:b");
+        let expected = requests(b"-a-b");
         assert_eq!(read([&sent[..]]).await, expected);
         assert_eq!(read(sent.chunks(1)).await, expected);
         for split in 1..sent.len() {

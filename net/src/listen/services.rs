@@ -169,9 +169,9 @@ pub fn split_path(path: &str) -> Result<(&str, &str), Status> {
     name.rsplit_once('/').ok_or_else(|| Status::unimplemented(format!("malformed method name: {path:?}")))
 }
 
-/// Returns whether a request is compressed. If it is not, removes the headers about compression, so that the response is
-/// not compressed either, as in etcd. Any Go client that links gzip accepts compressed responses, but compressing them
-/// costs more time than it saves.
+/// Returns whether a request is compressed. If it is not, removes the headers about compression, so that the response
+/// is not compressed either, as in etcd. Any Go client that links gzip accepts compressed responses, but compressing
+/// them costs more time than it saves.
 /// Source: grpc-go server.go (processUnaryRPC).
 fn settle_compression(headers: &mut HeaderMap) -> bool {
     match headers::find(headers, "grpc-encoding").map(HeaderValue::as_bytes) {

@@ -117,10 +117,13 @@ impl Security {
         let plain = |socket| Some(OpenConnection { stream: Stream::Plain(socket), remote, over_tls: None });
         let acceptor = match self {
             Security::Plain => return plain(socket),
-            Security::Both(acceptor) => match Acceptor::is_tls(&socket).await.ok()? {
-                true => acceptor,
-                false => return plain(socket),
-            },
+            Security::Both(acceptor) => {
+                if Acceptor::is_tls(&socket).await.ok()? {
+                    acceptor
+                } else {
+                    return plain(socket);
+                }
+            }
             Security::Tls(acceptor) => acceptor,
         };
         let stream = acceptor.accept(socket, remote).await?;
@@ -200,7 +203,8 @@ async fn serve_router(
                 Ok((socket, remote)) => {
                     let opening = security.clone().open(socket, remote);
                     let opening = async move { opening.await.map(|opened| (opened, permit)) };
-                    let (router, builder) = (router.clone(), builder.clone());
+                    let router = router.clone();
+                    let builder = builder.clone();
                     let serving = serve_connection(opening, router, builder, write_timeout, draining.subscribe());
                     connections.spawn(serving.map(move |()| remote));
                 }

@@ -77,7 +77,8 @@ impl fmt::Display for HelloError {
                 // Both members log this text, so it must be correct for both sides.
                 write!(
                     f,
-                    "{CLUSTER_MISMATCH}: a member of cluster {remote:x} connected to a member of cluster {local:x}; all \
+                    "{CLUSTER_MISMATCH}: a member of cluster {remote:x} connected to a member of cluster {local:x}; \
+                     all \
                      members of a cluster must start with the same --initial-cluster and --initial-cluster-token"
                 )
             }
@@ -110,7 +111,8 @@ impl Hello {
             return Err(HelloError::NotHoldfast);
         }
         let damaged = |error: DecodeError| HelloError::Damaged(error.0);
-        let (protocol, features) = (d.u32().map_err(damaged)?, d.u32().map_err(damaged)?);
+        let protocol = d.u32().map_err(damaged)?;
+        let features = d.u32().map_err(damaged)?;
         if protocol.abs_diff(PROTOCOL) > 1 || protocol == 0 {
             return Err(HelloError::Protocol { remote: protocol });
         }
@@ -121,7 +123,9 @@ impl Hello {
     }
 
     fn decode_body(mut d: Decoder, protocol: u32) -> Result<Hello, DecodeError> {
-        let (cluster_id, from, to) = (ClusterId(d.u64()?), MemberId(d.u64()?), MemberId(d.u64()?));
+        let cluster_id = ClusterId(d.u64()?);
+        let from = MemberId(d.u64()?);
+        let to = MemberId(d.u64()?);
         let kind = match d.u8()? {
             0 => ConnectionKind::Messages,
             1 => ConnectionKind::Snapshots,
@@ -202,13 +206,15 @@ mod tests {
 
     #[test]
     fn hello_of_another_cluster_or_member_is_refused() {
-        let (cluster, local_member) = (ClusterId(7), MemberId(2));
+        let cluster = ClusterId(7);
+        let local_member = MemberId(2);
         let check =
             |hello: Hello, expected: Option<u64>| hello.check(cluster, local_member, expected.map(MemberId));
         assert_eq!(check(hello(), None), Ok(()));
         assert_eq!(check(hello(), Some(1)), Ok(()));
         let other_cluster = Hello { cluster_id: ClusterId(8), ..hello() };
-        let (local, remote) = (cluster, ClusterId(8));
+        let local = cluster;
+        let remote = ClusterId(8);
         assert_eq!(check(other_cluster, None), Err(HelloError::Cluster { local, remote }));
         let misdirected = Hello { to: MemberId(3), ..hello() };
         let error = HelloError::Member { expected: local_member, got: MemberId(3) };

@@ -50,7 +50,8 @@ impl Outboxes {
     /// Why the last attempt to connect failed. Each failure is returned once. A connection for snapshots can fail while
     /// one for messages is open.
     pub fn take_failure(&self) -> Option<Failure> {
-        let (messages, snapshots) = (self.messages.take_failure(), self.snapshots.take_failure());
+        let messages = self.messages.take_failure();
+        let snapshots = self.snapshots.take_failure();
         messages.or(snapshots)
     }
 }
@@ -155,9 +156,10 @@ impl Outbox {
         queue.messages.push_back(message);
         let is_for_accepted = !queue.is_connected && !queue.accepted.is_empty();
         drop(queue);
-        match is_for_accepted {
-            true => self.filled_for_accepted.notify_waiters(),
-            false => self.filled.notify_one(),
+        if is_for_accepted {
+            self.filled_for_accepted.notify_waiters()
+        } else {
+            self.filled.notify_one()
         }
         PostResult::Queued
     }

@@ -52,8 +52,8 @@ impl SendingHalf {
         let mut attached: Option<AttachedOutbox> = None;
         let mut next = PeerFrame::default();
         let mut check_at = Instant::now() + CHECK_EVERY;
-        // Probes can wait behind long messages for longer than the other member's read timeout. So a check sends an empty
-        // frame if any has arrived since the last one that was sent.
+        // Probes can wait behind long messages for longer than the other member's read timeout. So a check sends an
+        // empty frame if any has arrived since the last one that was sent.
         let mut owes_frame = false;
         loop {
             let ready = async {

@@ -95,12 +95,11 @@ mod real {
             if let Some(proxy) = proxy {
                 return Ok(Target { url, addresses: vec![*proxy] });
             }
-            let addresses = match url.scheme.is_socket_file() {
-                true => Vec::new(),
-                false => {
-                    let found = dial::look_up(&url.host, &url.port.to_string()).await;
-                    found.map_err(|error| format!("dial tcp: {error}"))?
-                }
+            let addresses = if url.scheme.is_socket_file() {
+                Vec::new()
+            } else {
+                let found = dial::look_up(&url.host, &url.port.to_string()).await;
+                found.map_err(|error| format!("dial tcp: {error}"))?
             };
             Ok(Target { url, addresses })
         }
@@ -164,7 +163,8 @@ mod real {
         }
 
         fn call(&mut self, _uri: Uri) -> Self::Future {
-            let (transport, target) = (self.transport.clone(), self.target.clone());
+            let transport = self.transport.clone();
+            let target = self.target.clone();
             Box::pin(async move { transport.stream(&target, &[b"h2"]).await.map(TokioIo::new) })
         }
     }

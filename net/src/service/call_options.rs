@@ -34,9 +34,10 @@ impl CallOptions {
     /// UTF-8; the deadline is malformed.
     /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/interceptor.go (order of the checks).
     pub fn check(core_handle: &CoreHandle, metadata: &MetadataMap) -> Result<CallOptions, Status> {
-        match core_handle.is_learner() {
-            true => Err(refusal(status::Status::NotSupportedForLearner)),
-            false => CallOptions::check_on_learner(core_handle, metadata),
+        if core_handle.is_learner() {
+            Err(refusal(status::Status::NotSupportedForLearner))
+        } else {
+            CallOptions::check_on_learner(core_handle, metadata)
         }
     }
 

@@ -89,7 +89,8 @@ impl pb::cluster_server::Cluster for ClusterService {
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let (id, peer_urls) = (MemberId(message.id), message.peer_ur_ls);
+        let id = MemberId(message.id);
+        let peer_urls = message.peer_ur_ls;
         match call_core(
             &self.core_handle,
             &metadata,

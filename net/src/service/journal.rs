@@ -35,8 +35,8 @@ impl pb::journal_server::Journal for JournalService {
     ) -> Result<Response<pb::RevisionAtResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
         let pb::RevisionAtRequest { unix_ms, client_unix_ms: asked_ms } = request;
-        // Each user may request the current revision, and so may see earlier ones too. Access to the keys at a revision is
-        // checked when they are read.
+        // Each user may request the current revision, and so may see earlier ones too. Access to the keys at a revision
+        // is checked when they are read.
         let header = Some(check_user(&self.core_handle, &metadata, &extensions).await?);
         let response = self
             .journal
@@ -44,7 +44,8 @@ impl pb::journal_server::Journal for JournalService {
             .await
             .ok_or_else(no_journal)?;
         let moment = response.map_err(|why| Status::out_of_range(format!("holdfast: {why}")))?;
-        let (revision, unix_ms) = (moment.revision, moment.unix_ms);
+        let revision = moment.revision;
+        let unix_ms = moment.unix_ms;
         Ok(Response::new(pb::RevisionAtResponse { header, revision, unix_ms }))
     }
 

@@ -1,5 +1,5 @@
-//! A stream of lease renewals. All that have arrived go to the node at once, so that they share a round with the quorum.
-//! Their responses keep the order of the requests.
+//! A stream of lease renewals. All that have arrived go to the node at once, so that they share a round with the
+//! quorum. Their responses keep the order of the requests.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -66,9 +66,10 @@ async fn lock(session: &Session, message: pb::LockRequest) -> Result<(core::Head
         })
         .await?;
     // If the lease holds the lock already, the caller gets it at once.
-    let created = match queued.succeeded {
-        true => queued.header.revision,
-        false => first_kv(&queued, 0).map_or(0, |kv| kv.create_revision),
+    let created = if queued.succeeded {
+        queued.header.revision
+    } else {
+        first_kv(&queued, 0).map_or(0, |kv| kv.create_revision)
     };
     if first_kv(&queued, 1).is_none_or(|owner| owner.create_revision == created) {
         return Ok((queued.header, key));

@@ -200,7 +200,8 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         .await?
         {
             core::Response::Downgrade { header, version } => {
-                let (header, version) = (self.header(header), version.to_string());
+                let header = self.header(header);
+                let version = version.to_string();
                 Ok(Response::new(pb::DowngradeResponse { header, version }))
             }
             other => mismatched("Downgrade", &other),

@@ -118,9 +118,10 @@ impl Stream for WatchStream {
             self.fragments = Some(fragments);
             return Poll::Ready(Some(self.poll_requests(cx).map(|()| fragment)));
         }
-        let mut response = match self.responses_in_a_row < RESPONSES_IN_A_ROW_MAX {
-            true => self.handle.poll_recv(cx),
-            false => Poll::Pending,
+        let mut response = if self.responses_in_a_row < RESPONSES_IN_A_ROW_MAX {
+            self.handle.poll_recv(cx)
+        } else {
+            Poll::Pending
         };
         // Requests and credit cost as much as a response, so that many responses share them.
         if response.is_pending() || self.sent_bytes >= CREDIT_BYTES_MIN {

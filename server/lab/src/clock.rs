@@ -152,8 +152,8 @@ impl Pause {
     }
 }
 
-/// A change of the time that must happen between two turns of a member. Its clock performs it just after a turn has read
-/// the time, so the first turn with the new time also receives the requests that the jump has sent.
+/// A change of the time that must happen between two turns of a member. Its clock performs it just after a turn has
+/// read the time, so the first turn with the new time also receives the requests that the jump has sent.
 #[derive(Default)]
 pub struct PendingJump(Mutex<Option<Box<dyn FnOnce() + Send>>>);
 

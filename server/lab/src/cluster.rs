@@ -310,7 +310,8 @@ pub(super) async fn start_all(
     }
 }
 
-/// Lets ticks run at their usual rate once there is a leader. With faster ticks, a busy machine would soon lose it again.
+/// Lets ticks run at their usual rate once there is a leader. With faster ticks, a busy machine would soon lose it
+/// again.
 async fn end_first_election(members: &[Metrics], time: &LabTime, election_timeout: Duration) {
     let elected = async {
         while members.iter().all(|metrics| metrics.raft.is_leader.get() == 0) {

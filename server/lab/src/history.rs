@@ -37,7 +37,8 @@ impl History {
     pub fn record(&self, text: &str) {
         let mut events = self.events.lock().expect("no thread panics while it holds the lock");
         if !text.is_empty() && events.len() < EVENTS_MAX {
-            let (at, requests) = (self.began.elapsed(), self.requests.take_counts());
+            let at = self.began.elapsed();
+            let requests = self.requests.take_counts();
             events.push(Event { at, text: text.to_owned(), requests });
         }
     }

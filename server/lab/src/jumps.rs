@@ -122,7 +122,8 @@ impl Lab {
 
     /// Turns the clock, and renews the leases in `kept` at the same moment.
     async fn jump(&self, members: &[LabMember], by: Duration, kept: &[LeaseId]) {
-        let (time, tick) = (self.surroundings.time.clone(), self.tick);
+        let time = self.surroundings.time.clone();
+        let tick = self.tick;
         let leader = self.current_leader(members).filter(|_| !kept.is_empty()).map(|leader| &members[leader]);
         let Some((leader, core_handle)) = leader.zip(leader.and_then(LabMember::core_handle)) else {
             return time.advance(by, tick);
@@ -139,8 +140,8 @@ impl Lab {
         leader.jump.perform();
     }
 
-    /// The length of a step in which time is turned, and the number of steps after which longer ones make no difference.
-    /// Periodic compaction records the revision at intervals, so it must see each of them.
+    /// The length of a step in which time is turned, and the number of steps after which longer ones make no
+    /// difference. Periodic compaction records the revision at intervals, so it must see each of them.
     fn steps(&self) -> (Duration, u32) {
         let ages_ns = self.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns);
         match ages_ns.get(1) {
@@ -149,8 +150,8 @@ impl Lab {
         }
     }
 
-    /// Lets each member notice the current time, and waits until the leader's commands so far have been applied. Returns
-    /// false if there is no leader with a quorum.
+    /// Lets each member notice the current time, and waits until the leader's commands so far have been applied.
+    /// Returns false if there is no leader with a quorum.
     async fn take_turn(&self, members: &[LabMember]) -> bool {
         let running =
             members.iter().filter(|member| !member.pause.is_on()).filter_map(LabMember::core_handle);
@@ -171,8 +172,8 @@ impl Lab {
         Some((members[leader].core_handle()?, limit))
     }
 
-    /// Waits until the leases that have expired are gone. As in production, the leader revokes at most 500 in half a second
-    /// of its time. If there are more, this time passes too.
+    /// Waits until the leases that have expired are gone. As in production, the leader revokes at most 500 in half a
+    /// second of its time. If there are more, this time passes too.
     async fn expire_leases(&self, members: &[LabMember], kept: &[LeaseId]) {
         let mut before = None;
         while let Some((leader, limit)) = self.leader_and_timeout(members) {

@@ -2,8 +2,8 @@
 //!
 //! The members are complete: each has its own core loop, disk writers, peer port and client port, with the code of a
 //! production server. Only what they run on differs: the disk (`disk`) and the clock (`clock`) are arguments of
-//! `member::run::start`, and members connect to each other through proxies (`links`). So a lab can make each of them fail,
-//! and turn the clock for all members at once.
+//! `member::run::start`, and members connect to each other through proxies (`links`). So a lab can make each of them
+//! fail, and turn the clock for all members at once.
 
 mod actions;
 mod client_port;

@@ -1,8 +1,8 @@
 //! The network between the members of a lab: a TCP proxy for each pair, which can hold everything back.
 //!
 //! A member connects to others through its own proxies, so it is known which member sends. A link carries the data from
-//! one member to another, on the connections of both. Data on a cut link arrives when the link is whole again, as with an
-//! unplugged cable.
+//! one member to another, on the connections of both. Data on a cut link arrives when the link is whole again, as with
+//! an unplugged cable.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +20,8 @@ use crate::relay::{Flow, relay};
 /// others whether it was started earlier, and in a new cluster none of them can respond.
 const SOURCE_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// How long a connection waits for its target. Members that start together thus find each other with their first attempt.
+/// How long a connection waits for its target. Members that start together thus find each other with their first
+/// attempt.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause after a failed accept, which usually means that no file descriptor is free.

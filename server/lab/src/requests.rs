@@ -141,9 +141,10 @@ where
         }
         let path = request.uri().path().to_owned();
         Box::pin(async move {
-            let in_flight = match WAITING.iter().any(|service| path.starts_with(service)) {
-                true => None,
-                false => Some(requests.gate.pass().await),
+            let in_flight = if WAITING.iter().any(|service| path.starts_with(service)) {
+                None
+            } else {
+                Some(requests.gate.pass().await)
             };
             let Ok(response) = services.call(request).await;
             drop(in_flight);

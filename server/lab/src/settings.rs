@@ -38,8 +38,8 @@ pub struct LabSettings {
     pub flags: Vec<String>,
 }
 
-/// Keeps other labs from choosing a port, also before its member listens there and while it is down. It is a UDP socket with
-/// the same port number, which is never read.
+/// Keeps other labs from choosing a port, also before its member listens there and while it is down. It is a UDP socket
+/// with the same port number, which is never read.
 pub type Reservation = UdpSocket;
 
 impl LabSettings {

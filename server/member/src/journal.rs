@@ -40,7 +40,8 @@ pub use {stopped::read_timeline, thread::start};
 
 use crate::event;
 
-/// The file in the member directory with the size of the database, and the epoch of the last run that has served clients.
+/// The file in the member directory with the size of the database, and the epoch of the last run that has served
+/// clients.
 pub(crate) const SIZE_FILE: &str = "db-size";
 
 /// The name of the journal's directory in the member directory.

@@ -131,7 +131,8 @@ impl Peers {
         let outboxes = Outboxes::default();
         for kind in [ConnectionKind::Messages, ConnectionKind::Snapshots] {
             let outbox = Arc::clone(outboxes.of(kind));
-            let (shared, urls) = (self.shared.clone(), watched.clone());
+            let shared = self.shared.clone();
+            let urls = watched.clone();
             // The receiver is gone only if the process is shutting down.
             self.dials.send(Dial { shared, member, urls, outbox, kind }).ok();
         }

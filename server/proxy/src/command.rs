@@ -186,7 +186,8 @@ async fn check_no_loop(address: &str, remotes: &[Remote]) -> Result<(), Exit> {
             remote_addresses.iter().find(|_| *remote_port == port).filter(|same| own_addresses.contains(same))
         {
             return Err(error_on_stdout(format!(
-                "SRV or endpoint ({host}:{port}->{same}:{port}) should not resolve to the gateway listen addr ({address})"
+                "SRV or endpoint ({host}:{port}->{same}:{port}) should not resolve to the gateway listen addr \
+                 ({address})"
             )));
         }
     }

@@ -44,7 +44,9 @@ impl Load {
         let report = Arc::new(Mutex::new(Report::default()));
         let mut workers = JoinSet::new();
         for client in clients {
-            let (client, queue, report) = (client.clone(), Arc::clone(&queue), Arc::clone(&report));
+            let client = client.clone();
+            let queue = Arc::clone(&queue);
+            let report = Arc::clone(&report);
             workers.spawn_local(async move {
                 loop {
                     let Some(request) = queue.lock().await.recv().await else { return };

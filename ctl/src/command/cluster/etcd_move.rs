@@ -72,7 +72,8 @@ impl EtcdMove<'_> {
                 format!("The cluster tolerates the failure of any {any} of its voters.")
             }
             (0, followers) => format!(
-                "The cluster tolerates the failure of {followers} of its followers. If the leader fails, writes may stop \
+                "The cluster tolerates the failure of {followers} of its followers. If the leader fails, writes may \
+                 stop \
                  until it returns, so do not pause here."
             ),
             (any, followers) => {

@@ -186,9 +186,10 @@ impl Past {
             overview.members.iter().filter_map(|view| Some(view.report.as_ref().ok()?.status.raft_term));
         let may_all_restart = others().all(|it| it.uptime_ms <= WINDOW_MS)
             && terms.max().is_some_and(|term| term >= FIRST_TERM + CRASHES_MIN as u64);
-        match losses >= CRASHES_MIN || may_all_restart {
-            true => Err(format!("It started {uptime} ago.")),
-            false => Ok(None),
+        if losses >= CRASHES_MIN || may_all_restart {
+            Err(format!("It started {uptime} ago."))
+        } else {
+            Ok(None)
         }
     }
 

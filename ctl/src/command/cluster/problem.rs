@@ -14,7 +14,8 @@ use crate::probe::ClockOffset;
 const QUOTA_PERCENT_MAX: i64 = 80;
 /// A certificate is reported from this many days before it expires, like in the log of the server.
 const CERTIFICATE_DAYS_MIN: i64 = 30;
-/// Source: etcd 3.7.4 server/etcdserver/v3_server.go (maxGapBetweenApplyAndCommitIndex), above which etcd refuses writes.
+/// Source: etcd 3.7.4 server/etcdserver/v3_server.go (maxGapBetweenApplyAndCommitIndex), above which etcd refuses
+/// writes.
 const LAG_MAX: u64 = 5000;
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/probing_status.go, which logs a larger difference between members.
 const CLOCKS_APART_MAX_MS: i64 = 1000;
@@ -74,12 +75,11 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
          their logs name the URLs that fail."
             .to_owned()
     };
-    let state = match count - running >= majority {
-        true => {
-            "No member that responds knows a leader. The cluster accepts no writes, unless the others still run and \
+    let state = if count - running >= majority {
+        "No member that responds knows a leader. The cluster accepts no writes, unless the others still run and \
                  only cannot be reached."
-        }
-        false => "The cluster has no leader and accepts no writes.",
+    } else {
+        "The cluster has no leader and accepts no writes."
     };
     let text = format!("{state} {advice}");
     Some(Problem { kind: "no_leader", member_id: 0, text })

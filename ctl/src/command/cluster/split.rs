@@ -162,12 +162,11 @@ fn other_clusters(shown: &Side, foreign: &[&Side]) -> Option<Problem> {
     let each: Vec<String> = foreign.iter().map(|side| side.describe()).collect();
     let ids: BTreeSet<u64> =
         foreign.iter().chain([&shown]).map(|side| side.first().header.cluster_id).collect();
-    let cause = match ids.len() <= foreign.len() {
-        true => {
-            " Clusters have one ID if one of them was started with --force-new-cluster, from a backup or with empty \
+    let cause = if ids.len() <= foreign.len() {
+        " Clusters have one ID if one of them was started with --force-new-cluster, from a backup or with empty \
              directories."
-        }
-        false => "",
+    } else {
+        ""
     };
     let text = format!(
         "Split brain: the endpoints belong to {} clusters, whose clients see different data. Shown here: {}. Not \

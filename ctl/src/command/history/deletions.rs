@@ -57,7 +57,8 @@ pub async fn explain(
     let ends: BTreeMap<i64, _> = ends.collect();
     let line = |(index, Deletion { revision, lease }): (usize, &Deletion)| {
         if let Some((at_ms, end)) = ends.get(revision).filter(|(_, end)| end.has_expired || explains_all) {
-            let (at, id) = (time_text(*at_ms), words::lease(end.lease));
+            let at = time_text(*at_ms);
+            let id = words::lease(end.lease);
             let why = if end.has_expired {
                 format!("expired; `why lease {id}` has the cause")
             } else {

@@ -170,8 +170,8 @@ impl<'a> ScheduledBackups<'a> {
         Ok(name)
     }
 
-    /// Connects to the first endpoint that responds, and returns the latest revision of the cluster. After a failure, the
-    /// search begins with the next endpoint.
+    /// Connects to the first endpoint that responds, and returns the latest revision of the cluster. After a failure,
+    /// the search begins with the next endpoint.
     async fn connect(&self) -> Result<(Download, i64), Exit> {
         let mut endpoints = self.config.endpoints.clone();
         let first = self.schedule.failures as usize % endpoints.len();
@@ -193,8 +193,8 @@ impl<'a> ScheduledBackups<'a> {
         Err(interrupted(failures.join("; ")))
     }
 
-    /// A member that has lost the others would send an old state as its snapshot. The read before it is linearizable, so
-    /// such a member cannot serve it, and one that lags catches up first.
+    /// A member that has lost the others would send an old state as its snapshot. The read before it is linearizable,
+    /// so such a member cannot serve it, and one that lags catches up first.
     async fn connect_to(&self, endpoint: &str) -> Result<(Download, i64), Exit> {
         // The files of certificates are read again, because they may have been replaced.
         let server_name = self.config.tls.as_ref().map_or("", |tls| &tls.server_name);

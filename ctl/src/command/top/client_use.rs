@@ -98,7 +98,8 @@ impl ClientUse {
     }
 }
 
-/// Adds the watchers of a member's clients to the prefixes that they watch. `prefix`: only keys that begin with it count.
+/// Adds the watchers of a member's clients to the prefixes that they watch. `prefix`: only keys that begin with it
+/// count.
 pub fn add_watchers(prefixes: &mut Prefixes, clients: &ClientsResponse, prefix: &[u8]) {
     for range in &clients.watched {
         let watched = watched_prefix(&range.key, &range.range_end);

@@ -140,7 +140,8 @@ impl Prefixes {
 }
 
 impl Node {
-    /// Removes nodes that are less than one part of `parts` in every measure. Returns the number of nodes below this one.
+    /// Removes nodes that are less than one part of `parts` in every measure. Returns the number of nodes below this
+    /// one.
     fn prune(&mut self, total: Usage, parts: u64) -> usize {
         self.children.retain(|_, child| child.usage.is_part_of(total, parts));
         self.children.values_mut().map(|child| 1 + child.prune(total, parts)).sum()

@@ -117,7 +117,8 @@ impl Lock {
             }
         }
         if subject.revision < latest.revision {
-            let (key, revision) = (quoted(&latest.key), latest.revision);
+            let key = quoted(&latest.key);
+            let revision = latest.revision;
             sentences.push(format!(
                 "The last client left it at revision {revision}; `why key {key}` explains that."
             ));

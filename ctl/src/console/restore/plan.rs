@@ -108,7 +108,8 @@ async fn step(
     }
     let then = if earlier == 0 { None } else { diff::at(&console.client(), key, from).await? };
     let lease_of = |kv: &Option<KeyValue>| kv.as_ref().map_or(0, |kv| kv.lease.0);
-    let (lease, earlier_lease) = (lease_of(&now), lease_of(&then));
+    let lease = lease_of(&now);
+    let earlier_lease = lease_of(&then);
     if earlier_lease != 0 && earlier_lease != lease {
         // Without its lease, a lock or a registration would stay for ever.
         if !is_alive(console, earlier_lease).await? {
@@ -166,8 +167,10 @@ impl Counts {
 pub async fn preview(console: &Console, span: &Span) -> Answer {
     span.check_fixed()?;
     let page = span.first_page(console).await?;
-    let (mut plain, mut with_leases) = (Counts::default(), Counts::default());
-    let (mut kept, mut leased) = (KeyList::default(), KeyList::default());
+    let mut plain = Counts::default();
+    let mut with_leases = Counts::default();
+    let mut kept = KeyList::default();
+    let mut leased = KeyList::default();
     let mut lock_count = 0;
     let mut steps = steps(console, &page, span.from);
     while let Some((key, step)) = steps.try_next().await? {

@@ -39,8 +39,8 @@ pub fn parse_bool(text: &str) -> Result<bool, NumberError> {
     }
 }
 
-/// Like `strconv.ParseUint`, for the size of `T`. With base 0, the text is decimal or has the prefix `0x`, `0o`, `0b` or
-/// `0`, and underscores are allowed between digits and after a prefix.
+/// Like `strconv.ParseUint`, for the size of `T`. With base 0, the text is decimal or has the prefix `0x`, `0o`, `0b`
+/// or `0`, and underscores are allowed between digits and after a prefix.
 pub fn parse_uint<T: TryFrom<u64>>(text: &str, base: u32) -> Result<T, NumberError> {
     let number = magnitude(text, base).and_then(|number| T::try_from(number).map_err(|_| NumberFault::Range));
     number.map_err(|fault| fault.of("ParseUint", text))

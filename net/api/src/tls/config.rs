@@ -47,12 +47,11 @@ pub fn client(settings: &Settings) -> Result<Arc<ClientConfig>, String> {
         let servers = Servers::new(trusted(settings)?, allowed(settings)?);
         builder.dangerous().with_custom_certificate_verifier(Arc::new(servers))
     };
-    let config = match settings.has_certificate() {
-        true => {
-            let (cert_file, key_file) = settings.client_files();
-            builder.with_client_cert_resolver(files::identity(cert_file, key_file)?)
-        }
-        false => builder.with_no_client_auth(),
+    let config = if settings.has_certificate() {
+        let (cert_file, key_file) = settings.client_files();
+        builder.with_client_cert_resolver(files::identity(cert_file, key_file)?)
+    } else {
+        builder.with_no_client_auth()
     };
     Ok(Arc::new(config))
 }

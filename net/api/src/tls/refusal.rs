@@ -144,7 +144,9 @@ pub async fn with_explained_errors<T>(handshake: impl Future<Output = io::Result
     result.map_err(|error| {
         let Some(refused) = refused else { return with_go_text(error) };
         let certificate = refused.certificate.as_ref().map_or_else(String::new, |it| {
-            let (subject, issuer, serial) = (it.subject(), it.issuer(), it.serial_number());
+            let subject = it.subject();
+            let issuer = it.issuer();
+            let serial = it.serial_number();
             let (start, end) = (it.not_before(), it.not_after());
             format!(
                 " [subject {subject}, issuer {issuer}, serial number {serial}, valid from {start} to {end}]"

@@ -39,9 +39,10 @@ impl Revoked {
     /// Errors: the certificate is revoked. The text is that of etcd.
     pub fn check(&self, certificate: &Certificate) -> Result<(), String> {
         let serial = certificate.serial_number();
-        match self.0.contains(&serial) {
-            true => Err(format!("transport: certificate serial {serial} revoked")),
-            false => Ok(()),
+        if self.0.contains(&serial) {
+            Err(format!("transport: certificate serial {serial} revoked"))
+        } else {
+            Ok(())
         }
     }
 }

@@ -97,9 +97,10 @@ impl Settings {
 
     /// The certificate and key files for outgoing connections.
     pub fn client_files(&self) -> (&str, &str) {
-        match self.client_cert_file.is_empty() {
-            true => (&self.cert_file, &self.key_file),
-            false => (&self.client_cert_file, &self.client_key_file),
+        if self.client_cert_file.is_empty() {
+            (&self.cert_file, &self.key_file)
+        } else {
+            (&self.client_cert_file, &self.client_key_file)
         }
     }
 }

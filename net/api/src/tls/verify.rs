@@ -108,9 +108,10 @@ impl Allowed {
         {
             return Ok(());
         }
-        let why = match common_names.is_empty() {
-            false => format!("its common name {common_name:?} is not allowed"),
-            true => format!("none of its names {dns_names:?} {ip_addresses:?} is allowed"),
+        let why = if common_names.is_empty() {
+            format!("none of its names {dns_names:?} {ip_addresses:?} is allowed")
+        } else {
+            format!("its common name {common_name:?} is not allowed")
         };
         Err(Refusal::Other(format!("client certificate authentication failed: {why}")))
     }

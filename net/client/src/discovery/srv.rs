@@ -1,7 +1,7 @@
 //! Queries the system's name servers for SRV records.
 //!
-//! hickory's `Resolver` is not used: it loses the records after a CNAME, and does not report whether a response over TCP
-//! is complete (0.25.2, `CachingClient::handle_noerror`).
+//! hickory's `Resolver` is not used: it loses the records after a CNAME, and does not report whether a response over
+//! TCP is complete (0.25.2, `CachingClient::handle_noerror`).
 //!
 //! Source: Go 1.26 net/dnsclient_unix.go (lookup, tryOneName, exchange); RFC 2782.
 

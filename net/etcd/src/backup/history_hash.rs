@@ -33,7 +33,8 @@ pub enum HashError {
 impl<S: Source + ?Sized> Snapshot<'_, S> {
     /// Hashes the history up to `revision`; 0 means all of it.
     pub fn history_hash(&self, revision: i64) -> Result<HistoryHash, HashError> {
-        let (latest, compact_revision) = (self.backup().revision, self.backup().compact_revision);
+        let latest = self.backup().revision;
+        let compact_revision = self.backup().compact_revision;
         if revision > 0 && revision < compact_revision {
             return Err(HashError::Revision(Status::Compacted));
         }

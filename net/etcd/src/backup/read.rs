@@ -241,9 +241,10 @@ impl SnapshotReader {
         if self.scope != Scope::All {
             return Some(());
         }
-        match key.is_tombstone {
-            true => self.live_keys.remove(&record.key[..]),
-            false => self.live_keys.insert((&record.key[..]).into()),
+        if key.is_tombstone {
+            self.live_keys.remove(&record.key[..])
+        } else {
+            self.live_keys.insert((&record.key[..]).into())
         };
         Some(())
     }

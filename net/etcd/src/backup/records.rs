@@ -78,9 +78,10 @@ pub fn history(record: &Record) -> (Vec<u8>, Vec<u8>) {
     if record.key.is_empty() {
         return (key, Vec::new());
     }
-    let kv = match is_tombstone {
-        false => record.as_ref().to_kv(),
-        true => KeyValue { mod_revision: 0, ..record.as_ref().to_kv() },
+    let kv = if is_tombstone {
+        KeyValue { mod_revision: 0, ..record.as_ref().to_kv() }
+    } else {
+        record.as_ref().to_kv()
     };
     (key, wire::KeyValue(kv).encode_to_vec())
 }
@@ -98,9 +99,10 @@ pub fn read_history(key: RevisionKey, value: &[u8]) -> Option<Record> {
         version: kv.version,
         lease: kv.lease,
     };
-    Some(match is_tombstone {
-        false => record,
-        true => Record { value: bytes::Bytes::new(), create: 0, version: 0, lease: LeaseId(0), ..record },
+    Some(if is_tombstone {
+        Record { value: bytes::Bytes::new(), create: 0, version: 0, lease: LeaseId(0), ..record }
+    } else {
+        record
     })
 }
 

@@ -202,7 +202,8 @@ impl<W: Write> Pages<'_, W> {
             (flags, element.key.as_slice(), element.value.as_slice())
         });
         let mut key_start = HEADER_BYTES + ELEMENT_BYTES * elements.len();
-        let (mut table, mut body) = (Vec::new(), Vec::new());
+        let mut table = Vec::new();
+        let mut body = Vec::new();
         for (n, (flags, key, value)) in fields.enumerate() {
             let offset = key_start - (HEADER_BYTES + ELEMENT_BYTES * n);
             for number in [flags, length(offset), length(key.len()), length(value.len())] {
@@ -217,7 +218,8 @@ impl<W: Write> Pages<'_, W> {
 
     fn branch(&mut self, children: &[(Vec<u8>, u64)]) -> io::Result<u64> {
         let mut key_start = HEADER_BYTES + ELEMENT_BYTES * children.len();
-        let (mut table, mut body) = (Vec::new(), Vec::new());
+        let mut table = Vec::new();
+        let mut body = Vec::new();
         for (n, (key, page)) in children.iter().enumerate() {
             let offset = key_start - (HEADER_BYTES + ELEMENT_BYTES * n);
             table.extend_from_slice(&length(offset).to_le_bytes());
@@ -233,8 +235,8 @@ impl<W: Write> Pages<'_, W> {
     fn page(&mut self, flags: u16, count: usize, table: &[u8], body: &[u8]) -> io::Result<u64> {
         let bytes = HEADER_BYTES + table.len() + body.len();
         let pages = bytes.div_ceil(PAGE_BYTES);
-        let (id, count) =
-            (*self.next, u16::try_from(count).expect("the number of elements fits into 16 bits"));
+        let id = *self.next;
+        let count = u16::try_from(count).expect("the number of elements fits into 16 bits");
         self.out.write_all(&page_header(id, flags, count, length(pages - 1)))?;
         self.out.write_all(table)?;
         self.out.write_all(body)?;

@@ -1,7 +1,8 @@
 //! Checks the directory of an etcd that may be running, with the code that converts it.
 //!
-//! A running etcd appends to its log, and reuses the pages of its database without regard for this reader. That looks like
-//! damage, so an error counts only if it occurs twice, and for the database only if no transaction ended meanwhile.
+//! A running etcd appends to its log, and reuses the pages of its database without regard for this reader. That looks
+//! like damage, so an error counts only if it occurs twice, and for the database only if no transaction ended
+//! meanwhile.
 
 use std::fs::File;
 use std::path::Path;

@@ -1,7 +1,8 @@
 //! Reads the records of etcd's log.
 //!
-//! Shape: each record has a length of eight bytes, little endian, whose top byte gives the padding, and a `LogRecord`. Its
-//! CRC-32C covers the data of all records so far, also in earlier segments. The rest of a segment is filled with zeros.
+//! Shape: each record has a length of eight bytes, little endian, whose top byte gives the padding, and a `LogRecord`.
+//! Its CRC-32C covers the data of all records so far, also in earlier segments. The rest of a segment is filled with
+//! zeros.
 //!
 //! Source: etcd 3.7.4 server/storage/wal/decoder.go, wal.go (ReadAll).
 

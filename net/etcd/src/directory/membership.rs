@@ -1,5 +1,5 @@
-//! Checks that the members in etcd's database are those of its Raft. Holdfast takes both from the database, but etcd 3.5
-//! does not use that list, and some of its releases have not updated it.
+//! Checks that the members in etcd's database are those of its Raft. Holdfast takes both from the database, but etcd
+//! 3.5 does not use that list, and some of its releases have not updated it.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/server.go (applyConfChange), etcdutl/snapshot/v3_snapshot.go.
 
@@ -26,8 +26,8 @@ pub fn check(database: &Backup, records: &ClusterRecords, summary: &Summary) -> 
     if recorded.as_ref() == Some(&listed) {
         return Ok(());
     }
-    // etcd records Raft's configuration only when it changes. Until then, a restored database has that of the cluster that
-    // was saved. It is known to be outdated if the changes since the snapshot cannot have led to it.
+    // etcd records Raft's configuration only when it changes. Until then, a restored database has that of the cluster
+    // that was saved. It is known to be outdated if the changes since the snapshot cannot have led to it.
     let was_changed = |id: &u64| {
         let mut changes = summary.changes.range(..=database.index);
         changes.any(|(index, member)| *index > summary.snapshot.index && member == id)

@@ -1,4 +1,5 @@
-//! The messages in etcd's files and between its members, with the fields that Holdfast needs. They are declared here because no RPC uses them.
+//! The messages in etcd's files and between its members, with the fields that Holdfast needs. They are declared here
+//! because no RPC uses them.
 //!
 //! Source: etcd 3.7.4 `api/etcdserverpb/raft_internal.proto`, `server/storage/wal/walpb/record.proto`; raft 3.7.0
 //! `raftpb/raft.proto`; etcd 3.5.36 `api/etcdserverpb/etcdserver.proto`.

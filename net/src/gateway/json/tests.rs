@@ -85,7 +85,10 @@ fn ambiguous_and_invalid_values_are_refused() {
 fn fields_of_a_oneof_are_read() {
     let txn: TxnRequest = read(
         "/v3/kv/txn",
-        r#"{"compare":[{"target":"CREATE","key":"YQ==","createRevision":"0"}],"success":[{"requestPut":{"key":"YQ=="}}]}"#,
+        concat!(
+            r#"{"compare":[{"target":"CREATE","key":"YQ==","createRevision":"0"}],"#,
+            r#""success":[{"requestPut":{"key":"YQ=="}}]}"#
+        ),
     );
     assert!(txn.compare[0].target_union.is_some(), "a field that is set to zero is present");
     assert!(matches!(&txn.success[0].request, Some(request_op::Request::RequestPut(put)) if put.key == "a"));
@@ -107,7 +110,10 @@ fn zeros_are_omitted_and_64_bit_numbers_are_strings() {
         method("/v3/kv/range").response_json(reply.encode_to_vec().into()).expect("the message is valid");
     assert_eq!(
         String::from_utf8(json).expect("JSON is UTF-8"),
-        r#"{"header":{"cluster_id":"18446744073709551615","member_id":"1","revision":"-1"},"kvs":[{"key":"Zm9v","version":"1"}],"count":"1"}"#
+        concat!(
+            r#"{"header":{"cluster_id":"18446744073709551615","member_id":"1","revision":"-1"},"#,
+            r#""kvs":[{"key":"Zm9v","version":"1"}],"count":"1"}"#
+        )
     );
 }
 

@@ -214,9 +214,10 @@ async fn h2_reads_the_headers_that_were_sent() {
                 receiver.recv().await.unwrap_or_else(|| panic!("seed {seed}: h2 refuses {headers:?}"));
             for (received, sent) in received.iter().zip(&headers) {
                 let is_replaced = sent.0 == ":authority" && Authority::try_from(&sent.1[..]).is_err();
-                match is_replaced {
-                    true => assert_eq!(received.1.len(), sent.1.len(), "seed {seed}"),
-                    false => assert_eq!(received, sent, "seed {seed}"),
+                if is_replaced {
+                    assert_eq!(received.1.len(), sent.1.len(), "seed {seed}")
+                } else {
+                    assert_eq!(received, sent, "seed {seed}")
                 }
             }
             assert_eq!(received.len(), headers.len(), "seed {seed}");

@@ -91,7 +91,7 @@ fn status_follows_the_messages_that_precede_it() {
     assert_eq!(data.concat()[5..], range(&[3]).encode_to_vec());
     assert_eq!(
         (&trailers["grpc-status"], &trailers["grpc-message"]),
-        (&"5".parse().unwrap(), &"gone".parse().unwrap())
+        (&"5".parse().expect("it is ASCII"), &"gone".parse().expect("it is ASCII"))
     );
 }
 

@@ -59,7 +59,8 @@ fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) 
     }
 }
 
-/// Asks the etcd of this member, as another member would. That also tries the certificates for peers in both directions.
+/// Asks the etcd of this member, as another member would. That also tries the certificates for peers in both
+/// directions.
 fn check_version(config: &ServerConfig, report: &mut Report) {
     let Some(url) = config.cluster.initial_advertise_peer_urls.first() else { return };
     // Unusable files have been reported already.

@@ -105,7 +105,8 @@ pub fn parse(arguments: &[String], report: &mut Report) -> CommandLine {
 
 fn read_value(flag: &'static Flag, text: &str, settings: &mut Settings, report: &mut Report) {
     let value = Value::parse(flag.kind, text).unwrap_or_else(|reason| {
-        let (name, advice) = (flag.name, hint(flag, text));
+        let name = flag.name;
+        let advice = hint(flag, text);
         report.refuse_argument(match flag.kind {
             Kind::Bool => format!("invalid boolean value {text:?} for -{name}: {reason}{advice}"),
             _ => format!("invalid value {text:?} for flag -{name}: {reason}{advice}"),

@@ -87,7 +87,8 @@ fn report_unknown(unknown: &[&str], report: &mut Report) {
     if unknown.is_empty() {
         return;
     }
-    let (mut texts, mut is_misspelt) = (Vec::new(), false);
+    let mut texts = Vec::new();
+    let mut is_misspelt = false;
     for variable in unknown {
         let suggestion = nearest_spelling(&variable["ETCD_".len()..], FLAGS.iter().map(|flag| flag.name));
         is_misspelt |= suggestion.is_some();

@@ -19,7 +19,9 @@ macro_rules! file_key {
 }
 
 macro_rules! flags {
-    ($($group:ident: { $($name:literal $kind:expr, $default:literal, $status:expr $(, at $key:literal)?; $help:literal)* })*) => {
+    ($($group:ident: {
+        $($name:literal $kind:expr, $default:literal, $status:expr $(, at $key:literal)?; $help:literal)*
+    })*) => {
         &[$($(Flag {
             name: $name,
             kind: $kind,
@@ -46,7 +48,8 @@ pub const FILE_ONLY: &[Flag] = flags! {
     Security: {
         "client-cert-allowed-cn" List, "", Supported, at "client-transport-security/allowed-cn";
             "Common names (CN) that are allowed in client certificates. Empty allows all."
-        "client-skip-client-san-verification" Bool, "false", Supported, at "client-transport-security/skip-client-san-verification";
+        "client-skip-client-san-verification" Bool, "false", Supported,
+            at "client-transport-security/skip-client-san-verification";
             "On metrics ports, accept a client certificate that does not contain the client's address."
     }
     Clustering: {
@@ -88,7 +91,8 @@ pub const FLAGS: &[Flag] = flags! {
         "listen-client-http-urls" Urls, "", Supported;
             "URLs on which to serve HTTP requests of clients (JSON API, health, metrics). If set, \
              --listen-client-urls serves only gRPC."
-        "max-snapshots" Uint, "5", Deprecated("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.");
+        "max-snapshots" Uint, "5", Deprecated("--max-snapshots is deprecated in 3.6 and will be decommissioned in \
+            3.8.");
             "Number of snapshot files that etcd keeps."
         "max-wals" Uint, "5", NoEffect("log segments are reused after a verified checkpoint");
             "Number of write-ahead log files that etcd keeps."
@@ -125,7 +129,8 @@ pub const FLAGS: &[Flag] = flags! {
             "Time to wait for the response to a keepalive ping before the client's connection is closed."
         "socket-reuse-port" Bool, "false", Supported, at "socket-options/reuse-port";
             "Set SO_REUSEPORT on listening sockets, so that several processes can listen on the same port."
-        "socket-reuse-address" Bool, "false", NoEffect("listeners always set SO_REUSEADDR"), at "socket-options/reuse-address";
+        "socket-reuse-address" Bool, "false", NoEffect("listeners always set \
+            SO_REUSEADDR"), at "socket-options/reuse-address";
             "Set SO_REUSEADDR on listening sockets."
         "enable-grpc-gateway" Bool, "true", Supported;
             "Serve the v3 API as JSON over HTTP, under /v3/."
@@ -171,7 +176,8 @@ pub const FLAGS: &[Flag] = flags! {
         "discovery-insecure-transport" Bool, "true", Supported, at "discovery-config/client/secure/insecure-transport";
             "Connect to the discovery service without TLS, unless its endpoint or another discovery flag requires \
              TLS."
-        "discovery-insecure-skip-tls-verify" Bool, "false", Supported, at "discovery-config/client/secure/insecure-skip-tls-verify";
+        "discovery-insecure-skip-tls-verify" Bool, "false", Supported,
+            at "discovery-config/client/secure/insecure-skip-tls-verify";
             "Accept any certificate from the discovery service. This is insecure, and meant for tests."
         "discovery-cert" Text, "", Supported, at "discovery-config/client/secure/cert";
             "TLS client certificate to present to the discovery service."
@@ -199,7 +205,9 @@ pub const FLAGS: &[Flag] = flags! {
              hours. In revision mode, a number of revisions. 0 disables automatic compaction."
         "auto-compaction-mode" Text, "periodic", Supported;
             "Whether automatic compaction keeps history by age (periodic) or by number of revisions (revision)."
-        "v2-deprecation" SomeOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]), "write-only", Deprecated("--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.");
+        "v2-deprecation" SomeOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]), "write-only",
+            Deprecated("--v2-deprecation is deprecated and scheduled for removal in v3.8. \
+                The default value is enforced, ignoring user input.");
             "Stage of the removal of etcd's v2 store."
     }
     Security: {
@@ -247,7 +255,8 @@ pub const FLAGS: &[Flag] = flags! {
              encrypted, but members are not authenticated."
         "peer-crl-file" Text, "", Supported, at "";
             "Certificate revocation list (CRL) for the certificates of other members."
-        "peer-skip-client-san-verification" Bool, "false", Supported, at "peer-transport-security/skip-client-san-verification";
+        "peer-skip-client-san-verification" Bool, "false", Supported,
+            at "peer-transport-security/skip-client-san-verification";
             "Accept a member whose certificate does not contain the address from which it connects."
         "self-signed-cert-validity" Uint, "1", Supported;
             "Validity of the certificates that --auto-tls and --peer-auto-tls generate, in years."
@@ -292,7 +301,8 @@ pub const FLAGS: &[Flag] = flags! {
             "Format of the log: json, or console for tab-separated text."
         "enable-log-rotation" Bool, "false", Supported;
             "Rotate the log file. --log-outputs must name exactly one file."
-        "log-rotation-config-json" Text, "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}", Supported;
+        "log-rotation-config-json" Text, "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \
+            \"compress\": false}", Supported;
             "Settings of log rotation, as JSON: maxsize of a file in MiB, maxage of old files in days, maxbackups \
              (their number), localtime in their names, and compress with gzip. 0 for maxage or maxbackups means no \
              limit."
@@ -337,10 +347,12 @@ pub const FLAGS: &[Flag] = flags! {
             "Keep a journal of the times of revisions, slow requests, administrative actions, elections and expired \
              leases, which `holdfastctl` can query. etcd does not have this flag."
         "from-etcd" Bool, "false", Supported;
-            "Work in a cluster of etcd 3.5 to 3.7: convert the data directory if it is one of etcd, and follow the members \
+            "Work in a cluster of etcd 3.5 to 3.7: convert the data directory if it is one of etcd, and follow the \
+             members \
              that still run etcd. etcd does not have this flag."
         "members-file" Text, "", Supported;
-            "File with a line NAME=PEER_URL for each host. The cluster creates, adds, removes and replaces members until \
+            "File with a line NAME=PEER_URL for each host. The cluster creates, adds, removes and replaces members \
+             until \
              they match it. etcd does not have this flag."
         "recording-dir" Text, "", Supported;
             "Directory in which to record the member's data and all its inputs, including passwords, so that \

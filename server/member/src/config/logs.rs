@@ -315,7 +315,8 @@ mod tests {
             is_compressed: false,
         };
         assert_eq!(rotation("{}"), Ok(default.clone()));
-        let text = "{\"maxsize\": 1, \"maxage\": 2, \"maxbackups\": 3, \"localtime\": true, \"compress\": true, \"x\": 1}";
+        let text = "{\"maxsize\": 1, \"maxage\": 2, \"maxbackups\": 3, \"localtime\": true, \"compress\": true, \
+            \"x\": 1}";
         let expected = Rotation {
             bytes_max: 1 << 20,
             age_max: Some(2 * DAY),

@@ -403,7 +403,8 @@ fn config_file_replaces_flags_and_variables() {
         ("default", 128, 7)
     );
     assert!(config.remarks.notes[0].ends_with("will be ignored if provided: /etc/holdfast.yml"));
-    let ignored = "ignored, as all settings come from the config file: --cert-file, --name, ETCD_NAME, ETCD_MAX_TXN_OPS";
+    let ignored = "ignored, as all settings come from the config file: --cert-file, --name, ETCD_NAME, \
+        ETCD_MAX_TXN_OPS";
     assert!(config.remarks.warnings.contains(&ignored.to_owned()), "{:?}", config.remarks.warnings);
     let by_variable = [("ETCD_CONFIG_FILE", "/etc/holdfast.yml"), ("ETCD_NAME", "env")];
     assert_eq!(config_of(run_with(&[], &by_variable, Some("name: 007\n"))).cluster.name, "007");

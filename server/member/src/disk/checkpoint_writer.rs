@@ -50,8 +50,8 @@ impl<D: Disk> CheckpointWriter<D> {
         }
     }
 
-    /// Waits for the next step, and scrubs the checkpoints meanwhile, unless one is being written. `None`: the core loop
-    /// has ended.
+    /// Waits for the next step, and scrubs the checkpoints meanwhile, unless one is being written. `None`: the core
+    /// loop has ended.
     async fn next_step(&mut self, scrubber: &mut Scrubber) -> Option<CheckpointStep> {
         loop {
             tokio::select! {

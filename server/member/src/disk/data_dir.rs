@@ -3,8 +3,8 @@
 //! `DIR/member/` (mode 0700) contains `lock`, `wal/` and `ckpt/`. With `--wal-dir`, `wal` is a link, so that a start
 //! without the flag finds the log too.
 //!
-//! `DataDir::inspect` changes nothing, so a start can be refused until `DataDir::prepare`. If etcd is started by mistake
-//! with a directory of this program, it stops, but leaves an empty database there. That database is ignored.
+//! `DataDir::inspect` changes nothing, so a start can be refused until `DataDir::prepare`. If etcd is started by
+//! mistake with a directory of this program, it stops, but leaves an empty database there. That database is ignored.
 
 mod owner;
 mod refusal;
@@ -87,7 +87,8 @@ impl DataDir {
     pub fn set_aside(&mut self) -> Result<(), Refusal> {
         let aside = self.dir.join(REMOVED);
         removed::add(&aside, &self.member)?;
-        warn!(path = %aside.display(), "this member was removed; its data is set aside; keep it until the cluster is checked");
+        warn!(path = %aside.display(), "this member was removed; its data is set aside; keep it until the cluster is \
+            checked");
         *self = DataDir::inspect(&self.dir, None)?;
         Ok(())
     }
@@ -141,13 +142,15 @@ impl DataDir {
     fn warn_of_strays(&self) {
         let snap = self.member.join(ETCD_SNAPSHOTS);
         if !is_empty(&snap) {
-            warn!(path = %snap.display(), "ignoring a database of etcd next to the data of this member; its keys are not served");
+            warn!(path = %snap.display(), "ignoring a database of etcd next to the data of this member; its keys are \
+                not served");
         }
         let strays = self.strays();
         let count = strays.len();
         let listed: Vec<_> = strays.iter().take(STRAYS_LISTED_MAX).map(|path| path.display()).collect();
         if count > 0 {
-            warn!(count, paths = ?List(&listed), "ignoring files that do not belong to this member; they are left in place");
+            warn!(count, paths = ?List(&listed), "ignoring files that do not belong to this member; they are left in \
+                place");
         }
     }
 
@@ -181,8 +184,8 @@ fn is_own_path(path: &Path) -> bool {
         || path.strip_prefix("wal/") == Some(PROBE_FILE)
 }
 
-/// The directory in which a start without `--wal-dir` looks for the log of the data directory `dir`. It may not exist. For
-/// a copy of a data directory, it may be the log of the original, which `Survey::of` refuses.
+/// The directory in which a start without `--wal-dir` looks for the log of the data directory `dir`. It may not exist.
+/// For a copy of a data directory, it may be the log of the original, which `Survey::of` refuses.
 pub fn log_directory(dir: &Path) -> PathBuf {
     let link = dir.join(LINK);
     fs::read_link(&link).map_or(link, |target| dir.join(MEMBER).join(target))

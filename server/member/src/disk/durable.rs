@@ -154,8 +154,8 @@ pub fn create_zeroed(
     Ok(())
 }
 
-/// Reads a part of a file without the page cache, on a file system that supports `FlushMethod::Direct`. `offset` must be a
-/// multiple of `ALIGNMENT`.
+/// Reads a part of a file without the page cache, on a file system that supports `FlushMethod::Direct`. `offset` must
+/// be a multiple of `ALIGNMENT`.
 pub fn read_directly(path: &Path, offset: u64, len: u64) -> io::Result<Bytes> {
     let len = usize::try_from(len).map_err(io::Error::other)?;
     let padded_len = len.next_multiple_of(ALIGNMENT);

@@ -1,11 +1,11 @@
 //! Replaces the files of an etcd member with those of this program (`--from-etcd`). etcd's files are kept aside.
 //!
-//! The new member directory is built in `DIR/from-etcd.tmp`, and then exchanged with `DIR/member` in one step. So whenever
-//! the process ends, one of the two programs finds all data in `DIR/member`. If that were ever missing or empty, both would
-//! start a new cluster.
+//! The new member directory is built in `DIR/from-etcd.tmp`, and then exchanged with `DIR/member` in one step. So
+//! whenever the process ends, one of the two programs finds all data in `DIR/member`. If that were ever missing or
+//! empty, both would start a new cluster.
 //!
-//! A `--wal-dir` cannot be exchanged in the same step. The new log is written next to etcd's, which ignores it, and etcd's
-//! segments are moved away afterwards. Each start completes these moves before it reads anything.
+//! A `--wal-dir` cannot be exchanged in the same step. The new log is written next to etcd's, which ignores it, and
+//! etcd's segments are moved away afterwards. Each start completes these moves before it reads anything.
 
 use std::fs::{self, File};
 use std::io;
@@ -104,7 +104,8 @@ impl EtcdDirectory {
             "later-entries" = member.entries.len(),
             "writing the data of etcd in the format of Holdfast"
         );
-        let (staged, current) = (self.dir.join(STAGING).join(MEMBER), self.dir.join(MEMBER));
+        let staged = self.dir.join(STAGING).join(MEMBER);
+        let current = self.dir.join(MEMBER);
         self.clean_up()?;
         let exchanged = self
             .write(&staged, member, progress)
@@ -197,7 +198,8 @@ pub fn is_unfinished(dir: &Path) -> bool {
     has_etcd_data(&dir.join(STAGING))
 }
 
-/// Moves etcd's files aside, if that remains to be done after an exchange. It can be repeated after a crash at any point.
+/// Moves etcd's files aside, if that remains to be done after an exchange. It can be repeated after a crash at any
+/// point.
 pub fn finish(dir: &Path) -> Result<(), Refusal> {
     if !is_unfinished(dir) {
         return Ok(());

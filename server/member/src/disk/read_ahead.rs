@@ -1,5 +1,5 @@
-//! Reads the directory at a start. While one chunk of a file enters the state, a second thread reads and decodes the next
-//! ones.
+//! Reads the directory at a start. While one chunk of a file enters the state, a second thread reads and decodes the
+//! next ones.
 
 use std::io;
 
@@ -38,7 +38,8 @@ impl<D: Disk, F: FnMut()> Source for ReadAhead<'_, D, F> {
         mut take: impl FnMut(T) -> bool,
     ) -> io::Result<()> {
         let (sender, parsed) = std::sync::mpsc::sync_channel(CHUNKS_AHEAD);
-        let (disk, file) = (self.disk.clone(), file.clone());
+        let disk = self.disk.clone();
+        let file = file.clone();
         let read_all = move || {
             for offset in (0..file.len).step_by(chunk_bytes as usize) {
                 let chunk = disk.read(&file.path, offset, chunk_bytes.min(file.len - offset));

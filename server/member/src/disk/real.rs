@@ -43,8 +43,10 @@ impl Clone for RealDisk {
 
 impl RealDisk {
     pub fn new(member_dir: &Path, flush_method: FlushMethod) -> RealDisk {
-        let (root, log) = (member_dir.to_owned(), member_dir.join(wal::segment::DIR));
-        let (syscall_log, buffer) = (SyscallLog::default(), AlignedBuffer::default());
+        let root = member_dir.to_owned();
+        let log = member_dir.join(wal::segment::DIR);
+        let syscall_log = SyscallLog::default();
+        let buffer = AlignedBuffer::default();
         RealDisk { root, log, flush_method, syscall_log, segments: BTreeMap::new(), checkpoint: None, buffer }
     }
 
@@ -187,9 +189,10 @@ impl Disk for RealDisk {
     }
 
     fn read_uncached(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
-        match self.flush_method == FlushMethod::Direct && offset.is_multiple_of(BLOCK_LEN) {
-            true => read_directly(&self.path(path), offset, len),
-            false => self.read_cached(path, offset, len),
+        if self.flush_method == FlushMethod::Direct && offset.is_multiple_of(BLOCK_LEN) {
+            read_directly(&self.path(path), offset, len)
+        } else {
+            self.read_cached(path, offset, len)
         }
     }
 }
@@ -272,7 +275,8 @@ mod tests {
         let record = dir.path().join("calls");
         let syscall_log = SyscallLog::open(&record).expect("the directory is writable");
         let mut disk = RealDisk::new(dir.path(), FlushMethod::Sync).with_syscall_log(syscall_log);
-        let (file, bytes) = ("ckpt/1.tmp".to_owned(), Bytes::from(vec![1; 1 << 20]));
+        let file = "ckpt/1.tmp".to_owned();
+        let bytes = Bytes::from(vec![1; 1 << 20]);
         let write =
             |part: u64| DiskOp::Write { file: file.clone(), offset: part << 20, bytes: bytes.clone() };
         let ops = [

@@ -1,8 +1,8 @@
 //! Rescue: reads the data of a stopped member from its directory, which may be damaged or read-only.
 //!
 //! The result is the newest whole checkpoint with the entries that provably follow it. Unlike a start, a rescue
-//! continues after damage, because a checkpoint may contain the entries that were there. It never skips an entry, so the
-//! keys are always those of one revision.
+//! continues after damage, because a checkpoint may contain the entries that were there. It never skips an entry, so
+//! the keys are always those of one revision.
 //!
 //! Cost: reads the whole log and the newest whole checkpoint. Memory for the state, and for the snapshot made from it.
 

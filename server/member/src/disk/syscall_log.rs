@@ -55,7 +55,8 @@ impl SyscallLog {
     #[cfg(test)]
     pub fn count_flushes(path: &Path) -> usize {
         let record = fs::read(path).expect("the record is readable");
-        let (mut rest, mut flushes) = (&record[..], 0);
+        let mut rest = &record[..];
+        let mut flushes = 0;
         while let Some((kind, after)) = rest.split_first() {
             flushes += usize::from(*kind == Kind::Flush as u8);
             rest = &after[8..];
@@ -136,9 +137,10 @@ pub struct LoggedFile {
 impl LoggedFile {
     pub fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         if self.syscall_log.is_on() {
-            match bytes.iter().all(|byte| *byte == 0) {
-                true => self.record(Kind::Zeros, offset, &(bytes.len() as u64).to_le_bytes())?,
-                false => self.record(Kind::Write, offset, bytes)?,
+            if bytes.iter().all(|byte| *byte == 0) {
+                self.record(Kind::Zeros, offset, &(bytes.len() as u64).to_le_bytes())?
+            } else {
+                self.record(Kind::Write, offset, bytes)?
             }
         }
         self.file.write_all_at(bytes, offset)?;

@@ -42,7 +42,8 @@ impl Disk for TestDisk {
     async fn perform(&mut self, op: &DiskOp) -> io::Result<()> {
         let mut contents = self.contents();
         let name = format!("{op:?}");
-        let (failing, files) = (contents.failing, &mut contents.files);
+        let failing = contents.failing;
+        let files = &mut contents.files;
         // If a file cannot be filled completely, it still exists.
         if let DiskOp::Create { file, head, len } = op {
             let mut bytes = head.to_vec();

@@ -61,8 +61,8 @@ impl Log {
         log
     }
 
-    /// Returns the writers of log and watermark, and the creator of spare segments, which the caller must start. `worker_disk` creates the
-    /// disk of each.
+    /// Returns the writers of log and watermark, and the creator of spare segments, which the caller must start.
+    /// `worker_disk` creates the disk of each.
     fn with_workers<D: Disk>(
         worker_disk: impl Fn(TestDisk) -> D,
     ) -> (Log, impl Future<Output = ()> + Send + 'static, impl Future<Output = ()> + Send + 'static) {

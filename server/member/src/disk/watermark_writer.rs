@@ -1,7 +1,7 @@
 //! Decides when the watermark is written, and writes it.
 //!
-//! Only the first append of a run, the boot record, waits for its watermark. All others are written by a worker: at once
-//! for a new segment and when the member stops, and otherwise with a delay.
+//! Only the first append of a run, the boot record, waits for its watermark. All others are written by a worker: at
+//! once for a new segment and when the member stops, and otherwise with a delay.
 
 use std::io;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tracing::{debug, warn};
 
 use super::Disk;
 
-/// How long an append is durable before the watermark records it. The files of a running member are copied one after the
-/// other, and a copy whose watermark is ahead of its log does not start.
+/// How long an append is durable before the watermark records it. The files of a running member are copied one after
+/// the other, and a copy whose watermark is ahead of its log does not start.
 pub(super) const DELAY: Duration = Duration::from_secs(10);
 
 /// The log writer's end of the worker.
@@ -42,7 +42,8 @@ impl Watermarks {
         let now = Instant::now();
         if earlier.is_none() {
             if let Err(error) = write(disk, watermark).await {
-                warn!(%error, "cannot write member/watermark; a start may not notice that the end of the log is missing");
+                warn!(%error, "cannot write member/watermark; a start may not notice that the end of the log is \
+                    missing");
             }
         } else if watermark.is_due_after(earlier.as_ref()) {
             self.delayed = None;

@@ -1,8 +1,8 @@
 //! Memory limits, and the return of freed memory to the operating system.
 //!
 //! By itself, mimalloc returns freed memory on whichever thread allocates next. An idle server would then never return
-//! what a compaction has freed, and a busy one would stop its core loop for it: 45 ms after a compaction of 1M revisions.
-//! So one thread does nothing else, and the others only pass it the pages that they have emptied.
+//! what a compaction has freed, and a busy one would stop its core loop for it: 45 ms after a compaction of 1M
+//! revisions. So one thread does nothing else, and the others only pass it the pages that they have emptied.
 
 use std::ffi::c_long;
 use std::path::Path;

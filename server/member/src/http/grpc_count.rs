@@ -459,7 +459,8 @@ mod tests {
 
     fn handled(code: &str) -> String {
         format!(
-            r#"grpc_server_handled_total{{grpc_code="{code}",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}}"#
+            "grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"Put\",\
+             grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"}}"
         )
     }
 

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn readings_have_the_same_boot_id_and_ascending_uptimes() {
-        let (first, second) = (MachineClocks::new().read(), MachineClocks::new().read());
+        let first = MachineClocks::new().read();
+        let second = MachineClocks::new().read();
         assert_eq!(first.boot, second.boot);
         assert!(second.uptime_ns > first.uptime_ns);
     }

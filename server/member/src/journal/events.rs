@@ -1,7 +1,7 @@
 //! The events in the database of the journal. Each kind has a tree and a limit of its own.
 //!
-//! Shape: the key of an event is its time (ms) and a number that rises, both big endian. The tree `gaps` contains, by the
-//! name of a kind, the time of the newest event that was dropped.
+//! Shape: the key of an event is its time (ms) and a number that rises, both big endian. The tree `gaps` contains, by
+//! the name of a kind, the time of the newest event that was dropped.
 
 use holdfast_api::proto::holdfast::v1::{Event, EventKind, Gap};
 use prost::Message;

@@ -129,8 +129,8 @@ impl Store {
         })
     }
 
-    /// The time of the first moment with this revision or a later one; `None` if the member may have reached the revision
-    /// long before, because it was not running or had no journal.
+    /// The time of the first moment with this revision or a later one; `None` if the member may have reached the
+    /// revision long before, because it was not running or had no journal.
     pub fn time_of(&self, revision: i64) -> sled::Result<Option<i64>> {
         // Time and revision increase together, so the time is found by bisection.
         let mut low_ms = -1;

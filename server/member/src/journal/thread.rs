@@ -55,7 +55,8 @@ async fn run(
         match error {
             StoreError::Damage(why) => recreate(&path, &why),
             StoreError::FullDisk => {
-                warn!(path = %path.display(), "the disk has no space for the journal; it continues when there is space");
+                warn!(path = %path.display(), "the disk has no space for the journal; it continues when there is \
+                    space");
                 // Queries fail while there is no database.
                 let refuse = async {
                     while requests.recv().await.is_some() {}

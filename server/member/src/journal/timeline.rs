@@ -1,8 +1,9 @@
-//! The timeline in the database of the journal. Entries about leases have a tree and a limit of their own, so that clients
-//! cannot displace those about elections.
+//! The timeline in the database of the journal. Entries about leases have a tree and a limit of their own, so that
+//! clients cannot displace those about elections.
 //!
 //! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
-//! `timeline states` has, by the name of a state (`Event::state`), the last dropped row's key with the entry that set it.
+//! `timeline states` has, by the name of a state (`Event::state`), the last dropped row's key with the entry that set
+//! it.
 
 use std::collections::BTreeSet;
 

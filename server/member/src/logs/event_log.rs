@@ -110,7 +110,8 @@ pub fn initial_cluster_version(version: ClusterVersion) {
 
 /// Logs that an alarm was raised, so that writes are refused, or that it was disarmed.
 fn write_alarm(member: MemberId, alarm: Alarm, is_raised: bool) {
-    let (member, name) = (format!("{member:x}"), alarm.name());
+    let member = format!("{member:x}");
+    let name = alarm.name();
     if !is_raised {
         return info!("member-id" = member, alarm = name, "alarm disarmed");
     }
@@ -217,7 +218,8 @@ pub fn write_peer(note: &PeerNote, identity: &ServerInfo) {
         PeerNote::Dismissed { member } => warn!(
             "local-member-id" = local,
             "remote-peer-id" = format!("{member:x}"),
-            "told a member to stop that still runs etcd after the takeover; keep its data directory, and start holdfast \
+            "told a member to stop that still runs etcd after the takeover; keep its data directory, and start \
+             holdfast \
              --from-etcd with it"
         ),
     }

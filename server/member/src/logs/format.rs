@@ -121,7 +121,8 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-/// Formats the last folder other than `src`, the file and the line: `server/member/src/logs.rs` becomes `server/logs.rs:12`.
+/// Formats the last folder other than `src`, the file and the line: `server/member/src/logs.rs` becomes
+/// `server/logs.rs:12`.
 fn caller_text(metadata: &Metadata<'_>) -> Option<String> {
     let file = metadata.file()?;
     let line = metadata.line()?;

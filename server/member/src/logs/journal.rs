@@ -37,7 +37,8 @@ impl Journal {
     /// Sends one line. If that fails, the line is written to standard error.
     pub fn write_line(&self, line: &[u8]) -> io::Result<()> {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
-        let (identifier, priority) = (&self.identifier, priority(text));
+        let identifier = &self.identifier;
+        let priority = priority(text);
         let mut entry =
             format!("SYSLOG_IDENTIFIER={identifier}\nPRIORITY={priority}\nMESSAGE\n").into_bytes();
         // The text may contain line breaks, because its length precedes it.

@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn each_window_admits_its_lines_and_counts_the_others() {
-        let (mut counts, began) = (Counts::default(), Instant::now());
+        let mut counts = Counts::default();
+        let began = Instant::now();
         let mut admitted =
             |at, message| (0..150).filter(|_| counts.admit(at, kind(message), 100, None)).count();
         assert_eq!(admitted(began, "a"), 100);
@@ -151,14 +152,16 @@ mod tests {
 
     #[test]
     fn one_user_leaves_lines_for_the_others() {
-        let (mut counts, now) = (Counts::default(), Instant::now());
+        let mut counts = Counts::default();
+        let now = Instant::now();
         let mut admitted = |user| (0..500).filter(|_| counts.admit(now, kind("a"), 100, Some(user))).count();
         assert_eq!([admitted("old password"), admitted("guessed")], [10, 10]);
     }
 
     #[test]
     fn memory_is_limited_for_any_number_of_messages_and_users() {
-        let (mut counts, now) = (Counts::default(), Instant::now());
+        let mut counts = Counts::default();
+        let now = Instant::now();
         for text in (0..5000).map(|number: u32| number.to_string()) {
             counts.admit(now, kind("a"), 100, Some(&text));
             counts.admit(now, kind(&text), 100, None);

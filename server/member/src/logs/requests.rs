@@ -126,7 +126,8 @@ fn failed_login(node: &Node, user: &str, status: Status, origin: Origin) {
     if node.state().auth.password_hash(user).is_ok() {
         info!(target: LOGINS, { "user-name" = user }, "invalid password");
     }
-    let (error, remote) = (cause(status), address(origin));
+    let error = cause(status);
+    let remote = address(origin);
     warn!(target: LOGINS, user, error, remote, "invalid authentication was requested");
 }
 
@@ -164,7 +165,9 @@ fn refused_addition(local: MemberId, status: Status) {
 }
 
 fn refused_removal(local: MemberId, id: MemberId, status: Status) {
-    let (local, id, error) = (format!("{local:x}"), format!("{id:x}"), status.text());
+    let local = format!("{local:x}");
+    let id = format!("{id:x}");
+    let error = status.text();
     match status {
         Status::MemberNotEnoughStarted => warn!(
             "local-member-id" = local,

@@ -70,7 +70,11 @@ fn json_line_has_the_format_of_etcd() {
     assert_eq!(
         lines,
         [format!(
-            r#"{{"level":"info","ts":"2026-07-23T10:00:00.123456Z","caller":"logs/tests.rs:{line}","msg":"ready to serve clients","local-member-id":"8e9e05c52164694d","revision":7,"took_ns":-1,"ok":true,"share":0.5,"odd":"NaN","urls":["http://a:1","b\"c"],"dir":"\"x\\ty\"","key":"line\nbreak \u0001 \"quoted\" ü"}}"#
+            "{{\"level\":\"info\",\"ts\":\"2026-07-23T10:00:00.123456Z\",\
+             \"caller\":\"logs/tests.rs:{line}\",\"msg\":\"ready to serve clients\",\
+             \"local-member-id\":\"8e9e05c52164694d\",\"revision\":7,\"took_ns\":-1,\"ok\":true,\
+             \"share\":0.5,\"odd\":\"NaN\",\"urls\":[\"http://a:1\",\"b\\\"c\"],\
+             \"dir\":\"\\\"x\\\\ty\\\"\",\"key\":\"line\\nbreak \\u0001 \\\"quoted\\\" ü\"}}"
         )]
     );
     let parsed: serde_json::Value = serde_json::from_str(&lines[0]).expect("a line is JSON");

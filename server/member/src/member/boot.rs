@@ -83,14 +83,16 @@ impl StartError {
                 self.to_string()
             }
             StartError::Loss(Loss::OlderLog { .. } | Loss::OtherHistory) => format!(
-                "{self}; {put_back}; to start a single member with this log and lose the rest, remove {} and {}; {lost}",
+                "{self}; {put_back}; to start a single member with this log and lose the rest, remove {} and {}; \
+                 {lost}",
                 member.join(watermark::FILE).display(),
                 member.join(SIZE_FILE).display()
             ),
             StartError::Recover(_) | StartError::Loss(_) => format!("{self}; {put_back}; {lost}"),
             StartError::Boot(BootError::LogStartsTooLate { .. } | BootError::CommittedLost { .. }) => {
                 format!(
-                    "the data directory is refused and left untouched: {self}; a file in {} is missing; {put_back}; {lost}",
+                    "the data directory is refused and left untouched: {self}; a file in {} is missing; {put_back}; \
+                     {lost}",
                     member.join(checkpoint::files::DIR).display()
                 )
             }
@@ -146,8 +148,8 @@ impl Stored {
     }
 }
 
-/// Reads the member directory, and opens the node if the directory has data. Nothing is changed, and neither the peer port
-/// nor the journal of the host is used. `past_size`: what the last run that served clients has recorded.
+/// Reads the member directory, and opens the node if the directory has data. Nothing is changed, and neither the peer
+/// port nor the journal of the host is used. `past_size`: what the last run that served clients has recorded.
 pub fn read<D: Disk, C>(
     config: &ServerConfig,
     host: &Host<D, C>,
@@ -185,8 +187,8 @@ fn read_watermark(disk: &impl Disk) -> Option<Bytes> {
     }
 }
 
-/// Opens the node. Only a member without data uses the flags of the initial cluster. `transport`: the transport to other
-/// members.
+/// Opens the node. Only a member without data uses the flags of the initial cluster. `transport`: the transport to
+/// other members.
 pub async fn open<D: Disk, C>(
     config: &ServerConfig,
     host: &Host<D, C>,

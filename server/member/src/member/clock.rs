@@ -1,8 +1,8 @@
 //! The clocks of the machine that a member runs on.
 //!
 //! The core loop reads time only through this module, so that a simulated machine can have a wrong clock, and a lab can
-//! let an hour pass at once. Timeouts of connections and pauses between attempts use the true time, because no guarantee
-//! depends on them.
+//! let an hour pass at once. Timeouts of connections and pauses between attempts use the true time, because no
+//! guarantee depends on them.
 
 use holdfast_api::clock::WallClock;
 use holdfast_core::base::Instant;

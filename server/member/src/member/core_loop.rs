@@ -56,9 +56,10 @@ pub enum ExitReason {
 
 /// What to consider before the remedy in the reason for a halt. The others may be the ones that have lost their data.
 fn caution(why: &str) -> &'static str {
-    match why.ends_with(holdfast_core::boundary::OUTDATED_DATA) {
-        true => ", but check the data of the cluster first, and keep this directory",
-        false => "",
+    if why.ends_with(holdfast_core::boundary::OUTDATED_DATA) {
+        ", but check the data of the cluster first, and keep this directory"
+    } else {
+        ""
     }
 }
 
@@ -110,8 +111,8 @@ pub struct CoreLoop<C> {
     events: Vec<Event>,
     peer_events: Vec<PeerEvent>,
     inputs: Vec<Input>,
-    /// Reported to the node after the turn. The end of an earlier checkpoint may be among its inputs, but not the end of
-    /// a later one, whose first step has only been completed after the damage was found.
+    /// Reported to the node after the turn. The end of an earlier checkpoint may be among its inputs, but not the end
+    /// of a later one, whose first step has only been completed after the damage was found.
     damaged_checkpoints: Vec<LogIndex>,
     effects: Effects,
     next_tick: Instant,
@@ -270,7 +271,8 @@ impl<C: MemberClock> CoreLoop<C> {
         Ok(false)
     }
 
-    /// Ends the loop if another member has reported the removal of this one, unless the node is still notifying the rest.
+    /// Ends the loop if another member has reported the removal of this one, unless the node is still notifying the
+    /// rest.
     fn check_reported_removal(&self, now: Instant) -> Result<(), ExitReason> {
         if self.removal_reported_at.is_none_or(|at| now.since_ns(at) < LEARN_REMOVAL_NS) {
             return Ok(());
@@ -391,7 +393,8 @@ impl<C: MemberClock> CoreLoop<C> {
         let completed =
             self.effects.list.iter().filter(|effect| matches!(effect, Effect::Reply { .. })).count();
         let continues = self.effects.wake_at.is_some_and(|wake_at| wake_at <= self.turn_at);
-        let (outputs, identity) = (self.node.outputs(), self.parts.core_handle.identity());
+        let outputs = self.node.outputs();
+        let identity = self.parts.core_handle.identity();
         let completed = completed + reports::foreign_entry_count(outputs, identity);
         self.share_of_request = self.times.share(took, completed, continues);
         reports::on_entries(outputs, identity, &self.parts.metrics, self.share_of_request);
@@ -492,7 +495,8 @@ impl<C: MemberClock> CoreLoop<C> {
         self.parts.log.send(work).map_err(|_| self.log_writer_failure().into())
     }
 
-    /// Returns why the log writer has ended. It has reported the reason before, but the event may still be in the queue.
+    /// Returns why the log writer has ended. It has reported the reason before, but the event may still be in the
+    /// queue.
     fn log_writer_failure(&mut self) -> DiskFailure {
         while let Ok(event) = self.parts.events.try_recv() {
             if let Event::DiskFailed(failure) = event {

@@ -183,7 +183,8 @@ impl EtcdComparison {
                     if let Outcome::Different { revision } = outcome { Some(revision) } else { None };
                 error!(
                     revision,
-                    "the data of this member differs from that of etcd; it serves no clients and does not lead, but still \
+                    "the data of this member differs from that of etcd; it serves no clients and does not lead, but \
+                     still \
                      votes, so keep it running; either side may be wrong, so save a backup of each member before you \
                      replace one"
                 );
@@ -198,7 +199,8 @@ impl EtcdComparison {
             (Outcome::Deferred, Finding::Unknown) => {
                 if *equality != Some(Equality::Deferred) {
                     warn!(
-                        "the keys of this member are not compared yet, because etcd's leader would pause writes to hash \
+                        "the keys of this member are not compared yet, because etcd's leader would pause writes to \
+                         hash \
                          them; they are compared after two compactions"
                     );
                 }

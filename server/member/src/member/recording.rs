@@ -58,7 +58,8 @@ impl RecordingWriter {
             let files = RecordingFiles::new(&settings.directory, &opening.config.name);
             let (mut file, path) = files.create()?;
             let recorder = copy_data(&mut file, opening, disk, settings.bytes_max)?;
-            warn!(path = %path.display(), "all inputs of this member are recorded, with their keys, values and passwords");
+            warn!(path = %path.display(), "all inputs of this member are recorded, with their keys, values and \
+                passwords");
             let (frames, queue) = sync_channel(QUEUE_MAX);
             let (is_writing, written) = sync_channel(0);
             std::thread::Builder::new().name("recording".to_owned()).spawn(move || {

@@ -153,8 +153,8 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     Ok(Member { core_handle, identity, metrics, events, core, watermark, published })
 }
 
-/// Follows the `--members-file` until the core loop ends, and returns its result. A member with outdated data would halt
-/// again at each start, so it first has itself removed.
+/// Follows the `--members-file` until the core loop ends, and returns its result. A member with outdated data would
+/// halt again at each start, so it first has itself removed.
 async fn reconcile(
     reconciler: Reconciler,
     identity: Identity,

@@ -57,7 +57,8 @@ impl Streams {
         self.open.get(&stream).map(|queue| queue.origin)
     }
 
-    /// Updates the metrics for an operation of the client. `Credit` covers whole responses, which the transport has taken.
+    /// Updates the metrics for an operation of the client. `Credit` covers whole responses, which the transport has
+    /// taken.
     pub fn on_operation(&mut self, stream: StreamId, op: &StreamOp) {
         match op {
             StreamOp::Credit { bytes } => {

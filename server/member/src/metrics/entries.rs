@@ -20,7 +20,8 @@ pub fn count(metrics: &Metrics, report: &EntryReport, share: Share) {
     if report.refusal.is_some() {
         return;
     }
-    let (store, operations) = (&metrics.store, report.operations);
+    let store = &metrics.store;
+    let operations = report.operations;
     store.ranges.inc_by(operations.ranges);
     store.puts.inc_by(operations.puts);
     store.deletes.inc_by(operations.deletes);

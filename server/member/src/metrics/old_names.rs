@@ -39,8 +39,8 @@ pub(super) fn register(registrar: &Registrar<'_>, store: &StoreMetrics) {
     ] {
         register_one(registrar, name, current_name, counter.clone());
     }
-    let (name, current_name) =
-        ("etcd_debugging_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_bytes");
+    let name = "etcd_debugging_mvcc_db_total_size_in_bytes";
+    let current_name = "etcd_mvcc_db_total_size_in_bytes";
     register_one(registrar, name, current_name, store.total_bytes.clone());
 }
 

@@ -142,7 +142,8 @@ fn limit_of(resource: Resource) -> u64 {
 fn network_bytes() -> Option<(f64, f64)> {
     let counters = std::fs::read_to_string("/proc/self/net/netstat").ok()?;
     let mut lines = counters.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let (names, values) = (lines.next()?.split_whitespace(), lines.next()?.split_whitespace());
+    let names = lines.next()?.split_whitespace();
+    let values = lines.next()?.split_whitespace();
     let counters: Vec<_> = names.zip(values).collect();
     let counter = |name| counters.iter().find(|(other, _)| *other == name)?.1.parse().ok();
     Some((counter("InOctets")?, counter("OutOctets")?))

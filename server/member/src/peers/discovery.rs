@@ -204,7 +204,8 @@ impl Registry {
                 ..Default::default()
             };
             let Err(error) = self.client().put(put).await else { break };
-            warn!(error = %error, "memberKey" = self.own_key, "failed to register members itself to the discovery service");
+            warn!(error = %error, "memberKey" = self.own_key, "failed to register members itself to the discovery \
+                service");
             self.back_off("register member itself").await;
         }
         self.failures = 0;

@@ -1,12 +1,12 @@
 //! Requests to the other members before the first start of a member. They return the id of this member, and whether it
 //! has been started before.
 //!
-//! Each member responds with the list that it has applied so far, which may be outdated. So all members are asked, and no
-//! decision depends on which one responds first.
+//! Each member responds with the list that it has applied so far, which may be outdated. So all members are asked, and
+//! no decision depends on which one responds first.
 //!
 //! Source: etcd 3.7.4 server/etcdserver/bootstrap.go (bootstrapExistingClusterNoWAL, bootstrapNewClusterNoWAL),
-//! cluster_util.go, api/membership/cluster.go (ValidateClusterAndAssignIDs). The error texts are the same, but etcd uses
-//! only the first list that it receives.
+//! cluster_util.go, api/membership/cluster.go (ValidateClusterAndAssignIDs). The error texts are the same, but etcd
+//! uses only the first list that it receives.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -90,8 +90,8 @@ pub enum Refusal {
     Etcd,
 }
 
-/// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by member,
-/// and finds this member in it by its peer URLs.
+/// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by
+/// member, and finds this member in it by its peer URLs.
 /// Errors: no member responds, the flags describe another cluster, or this member has been started before.
 pub async fn join(settings: &ClusterSettings, transport: &PeerTransport) -> Result<Joined, Refusal> {
     let cluster = settings.check_join()?;

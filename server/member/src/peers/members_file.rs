@@ -1,7 +1,7 @@
 //! `--members-file`: the cluster makes its members match a list of hosts, which an orchestrator keeps up to date.
 //!
-//! A host without data says so on its peer port, and waits. The leader asks all hosts once a second, and makes at most one
-//! change. Neither stores anything between two rounds, so each may crash at any point. `rules` has the decisions.
+//! A host without data says so on its peer port, and waits. The leader asks all hosts once a second, and makes at most
+//! one change. Neither stores anything between two rounds, so each may crash at any point. `rules` has the decisions.
 
 mod list;
 mod rules;
@@ -173,8 +173,8 @@ impl Reconciler {
         }
     }
 
-    /// Asks for the removal of this member, which has stopped with outdated data. Returns false if the process shuts down
-    /// before that.
+    /// Asks for the removal of this member, which has stopped with outdated data. Returns false if the process shuts
+    /// down before that.
     pub async fn wait_for_removal(&self, own: Identity) -> bool {
         let rounds = async {
             while !self.core_handle.is_closing() {
@@ -195,7 +195,8 @@ impl Reconciler {
     async fn round(&self, last_hosts: &mut LastHosts) -> Result<(), Obstacle> {
         let hosts = read(&self.file, &self.settings)?;
         let is_steady = last_hosts.update(&hosts);
-        // The list must be older than the responses. Otherwise a host that has just started would seem to have lost its data.
+        // The list must be older than the responses. Otherwise a host that has just started would seem to have lost its
+        // data.
         let listed = self.core_handle.call_as_root(Request::MemberList { linearizable: true }).await;
         let Response::MemberList { members, .. } = listed.map_err(Obstacle::NoMembers)? else {
             unreachable!("the response belongs to the request")

@@ -25,7 +25,8 @@ impl UnreachableReporter {
     /// Logs that the member `from` cannot connect to this one, though this one can connect to it. This member still
     /// takes part in the cluster: the connections that it opens carry the messages in both directions.
     pub fn report(&self, from: MemberId, failure: &Failure) {
-        let (local, remote) = (format!("{:x}", self.local), format!("{from:x}"));
+        let local = format!("{:x}", self.local);
+        let remote = format!("{from:x}");
         let Failure { url, why } = failure;
         if self.listens_at(url) {
             return warn!(
@@ -42,7 +43,8 @@ impl UnreachableReporter {
             url,
             error = why,
             "listen-peer-urls" = join(&self.listening),
-            "another member cannot connect to this one, which does not listen at its advertised peer URL; start it with \
+            "another member cannot connect to this one, which does not listen at its advertised peer URL; start it \
+             with \
              --listen-peer-urls={url}, or have connections to that address forwarded"
         );
     }
@@ -50,9 +52,12 @@ impl UnreachableReporter {
     /// Whether this member listens at `url`, so that connections need no forwarding. Host names are not resolved.
     fn listens_at(&self, url: &str) -> bool {
         let Ok(url) = Url::parse(url) else { return false };
-        self.listening.iter().any(|listening| match listening.scheme.is_socket_file() {
-            true => listening.host == url.host,
-            false => listening.port == url.port && includes(&listening.host, &url.host),
+        self.listening.iter().any(|listening| {
+            if listening.scheme.is_socket_file() {
+                listening.host == url.host
+            } else {
+                listening.port == url.port && includes(&listening.host, &url.host)
+            }
         })
     }
 }

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn cached_response_is_used_until_it_expires_or_a_key_is_written() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         cache.add(cache_key("a", "c"), respond(5), now);
         assert_eq!(cache.get(&cache_key("a", "c"), now), Some(&respond(5)));
         assert_eq!(cache.get(&cache_key("a", "b"), now), None);

@@ -78,7 +78,8 @@ impl ProxyClusterService {
 fn parse_member(value: &[u8]) -> Option<pb::Member> {
     let registration: Value = serde_json::from_slice(value).ok()?;
     let metadata: Value = serde_json::from_str(registration["Metadata"].as_str()?).ok()?;
-    let (name, address) = (metadata["name"].as_str()?, registration["Addr"].as_str()?);
+    let name = metadata["name"].as_str()?;
+    let address = registration["Addr"].as_str()?;
     Some(member(name.to_owned(), address.to_owned()))
 }
 

@@ -231,7 +231,9 @@ impl Hub {
                     Some((stream, action)) => self.apply_action(stream, action, &mut effects),
                     None => return,
                 },
-                Some((feed, responses)) = feed_responses.recv() => self.coalescer.on_response(feed, responses, &mut effects),
+                Some((feed, responses)) = feed_responses.recv() => {
+                    self.coalescer.on_response(feed, responses, &mut effects)
+                }
             }
             let counts = self.coalescer.counts();
             self.metrics.watchers_shared.set(counts.watchers_shared);

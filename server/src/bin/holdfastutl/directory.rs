@@ -70,7 +70,8 @@ fn migrate(parsed: &ParsedArgs) -> CommandResult {
         return Ok(());
     }
     Err(Exit::error(format!(
-        "{path} has storage version {major}.{minor}, the only one that holdfast supports; an earlier etcd can be started from a \
+        "{path} has storage version {major}.{minor}, the only one that holdfast supports; an earlier etcd can be \
+         started from a \
          snapshot (`etcdctl downgrade enable 3.6`, `etcdctl snapshot save`, then its `etcdutl snapshot restore`)"
     )))
 }

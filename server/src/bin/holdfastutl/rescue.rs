@@ -24,7 +24,8 @@ pub fn snapshot_of(path: &Path, parsed: &ParsedArgs) -> Result<Option<Vec<u8>>, 
     let Some(member) = find_member(path, log.as_deref()) else {
         return match log {
             Some(_) => Err(Exit::error(format!(
-                "--source-wal-dir is set, but {} is not the data directory of a member; pass that directory, or remove the flag",
+                "--source-wal-dir is set, but {} is not the data directory of a member; pass that directory, or \
+                 remove the flag",
                 path.display()
             ))),
             None => Ok(None),
@@ -54,8 +55,8 @@ fn find_member(path: &Path, log: Option<&Path>) -> Option<StoppedMember> {
     StoppedMember::find(&path.join("member"), log).or_else(|| StoppedMember::find(path, log))
 }
 
-/// Whether the file is a snapshot with keys. If etcd is started by mistake with the directory of a member, it leaves a database
-/// without any, which must not be taken for the member's data.
+/// Whether the file is a snapshot with keys. If etcd is started by mistake with the directory of a member, it leaves a
+/// database without any, which must not be taken for the member's data.
 fn has_history(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     Snapshot::read(&file).is_ok_and(|snapshot| snapshot.contents().revision > 0)

@@ -188,10 +188,13 @@ fn json_has_a_field_for_each_fact() {
         overview.json(Style::default()).expect("it has JSON"),
         [
             r#"{"time":"2027-01-15T08:00:00.000Z","cluster_id":"c1","leader":"1","revision":7,"#,
-            r#""members":[{"id":"1","name":"m1","client_urls":["http://10.0.0.1:2379"],"role":"leader","is_learner":false,"#,
-            r#""endpoint":"http://10.0.0.1:2379","version":"3.7.4","raft_index":90000,"lag":0,"db_size":20480,"db_size_quota":2147483648,"quota_used":20480,"#,
+            r#""members":[{"id":"1","name":"m1","client_urls":["http://10.0.0.1:2379"],"role":"leader","#,
+            r#""is_learner":false,"#,
+            r#""endpoint":"http://10.0.0.1:2379","version":"3.7.4","raft_index":90000,"lag":0,"#,
+            r#""db_size":20480,"db_size_quota":2147483648,"quota_used":20480,"#,
             r#""certificate_days":90,"clock_offset_ms":[-700,400]},"#,
-            r#"{"id":"2","name":"n\"2","client_urls":["http://10.0.0.2:2379"],"role":"no reply","is_learner":false,"error":"http://10.0.0.2:2379: gone"}],"#,
+            r#"{"id":"2","name":"n\"2","client_urls":["http://10.0.0.2:2379"],"role":"no reply","#,
+            r#""is_learner":false,"error":"http://10.0.0.2:2379: gone"}],"#,
             r#""problems":[{"kind":"no_reply","member_id":"2","#,
             r#""text":"n\\\"2 does not respond. http://10.0.0.2:2379: gone."}]}"#,
         ]

@@ -130,7 +130,8 @@ fn arguments_that_are_not_flags_get_advice() {
 #[test]
 fn options_of_a_feature_that_is_off_are_accepted() {
     for line in [
-        "--enable-distributed-tracing=false --distributed-tracing-address=otel:4317 --distributed-tracing-sampling-rate=-5",
+        "--enable-distributed-tracing=false --distributed-tracing-address=otel:4317 \
+         --distributed-tracing-sampling-rate=-5",
         "--distributed-tracing-service-name=db --distributed-tracing-instance-id=m1",
         "--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA --tls-max-version=TLS1.2",
         "--grpc-keepalive-interval=-1s --grpc-keepalive-timeout=-1s --grpc-keepalive-min-time=-1s",

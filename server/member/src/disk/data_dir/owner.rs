@@ -1,7 +1,7 @@
 //! Finds the data directory that owns a log in a `--wal-dir`, so that a copy of that directory does not write to it.
 //!
-//! A copy has the same link `member/wal` as the original. So the directory records where it is, in `member/location`. If
-//! it is somewhere else at a start, it was copied or moved, and only after a copy does the original still exist.
+//! A copy has the same link `member/wal` as the original. So the directory records where it is, in `member/location`.
+//! If it is somewhere else at a start, it was copied or moved, and only after a copy does the original still exist.
 //!
 //! Shape of the file: the inode of `member`, a space, and the path of the data directory.
 
@@ -29,7 +29,8 @@ pub(super) enum Owner {
 /// Records the location of the data directory `dir`, unless the record is correct.
 pub(super) fn record(dir: &Path) -> io::Result<()> {
     let member = dir.join(MEMBER);
-    let (inode, path) = (fs::metadata(&member)?.ino(), fs::canonicalize(dir)?);
+    let inode = fs::metadata(&member)?.ino();
+    let path = fs::canonicalize(dir)?;
     if read(dir).is_some_and(|recorded| recorded == (inode, path.clone())) {
         return Ok(());
     }
@@ -73,8 +74,8 @@ fn siblings(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries.into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Whether the data directory was created before the files of the log, as the original is and a copy is not. A copy that
-/// is older than all of them lacks the checkpoint after which they begin.
+/// Whether the data directory was created before the files of the log, as the original is and a copy is not. A copy
+/// that is older than all of them lacks the checkpoint after which they begin.
 fn is_older(dir: &Path, log: &Path) -> bool {
     let segments = segments(log).unwrap_or_default();
     let created = |path: &Path| fs::metadata(path).and_then(|found| found.created()).ok();
@@ -83,7 +84,8 @@ fn is_older(dir: &Path, log: &Path) -> bool {
     {
         return member <= oldest;
     }
-    // The file system does not report when files were created. The original has written to the log after it made its link.
+    // The file system does not report when files were created. The original has written to the log after it made its
+    // link.
     let linked = fs::symlink_metadata(dir.join(LINK)).map(|link| (link.ctime(), link.ctime_nsec()));
     let written = segments.last().and_then(|newest| fs::metadata(newest).ok());
     linked.is_ok_and(|linked| written.is_some_and(|newest| linked <= (newest.mtime(), newest.mtime_nsec())))

@@ -41,7 +41,8 @@ pub enum Refusal {
     )]
     MissingData { dir: PathBuf, log: PathBuf },
     #[error(
-        "{dir} is a copy of {original}, and would write to its log in {log}; copy that directory too, and set --wal-dir \
+        "{dir} is a copy of {original}, and would write to its log in {log}; copy that directory too, and set \
+         --wal-dir \
          to the copy; if {dir} replaces the original, remove the link {original}/member/wal",
         dir = dir.display(), original = original.display(), log = log.display()
     )]

@@ -1,7 +1,7 @@
 //! Gives a member its own copy of the files that it shares with another directory.
 //!
-//! `cp -l` and `cp -s` copy a directory by linking its files. Segments and the journal are overwritten in place, so a member
-//! that started there would change the original too. All other files are replaced as a whole.
+//! `cp -l` and `cp -s` copy a directory by linking its files. Segments and the journal are overwritten in place, so a
+//! member that started there would change the original too. All other files are replaced as a whole.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,8 +15,8 @@ use super::{Refusal, flush_directory};
 /// The copy while it is written. It has the name of an incomplete segment, which a later start removes.
 const TEMPORARY: &str = "0000000000000000.tmp";
 
-/// Replaces each linked file in `dir` for whose name `is_written` is true by a copy. If the process dies meanwhile, each
-/// name still has its contents, and the next start continues.
+/// Replaces each linked file in `dir` for whose name `is_written` is true by a copy. If the process dies meanwhile,
+/// each name still has its contents, and the next start continues.
 pub(super) fn unshare(dir: &Path, is_written: impl Fn(&str) -> bool) -> Result<(), Refusal> {
     let is_shared = |path: &Path| {
         path.is_file()
@@ -25,7 +25,8 @@ pub(super) fn unshare(dir: &Path, is_written: impl Fn(&str) -> bool) -> Result<(
     // A directory that cannot be listed is reported where it is needed.
     let names = super::names(dir).unwrap_or_default().into_iter().filter(|name| is_written(name));
     for path in names.map(|name| dir.join(name)).filter(|path| is_shared(path)) {
-        warn!(path = %path.display(), "copying a file that is linked to another directory, so that writes do not change that one");
+        warn!(path = %path.display(), "copying a file that is linked to another directory, so that writes do not \
+            change that one");
         replace_by_copy(dir, &path).map_err(Refusal::io("copy the linked file", &path))?;
     }
     Ok(())

@@ -66,17 +66,20 @@ fn check_change_of_log(dir: &Path, requested: &Path, newest: Option<&Path>) -> R
     // The log of the original may have grown since this directory was copied.
     let is_copy = || link.is_symlink() && owner::find(dir, &link) != Owner::This;
     let is_equal = |newest: &Path| have_same_contents(newest, &previous).unwrap_or(false);
-    match newest.is_some_and(|newest| is_copy() || is_equal(newest)) {
-        true => Ok(()),
-        false => Err(Refusal::OtherLog { requested: requested.to_owned(), found: log_directory(dir) }),
+    if newest.is_some_and(|newest| is_copy() || is_equal(newest)) {
+        Ok(())
+    } else {
+        Err(Refusal::OtherLog { requested: requested.to_owned(), found: log_directory(dir) })
     }
 }
 
 fn have_same_contents(one: &Path, other: &Path) -> io::Result<bool> {
     let open = |path| File::open(path).map(|file| BufReader::with_capacity(1 << 20, file));
-    let (mut one, mut other) = (open(one)?, open(other)?);
+    let mut one = open(one)?;
+    let mut other = open(other)?;
     loop {
-        let (left, right) = (one.fill_buf()?, other.fill_buf()?);
+        let left = one.fill_buf()?;
+        let right = other.fill_buf()?;
         let len = left.len().min(right.len());
         if len == 0 || left[..len] != right[..len] {
             return Ok(left.is_empty() && right.is_empty());
@@ -111,7 +114,8 @@ fn proof_of_data(dir: &Path) -> Option<PathBuf> {
 /// Checks that a log outside of the data directory belongs to it. `is_requested`: `--wal-dir` names the log.
 fn check_owns(dir: &Path, log: &Path, is_requested: bool) -> Result<(), Refusal> {
     let exists = |name: &str| fs::symlink_metadata(dir.join(MEMBER).join(name)).is_ok();
-    let (path, log_path) = (dir.to_owned(), fs::canonicalize(log).unwrap_or_else(|_| log.to_owned()));
+    let path = dir.to_owned();
+    let log_path = fs::canonicalize(log).unwrap_or_else(|_| log.to_owned());
     if !dir.join(LINK).is_symlink()
         && ![LOCK, checkpoint::files::DIR, watermark::FILE].into_iter().any(exists)
     {

@@ -43,10 +43,12 @@ impl Checkpoints {
 
     fn read_file(&mut self, path: &Path, damage: &mut Vec<Damage>) -> Result<(), RescueError> {
         let mut file = DamagedFile::open(path)?;
-        let (mut reader, mut decoder) = (Reader::new(), StateDecoder::new(STATE_VERSION));
+        let mut reader = Reader::new();
+        let mut decoder = StateDecoder::new(STATE_VERSION);
         let mut decode =
             |record: Record, _: u64| decoder.record(record.kind, record.bytes).map_err(|error| error.0);
-        let (mut offset, mut result) = (0, Ok(()));
+        let mut offset = 0;
+        let mut result = Ok(());
         while offset < file.len && result.is_ok() {
             result = reader.feed_at(file.read(offset, CHUNK_BYTES)?, &mut decode);
             offset += CHUNK_BYTES;

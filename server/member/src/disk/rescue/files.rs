@@ -139,7 +139,8 @@ impl<'a> DamagedFile<'a> {
     }
 }
 
-/// Fills `bytes`, block by block if the disk reports an error. Returns the offset of the first block that is left empty.
+/// Fills `bytes`, block by block if the disk reports an error. Returns the offset of the first block that is left
+/// empty.
 fn read_blocks(
     bytes: &mut [u8],
     offset: u64,

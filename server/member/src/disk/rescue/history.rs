@@ -40,7 +40,8 @@ enum Link {
     Whole,
     /// Frames or a snapshot are missing, which may have replaced the pending entries.
     Broken,
-    /// It has another entry than the checkpoint, which came from a leader, so the cluster has discarded its next entries.
+    /// It has another entry than the checkpoint, which came from a leader, so the cluster has discarded its next
+    /// entries.
     Diverged,
 }
 

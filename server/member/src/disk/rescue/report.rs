@@ -45,12 +45,14 @@ pub enum Cause {
     BadSector { offset: u64 },
     #[error("there is no log here; mount its disk, or name its directory with --source-wal-dir")]
     NoLog,
-    #[error("this segment is missing{}", if *count > 1 { format!(", and the {} after it", count - 1) } else { String::new() })]
+    #[error("this segment is missing{}", if *count > 1 { format!(", and the {} after \
+        it", count - 1) } else { String::new() })]
     Missing { count: u64 },
     #[error("this segment is probably missing, because there is no file for the next writes")]
     ProbablyMissing,
     #[error(
-        "the log ends at frame {last}, but the member has written frame {reached}: its end is missing, or it is an older copy"
+        "the log ends at frame {last}, but the member has written frame {reached}: its end is missing, or it is an \
+         older copy"
     )]
     EndMissing { last: Lsn, reached: Lsn },
     #[error(

@@ -1,8 +1,8 @@
 //! Compares the hash of the keys with that of other members.
 //!
-//! An etcd applies no entries while it hashes its database, so its leader never hashes a large one. A large one is compared
-//! once, with a member of Holdfast that is *verified*, which means that it was found equal, or else with a follower of etcd.
-//! After that, the hashes are compared that both programs record at each compaction anyway.
+//! An etcd applies no entries while it hashes its database, so its leader never hashes a large one. A large one is
+//! compared once, with a member of Holdfast that is *verified*, which means that it was found equal, or else with a
+//! follower of etcd. After that, the hashes are compared that both programs record at each compaction anyway.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,10 +73,12 @@ impl Keys {
         let mut etcds = self.peers.members();
         etcds.sort_by_key(|member| *member == status.leader);
         let witnesses = witnesses(status, &etcds, &self.peers.other_members(), is_verified);
-        // For the revision of a compaction, a member returns the hash that it has recorded, if it has not restarted since.
+        // For the revision of a compaction, a member returns the hash that it has recorded, if it has not restarted
+        // since.
         let revision = if status.header.revision == compacted { 0 } else { status.header.revision };
         let mut outcome = self.poll(&witnesses, revision, true).await;
-        // An etcd that has not recorded the hash of the latest compaction would compute it, but it refuses an earlier one.
+        // An etcd that has not recorded the hash of the latest compaction would compute it, but it refuses an earlier
+        // one.
         if outcome == Outcome::Undecided && 0 < previous && previous < compacted {
             let witnesses: Vec<_> = etcds.iter().copied().map(Witness::Etcd).collect();
             outcome = self.poll(&witnesses, previous, false).await;
@@ -85,8 +87,8 @@ impl Keys {
         if outcome == Outcome::Undecided && has_only_leader { Outcome::Deferred } else { outcome }
     }
 
-    /// Asks one witness, and further ones only while most have another hash. They compute one after the other, so that they
-    /// do not slow down a majority.
+    /// Asks one witness, and further ones only while most have another hash. They compute one after the other, so that
+    /// they do not slow down a majority.
     async fn poll(&mut self, witnesses: &[Witness], revision: i64, is_newest: bool) -> Outcome {
         let mut own = None;
         let mut balance = 0;
@@ -156,8 +158,8 @@ impl Keys {
         Some(hash)
     }
 
-    /// Whether etcd can have only one hash. If it finds no key at the revision, it also hashes what a compaction has not
-    /// removed yet. It may overlook a key that the revision itself creates.
+    /// Whether etcd can have only one hash. If it finds no key at the revision, it also hashes what a compaction has
+    /// not removed yet. It may overlook a key that the revision itself creates.
     /// Source: etcd 3.7.4 server/storage/mvcc/hash.go (WriteKeyValue).
     async fn is_definite(&self, own: Hash) -> bool {
         if own.compact_revision <= 0 {

@@ -1,6 +1,7 @@
 //! Compares the leases of this member with those of etcd's leader, some in each round.
 //!
-//! etcd does not list its leases for a member, so one that only etcd has is not found. The hash covers the keys of leases.
+//! etcd does not list its leases for a member, so one that only etcd has is not found. The hash covers the keys of
+//! leases.
 
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::lease::LeaseRecord;

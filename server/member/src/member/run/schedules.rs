@@ -82,10 +82,11 @@ async fn stop_and_restart(disk_fails: bool) {
     for _ in 0..thread_rng().gen_range(0..600) {
         yield_now().await;
     }
-    match disk_fails {
-        true => disk.fail(Some(("Write", Errno::IO))),
+    if disk_fails {
+        disk.fail(Some(("Write", Errno::IO)))
+    } else {
         // Nothing else ends the loop, so that it is still running.
-        false => member.events.send(Event::Stop).expect("the loop runs"),
+        member.events.send(Event::Stop).expect("the loop runs")
     }
     let ended = member.end().await;
     match ended {

@@ -1,7 +1,7 @@
 //! What an empty host and the leader do next.
 //!
-//! Silence proves nothing: a silent host may have the only copy of the data. And each host has its own copy of the file,
-//! which may be outdated, so the file alone never removes a member that responds.
+//! Silence proves nothing: a silent host may have the only copy of the data. And each host has its own copy of the
+//! file, which may be outdated, so the file alone never removes a member that responds.
 
 use std::fmt;
 

@@ -12,7 +12,8 @@ fn host(number: u64) -> Host {
     Host { name: format!("m{number}"), urls: vec![format!("http://m{number}:2380")] }
 }
 
-/// A letter for each of m0, m1 and so on: `V` is a voter, `L` a learner, `v` and `l` have not started, `-` is no member.
+/// A letter for each of m0, m1 and so on: `V` is a voter, `L` a learner, `v` and `l` have not started, `-` is no
+/// member.
 fn members(letters: &str) -> Vec<Member> {
     let member = |(number, letter): (u64, char)| Member {
         id: MemberId(number + 1),

@@ -44,7 +44,8 @@ impl Coalescer {
     /// Attaches a watcher to the best feed. If there is none, a new feed is opened.
     pub(super) fn attach(&mut self, key: WatcherKey, effects: &mut Vec<Effect>) {
         let Watcher { topic, next, .. } = self.watcher(key);
-        let (topic, next) = (Arc::clone(topic), *next);
+        let topic = Arc::clone(topic);
+        let next = *next;
         let feed = match self.best_feed(&topic, next) {
             Some((feed, _)) => feed,
             None => self.open_feed(topic, next, effects),

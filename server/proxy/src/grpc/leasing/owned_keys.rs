@@ -205,7 +205,9 @@ mod tests {
 
     /// A proxy that has leased `k` at revision 5.
     fn owner() -> (OwnedKeys, Bytes, Instant) {
-        let (mut owned_keys, key, now) = (OwnedKeys::default(), Bytes::from("k"), Instant::now());
+        let mut owned_keys = OwnedKeys::default();
+        let key = Bytes::from("k");
+        let now = Instant::now();
         assert_eq!(owned_keys.read(&key, now), ReadSource::Uncached, "there is no lease yet");
         owned_keys.open(LEASE, now + Duration::from_secs(60));
         assert_eq!(owned_keys.read(&key, now), ReadSource::Acquire(LEASE));
