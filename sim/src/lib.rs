@@ -29,8 +29,6 @@ pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;
 #[cfg(not(madsim))]
-pub mod power_loss;
-#[cfg(not(madsim))]
 pub mod record;
 #[cfg(not(madsim))]
 pub mod replay;

@@ -1,9 +1,9 @@
 //! Ring 1: seeds of every profile, some of them twice.
 
-use std::io::Write;
 use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
+use holdfast_report::{number, show};
 use holdfast_sim::plan::Profile;
 use holdfast_sim::run::{SeedResults, SeedRunner};
 
@@ -32,19 +32,20 @@ const SEEDS: [(Profile, u64); 21] = [
     (Profile::FromEtcd, 130),
 ];
 
-/// A number from the environment; decimal, or hexadecimal with 0x.
-fn number(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    let parsed = match text.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16),
-        None => text.parse(),
-    };
-    Some(parsed.unwrap_or_else(|error| panic!("{name}={text}: {error}")))
-}
-
-/// The number from which seeds are derived. Each CI run sets its own.
+/// The number from which seeds are derived.
 fn base() -> u64 {
     number("HOLDFAST_SIM_BASE").unwrap_or(0x0401_d5a5)
+}
+
+/// The number of seeds in `SEEDS`.
+fn total() -> u64 {
+    SEEDS.iter().map(|(_, seeds)| seeds).sum()
+}
+
+/// The number of seeds of each profile in this run.
+fn shares() -> [(Profile, u64); SEEDS.len()] {
+    let requested = number("HOLDFAST_SIM_SEEDS").unwrap_or(total());
+    SEEDS.map(|(profile, seeds)| (profile, (seeds * requested).div_ceil(total())))
 }
 
 fn runner(profile: Profile, seeds: u64, twice: bool) -> SeedResults {
@@ -58,14 +59,9 @@ fn runner(profile: Profile, seeds: u64, twice: bool) -> SeedResults {
     SeedRunner { base, seeds, jobs, profile, members, twice, failures_max, until, progress }.run()
 }
 
-/// Prints directly to standard output, so that the test harness does not capture the line.
-fn print_direct(line: &str) {
-    std::io::stdout().write_all(format!("{line}\n").as_bytes()).expect("standard output is open");
-}
-
 fn fail_if_any(results: &SeedResults) {
     for failure in &results.failures {
-        print_direct(&failure.to_string());
+        show(&failure.to_string());
     }
     assert!(results.failures.is_empty(), "{} of {} seeds failed", results.failures.len(), results.seeds);
 }
@@ -73,17 +69,17 @@ fn fail_if_any(results: &SeedResults) {
 #[test]
 fn seeds_of_every_profile_pass_all_checks() {
     let start = Instant::now();
-    let total: u64 = SEEDS.iter().map(|(_, seeds)| seeds).sum();
-    let requested = number("HOLDFAST_SIM_SEEDS").unwrap_or(total);
+    let count: u64 = shares().iter().map(|(_, seeds)| seeds).sum();
     let mut all = SeedResults::default();
-    for (profile, seeds) in SEEDS {
-        all.merge(runner(profile, (seeds * requested).div_ceil(total), false));
+    for (profile, seeds) in shares() {
+        show(&format!("ring 1: {} of {count} seeds have run; next: {}", all.seeds, profile.name()));
+        all.merge(runner(profile, seeds, false));
     }
     let summary = all.summary(start.elapsed().as_secs_f64());
-    print_direct(&format!("ring 1: base={:#x} {summary}", base()));
+    show(&format!("ring 1: base={:#x} {summary}", base()));
     rings::record(Ring::Core, &summary);
     fail_if_any(&all);
-    if requested >= total {
+    if count >= total() {
         check_coverage(&all);
     }
 }
@@ -126,7 +122,7 @@ fn check_coverage(all: &SeedResults) {
 
 #[test]
 fn repeated_seed_has_an_identical_trace() {
-    for (profile, seeds) in SEEDS {
+    for (profile, seeds) in shares() {
         fail_if_any(&runner(profile, seeds.div_ceil(20), true));
     }
 }

@@ -62,7 +62,8 @@ fn unexpected_response_fails_the_run() {
 #[test]
 fn condition_that_is_not_met_in_time_fails_the_run() {
     let message = failure_of(
-        "about = \"x\"\n[[step]]\ncut = { between = \"all\", and = \"all\" }\n[[step]]\nwhen = \"leader\"\nwithin = \"9s\"\n",
+        "about = \"x\"\n[[step]]\ncut = { between = \"all\", and = \"all\" }\n[[step]]\nwhen = \"leader\"\n\
+         within = \"9s\"\n",
     );
     let sentence =
         "no_progress: line 4: the step has waited 9 s in vain until a member leads; m0 does not lead";

@@ -7,7 +7,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use holdfast_report::{is_installed, is_linux, on_path};
+use holdfast_report::{Skip, is_installed, is_linux, on_path};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Limit for a program. It only ends a test that would otherwise hang.
@@ -70,7 +70,7 @@ pub fn go(directory: &Path, args: &[&str]) -> Command {
 
 /// Builds the programs of a Go module, and returns the directory that contains them.
 /// Errors: Go is not installed, or the required modules cannot be downloaded.
-pub fn build_go(module: &Path, scratch: &Path) -> Result<PathBuf, String> {
+pub fn build_go(module: &Path, scratch: &Path) -> Result<PathBuf, Skip> {
     on_path("go")?;
     let _lock = lock_go();
     // Only etcd's client must be downloaded.
@@ -79,7 +79,8 @@ pub fn build_go(module: &Path, scratch: &Path) -> Result<PathBuf, String> {
         return Err(format!(
             "Go needs a network to download modules: {}",
             output.lines().last().unwrap_or_default()
-        ));
+        )
+        .into());
     }
     let programs = scratch.join("programs");
     build(go(module, &["build", "-o", &format!("{}/", programs.display()), "./..."]), &scratch.join("build"));

@@ -90,8 +90,8 @@ impl Target {
         }
     }
 
-    /// Runs the stored inputs, and then mutated ones while `should_continue` returns true. The same seed creates the same
-    /// inputs in the same order. `before` receives each input before it runs, for inputs that end the process.
+    /// Runs the stored inputs, and then mutated ones while `should_continue` returns true. The same seed creates the
+    /// same inputs in the same order. `before` receives each input before it runs, for inputs that end the process.
     pub fn run_for(
         &self,
         seed: u64,

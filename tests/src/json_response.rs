@@ -7,9 +7,10 @@ pub fn mask(value: &mut Value, masked: &[&str]) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                match masked.contains(&name.as_str()) && !value.is_object() {
-                    true => *value = Value::from("*"),
-                    false => mask(value, masked),
+                if masked.contains(&name.as_str()) && !value.is_object() {
+                    *value = Value::from("*");
+                } else {
+                    mask(value, masked)
                 }
             }
         }

@@ -18,6 +18,7 @@ pub mod links;
 pub mod load;
 pub mod pair;
 pub mod pki;
+pub mod power_loss;
 pub mod process;
 pub mod proxy_process;
 pub mod ring3;

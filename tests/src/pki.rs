@@ -167,10 +167,7 @@ impl Authority {
             key_identifier_method: KeyIdMethod::Sha256,
         };
         let list = list.signed_by(&self.issuer).expect("a good issuer");
-        match is_text {
-            true => write(path, pem("X509 CRL", list.der()).as_bytes()),
-            false => write(path, list.der()),
-        }
+        if is_text { write(path, pem("X509 CRL", list.der()).as_bytes()) } else { write(path, list.der()) }
     }
 }
 

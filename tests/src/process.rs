@@ -97,8 +97,8 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", kind, name]);
     // The selected packages decide on the features of their dependencies. Tests select what `cargo test` has selected,
-    // and so use its builds; with examples, that includes the dependencies of tests. Benchmarks measure the program that
-    // users build.
+    // and so use its builds; with examples, that includes the dependencies of tests. Benchmarks measure the program
+    // that users build.
     if is_release_build() {
         cargo.args(["--release", "-p", package]);
     } else {

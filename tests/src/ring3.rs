@@ -290,7 +290,8 @@ fn next_run() -> Arc<AtomicUsize> {
     Arc::new(AtomicUsize::new(RUNS.fetch_add(1, Ordering::Relaxed)))
 }
 
-/// A request that adds 1 MiB to the log. Its compare always fails, so it makes no revision that the checker cannot explain.
+/// A request that adds 1 MiB to the log. Its compare always fails, so it makes no revision that the checker cannot
+/// explain.
 pub fn filler() -> pb::TxnRequest {
     let never = pb::Compare {
         result: CompareResult::Equal.into(),

@@ -38,8 +38,8 @@ fn check_refused(member: &mut Server, why: &str) {
     assert!(log.contains("do not reuse discovery token"), "{}", member.log_tail());
 }
 
-/// Checks a cluster of three members and one of a single member, and then members that start too late, have a wrong token
-/// or restart.
+/// Checks a cluster of three members and one of a single member, and then members that start too late, have a wrong
+/// token or restart.
 fn check_discovery(program: Program) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut service = Server::start(program, scratch.path(), &[]);

@@ -270,10 +270,11 @@ async fn provoke_cluster_errors(program: Program, errors: &mut ReceivedErrors) {
         refused => errors.record(refused) == "raft proposal dropped",
     })
     .await;
-    match is_ours {
-        true => assert_eq!(errors.record(transfer.await.expect("no panic")), TRANSFER_TIMED_OUT),
+    if is_ours {
+        assert_eq!(errors.record(transfer.await.expect("no panic")), TRANSFER_TIMED_OUT)
+    } else {
         // etcd waits until the caller cancels.
-        false => transfer.abort(),
+        transfer.abort()
     }
     cluster.members[second].kill();
     until("the leader has stepped down", async || {

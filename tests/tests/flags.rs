@@ -189,7 +189,8 @@ fn check_config_reads_what_a_start_would_read() {
     assert_eq!(code, Some(0), "{err}");
     assert_eq!(
         out,
-        "--data-dir=new/data  # command line\n--name=one  # command line\n--quota-backend-bytes=8GiB  # command line\nthe \
+        "--data-dir=new/data  # command line\n--name=one  # command line\n--quota-backend-bytes=8GiB  # command line\n\
+         the \
          configuration is valid\n"
     );
     assert!(!scratch.path().join("new").exists());

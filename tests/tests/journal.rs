@@ -1,5 +1,5 @@
-//! The local journal: times of past revisions, and requests, which a member stores in addition to its data. Losing it must affect
-//! nothing else.
+//! The local journal: times of past revisions, and requests, which a member stores in addition to its data. Losing it
+//! must affect nothing else.
 
 use std::path::Path;
 use std::time::Duration;
@@ -180,9 +180,13 @@ fn check_the_past(server: &Server) {
     );
     assert_eq!(describe(&ctl, server, &["diff", "7", "3", "b", "--prefix"]), "+ \"b\" \"1\"\n");
     let json = describe(&ctl, server, &["diff", "6", "7", "-w", "json"]);
-    assert!(json.ends_with(
-        "\"changes\":[{\"after\":{\"key\":\"ZA==\",\"create_revision\":7,\"mod_revision\":7,\"version\":1,\"value\":\"MQ==\"}}]}\n"
-    ), "{json}");
+    assert!(
+        json.ends_with(
+            "\"changes\":[{\"after\":{\"key\":\"ZA==\",\"create_revision\":7,\"mod_revision\":7,\
+         \"version\":1,\"value\":\"MQ==\"}}]}\n"
+        ),
+        "{json}"
+    );
     let table = describe(&ctl, server, &["history", "b", "-w", "table"]);
     assert!(table.contains("│        3 │    PUT │ \"b\" │       1 │   \"1\" │"), "{table}");
     describe(&ctl, server, &["compaction", "5"]);

@@ -46,6 +46,7 @@ mod power_loss;
 mod proxies;
 mod quirks;
 mod recipes;
+mod reference;
 mod remedies;
 mod restart;
 mod ring3;

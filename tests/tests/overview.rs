@@ -171,9 +171,10 @@ async fn check_top(server: &Server, has_clients: bool) {
     assert_eq!(row("L2pvYnMv")[..3], [29, 29_000 + 20 * 8 + 9 * 7, 29]);
     assert_eq!(top["watchers"], 1, "{top}");
     let client = &top["clients"][0];
-    match has_clients {
-        true => assert_eq!((&client["address"], &client["writes"]), (&"127.0.0.1".into(), &51.into())),
-        false => assert_eq!(top["clients_missing"][0]["reason"], "only holdfast reports them"),
+    if has_clients {
+        assert_eq!((&client["address"], &client["writes"]), (&"127.0.0.1".into(), &51.into()))
+    } else {
+        assert_eq!(top["clients_missing"][0]["reason"], "only holdfast reports them")
     }
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_sim::power_loss::{AckedWrite, Acknowledgement, Losses, Purpose, Recording};
 use holdfast_tests::client::Client;
+use holdfast_tests::power_loss::{AckedWrite, Acknowledgement, Losses, Purpose, Recording};
 use holdfast_tests::process::{Program, Server};
 
 /// Minimum number of disks that are booted.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_report::{is_installed, on_path, or_skip, skip};
+use holdfast_report::{Skip, is_installed, on_path, or_skip, skip};
 use holdfast_tests::foreign::{WITHIN, build, build_go, go, run};
 use holdfast_tests::process::{Program, Server, built, built_example};
 
@@ -91,7 +91,7 @@ fn every_recipe_prints_its_output() {
 
 /// Runs the programs of a language. `prepare` builds them and returns a function that creates the command for a
 /// program, or what this machine lacks.
-fn check_programs(prepare: impl Fn(&Path) -> Result<Runner, String>) {
+fn check_programs(prepare: impl Fn(&Path) -> Result<Runner, Skip>) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let Some(runner) = or_skip(prepare(scratch.path())) else { return };
     let server = Server::start(Program::holdfast(), scratch.path(), &[]);
@@ -162,14 +162,14 @@ fn run_in_lab(tests: Command, directory: &Path) -> (bool, String) {
 
 /// Runs the tests of a language, which inject faults. `prepare` returns the command that runs them in a folder, or what
 /// this machine lacks.
-fn check_faults(prepare: impl Fn(&Path) -> Result<Command, String>) {
+fn check_faults(prepare: impl Fn(&Path) -> Result<Command, Skip>) {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let Some(tests) = or_skip(prepare(scratch.path())) else { return };
     let (succeeds, output) = run_in_lab(tests, &scratch.path().join("run"));
     assert!(succeeds, "{output}");
 }
 
-fn pytest(folder: &Path) -> Result<Command, String> {
+fn pytest(folder: &Path) -> Result<Command, Skip> {
     on_path("pytest")?;
     let mut command = Command::new("pytest");
     command.args(["-q", "-p", "no:cacheprovider"]).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(folder);

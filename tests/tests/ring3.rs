@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use holdfast_report::is_linux;
+use holdfast_report::{is_linux, number};
 use holdfast_sim::rng::derive;
 use holdfast_tests::links::LinkState;
 use holdfast_tests::process::Signal;
@@ -46,10 +46,8 @@ const FAULTS: [MemberFault; 10] = [
 async fn inject_fault(run: &mut Run) {
     let fault = *run.rng.pick(&FAULTS);
     let members = run.cluster.members.len();
-    let target = match run.rng.chance(0.5) {
-        true => run.leader().await,
-        false => run.rng.below(members as u64) as usize,
-    };
+    let target =
+        if run.rng.chance(0.5) { run.leader().await } else { run.rng.below(members as u64) as usize };
     let duration = Duration::from_nanos(run.rng.log_between(50_000_000, 1_500_000_000));
     run.note((fault, target, duration));
     match fault {
@@ -102,15 +100,6 @@ async fn run_fault_phase(seed: u64) -> Report {
     run.end().await
 }
 
-fn number(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    let number = match text.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16),
-        None => text.parse(),
-    };
-    Some(number.unwrap_or_else(|_| panic!("{variable}={text} is no number")))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn observations_of_clients_are_linearizable_under_faults() {
     if !is_linux() {
@@ -131,7 +120,8 @@ async fn observations_of_clients_are_linearizable_under_faults() {
     }
     let Report { calls, acknowledged, events, revisions, faults, undecided } = sum;
     println!(
-        "ring3 seeds={} failed=0 faults={faults} ops={calls} acked={acknowledged} revisions={revisions} events={events} undecided={undecided}",
+        "ring3 seeds={} failed=0 faults={faults} ops={calls} acked={acknowledged} revisions={revisions} \
+         events={events} undecided={undecided}",
         seeds.len()
     );
 }

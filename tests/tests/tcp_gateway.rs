@@ -107,7 +107,8 @@ fn invalid_settings_are_reported_with_exit_code_1() {
         (&["start", "--listen-addr=nowhere"], "failed to validate listen address: nowhere"),
         (
             &["start", "--listen-addr=127.0.0.1:2379"],
-            "SRV or endpoint (127.0.0.1:2379->127.0.0.1:2379) should not resolve to the gateway listen addr (127.0.0.1:2379)",
+            "SRV or endpoint (127.0.0.1:2379->127.0.0.1:2379) should not resolve to the gateway listen addr \
+             (127.0.0.1:2379)",
         ),
         (
             &["start", "--endpoints=no.such.host.invalid:1"],

@@ -19,8 +19,8 @@ const REVISIONS: i64 = 30;
 /// More log than a leader keeps for its followers, in MiB.
 const FILL_MIB: usize = 80;
 
-/// A leader keeps the log for a silent follower for up to an election timeout, and drops it with the next write. It reports
-/// neither, so the test waits for twice that timeout.
+/// A leader keeps the log for a silent follower for up to an election timeout, and drops it with the next write. It
+/// reports neither, so the test waits for twice that timeout.
 const KEEPS_LOG_FOR: Duration = Duration::from_secs(6);
 
 fn earlier() -> Program {

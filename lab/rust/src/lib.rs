@@ -18,7 +18,8 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-/// A running cluster. It ends when it is dropped, and prints its report then, which `cargo test` shows if the test fails.
+/// A running cluster. It ends when it is dropped, and prints its report then, which `cargo test` shows if the test
+/// fails.
 ///
 /// A member is named `n1`, `n2` and so on, `leader` or `follower`. Each action returns what has happened.
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! Ring 2: the whole server in a simulation.
 //!
-//! A simulated machine runs `holdfast_member::member::run` on the simulated disk of ring 1. Another machine runs clients, which
-//! use the generated gRPC stubs. There are two kinds of runs. One has three members (`random_run`), and a fourth that
-//! joins and leaves. They are killed, lose power, are paused and partitioned, and their clocks run fast or slow. Their
-//! clients change between members, time out, and watch. The other kind has one member, and more requests and crashes in
-//! a longer time. At the end, all revisions are read one by one, and every response that a client received must match
-//! them. The black-box checker checks the same history, including watches, without these revisions. One seed determines
-//! everything. Each seed needs its own thread, since the seeds of hash maps are thread-local.
+//! A simulated machine runs `holdfast_member::member::run` on the simulated disk of ring 1. Another machine runs
+//! clients, which use the generated gRPC stubs. There are two kinds of runs. One has three members (`random_run`), and
+//! a fourth that joins and leaves. They are killed, lose power, are paused and partitioned, and their clocks run fast
+//! or slow. Their clients change between members, time out, and watch. The other kind has one member, and more requests
+//! and crashes in a longer time. At the end, all revisions are read one by one, and every response that a client
+//! received must match them. The black-box checker checks the same history, including watches, without these revisions.
+//! One seed determines everything. Each seed needs its own thread, since the seeds of hash maps are thread-local.
 
 mod cluster;
 mod cluster_fault;

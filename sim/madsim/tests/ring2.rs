@@ -14,20 +14,17 @@ use holdfast_madsim::ring2::runner::Ring2Runner;
 use holdfast_madsim::ring2::scenario_run::{ScenarioReport, run_scenario};
 use holdfast_madsim::ring2::support;
 use holdfast_madsim::ring2::{Report, run_seed};
+use holdfast_report::{number, sample_or_full};
 use holdfast_sim::rng::derive;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::{scenarios, workspace};
 
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
-}
-
 /// Seeds on all cores, with the settings of the environment.
 fn runner(seeds: u64) -> Ring2Runner {
     Ring2Runner {
-        base: number("HOLDFAST_SIM_BASE", 1),
-        first: number("HOLDFAST_RING2_FIRST", 0),
-        seeds: number("HOLDFAST_RING2_SEEDS", seeds).min(seeds),
+        base: number("HOLDFAST_SIM_BASE").unwrap_or(1),
+        first: number("HOLDFAST_RING2_FIRST").unwrap_or(0),
+        seeds: number("HOLDFAST_RING2_SEEDS").unwrap_or(seeds).min(seeds),
         jobs: holdfast_sim::threads::processor_count(),
         failures_max: 5,
     }
@@ -74,7 +71,7 @@ fn responses_of_one_server_fit_one_sequence_of_revisions() {
 
 #[test]
 fn repeated_seed_gives_clients_the_same_results() {
-    let base = number("HOLDFAST_SIM_BASE", 1);
+    let base = number("HOLDFAST_SIM_BASE").unwrap_or(1);
     for n in 0..10 {
         let [first, second] = [(); 2].map(|()| run_seed(derive(base, n)));
         assert_eq!(first, second, "base {base} seed {n}");
@@ -147,7 +144,7 @@ fn black_box_checker_refuses_a_read_without_an_acknowledged_put() {
 
 #[test]
 fn three_members_are_linearizable_under_faults() {
-    let seeds = number("HOLDFAST_RING2_SEEDS", 2_000);
+    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(400, 2_000));
     let results = runner(seeds).random_runs();
     for failed in &results.failed {
         println!("{}", failed.text());
@@ -183,7 +180,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
     }
     let (mut failed, mut sum) = (0, ScenarioReport::default());
     for scenario in &supported {
-        let results = runner(8).run(|seed| run_scenario(scenario.plan(seed)));
+        let results = runner(sample_or_full(2, 8)).run(|seed| run_scenario(scenario.plan(seed)));
         for failure in &results.failed {
             println!("FAIL {}", failure.why);
             println!(" replay   cargo madsim replay {} --seed {:#x}", scenario.path.display(), failure.seed);
@@ -196,7 +193,8 @@ fn scenarios_of_ring_1_pass_with_the_server() {
     let ScenarioReport { calls, acknowledged, undecided, .. } = sum;
     let (supported, of) = (supported.len(), scenarios.len());
     println!(
-        "ring2-scenarios supported={supported} of={of} failed={failed} calls={calls} acked={acknowledged} undecided={undecided}"
+        "ring2-scenarios supported={supported} of={of} failed={failed} calls={calls} acked={acknowledged} \
+         undecided={undecided}"
     );
     assert_eq!(failed, 0, "some scenarios failed");
 }

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
-use crate::explain::{Page, Subject, Window, picture};
-use crate::story::describe_run;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, Report, arguments, run_plan, run_world};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::{RunOutput, World};
+
+use crate::explain::{Page, Subject, Window, picture};
+use crate::story::describe_run;
 
 /// The scenario that is shown. Its text is compiled in, so that the tool needs no file.
 pub const SCENARIO: &str = "scenarios/fast/split_brain.toml";

@@ -7,7 +7,6 @@
 use std::fmt;
 
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When};
-
 use holdfast_sim::plan::{CrashPoint, MS, Plan, Profile};
 use holdfast_sim::run::{Failure, run_plan, run_world};
 use holdfast_sim::threads;

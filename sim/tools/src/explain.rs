@@ -8,12 +8,12 @@ mod picture;
 mod tables;
 
 pub use events::{Bound, Window};
+use holdfast_sim::run::Failure;
+use holdfast_sim::world::RunOutput;
 pub use picture::picture;
 use tables::Tables;
 
 use crate::story::describe_run;
-use holdfast_sim::run::Failure;
-use holdfast_sim::world::RunOutput;
 
 /// The run that a page explains.
 pub struct Subject<'a> {

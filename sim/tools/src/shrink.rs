@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use holdfast_scenarios::{Action, ScenarioStep, StepRequest, StepUser};
-
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::run_plan;

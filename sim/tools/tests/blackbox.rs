@@ -4,14 +4,13 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::time::Instant;
 
+use holdfast_report::sample_or_full;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{Verdict, check};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::derive;
 use holdfast_sim::threads;
 use holdfast_sim::world::World;
-
-use crate::sample_or_full;
 
 /// Seeds of each profile.
 const SEEDS: u64 = 12;

@@ -17,6 +17,7 @@ use holdfast_core::request::{
     LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use holdfast_core::status::Status;
+use holdfast_report::sample_or_full;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
 use holdfast_sim::check;
@@ -26,8 +27,6 @@ use holdfast_sim::history::{
 };
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 use holdfast_sim::rng::{Rng, derive};
-
-use crate::sample_or_full;
 use search::is_explained;
 
 /// Number of correct histories. Each is also corrupted in every way.

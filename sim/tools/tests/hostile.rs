@@ -11,6 +11,7 @@ use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
+use forger::Forger;
 use holdfast_core::base::{Instant, LeaseId, Lsn, MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Note};
 use holdfast_core::checkpoint::Checkpoints;
@@ -25,15 +26,13 @@ use holdfast_core::request::{
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::status::Status;
 use holdfast_core::wal::{Identity, Layout};
-use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-
-use forger::Forger;
 use holdfast_sim::crash_states::perform;
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::{Rng, derive};
 use holdfast_sim::threads::panic_message;
 use holdfast_sim::world::boot;
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// State of the member when the invalid messages begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

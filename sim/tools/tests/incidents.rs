@@ -11,6 +11,7 @@ use holdfast_core::Request;
 use holdfast_incident::scenario::{self, is_repeated};
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Cause, Event, Incident, file, why};
+use holdfast_report::sample_or_full;
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::Rng;
@@ -21,8 +22,6 @@ use holdfast_sim::threads::{map, processor_count};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::incident::replay;
 use holdfast_sim_tools::story::describe_run;
-
-use crate::sample_or_full;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {

@@ -10,6 +10,7 @@ mod demo;
 mod every_effect;
 mod examples;
 mod explain;
+mod external;
 mod far_apart;
 mod golden;
 mod hostile;
@@ -21,8 +22,3 @@ mod shrink;
 mod sizes;
 mod transcripts;
 mod world_examples;
-
-/// The size of a slow test: `cargo test` runs a sample, and `.ci/run` all of it.
-fn sample_or_full<T>(sample: T, full: T) -> T {
-    if holdfast_report::is_full_run() { full } else { sample }
-}

@@ -2,11 +2,10 @@
 
 use std::sync::{LazyLock, OnceLock};
 
+use holdfast_report::sample_or_full;
 use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, run_plan};
-
-use crate::sample_or_full;
 
 /// Number of seeds after which a fault counts as undetected.
 pub const SEEDS_MAX: usize = 400;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use holdfast_report::sample_or_full;
 use holdfast_sim::history::History;
 use holdfast_sim::plan::{CrashPoint, Plan, Profile, WipePlan};
 use holdfast_sim::rng::derive;
@@ -13,8 +14,6 @@ use holdfast_sim::workload::Mix;
 use holdfast_sim::workspace::{scenarios, workspace};
 use holdfast_sim::world::recorded_plan::recorded_plan;
 use holdfast_sim::world::{RunOutput, World};
-
-use crate::sample_or_full;
 
 /// Seeds of each profile in a full run. `HOLDFAST_RECORDED_SEEDS` sets another number.
 const SEEDS: u64 = 4;

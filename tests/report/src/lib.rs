@@ -1,17 +1,41 @@
 //! The closing lines of `cargo test`: the figures of the rings, and the checks that were skipped.
 //!
-//! cargo hides the output of successful tests, and runs them package by package. Therefore tests write what they want to
-//! report to files. The last test, `tests/tests/verdict.rs`, prints it.
+//! cargo hides the output of successful tests, and runs them package by package. Therefore tests write what they want
+//! to report to files. The last test, `tests/tests/verdict.rs`, prints it.
 
 mod records;
 pub mod rings;
 mod skips;
 
-pub use skips::{chromium, is_installed, is_linux, on_path, or_skip, skip};
+use std::io::Write;
+
+pub use skips::{
+    Skip, check_full_run, chromium, find_program, is_installed, is_linux, on_path, or_skip, skip,
+};
 
 /// Whether slow tests run at their full size. `.ci/run` requests that by setting `HOLDFAST_FULL`.
 pub fn is_full_run() -> bool {
     std::env::var_os("HOLDFAST_FULL").is_some()
+}
+
+/// The size of a slow test in `cargo test`, or in the full run.
+pub fn sample_or_full<T>(sample: T, full: T) -> T {
+    if is_full_run() { full } else { sample }
+}
+
+/// The number in a variable of the environment: decimal, or hexadecimal after `0x`.
+pub fn number(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    let parsed = match text.strip_prefix("0x") {
+        Some(hex) => u64::from_str_radix(hex, 16),
+        None => text.parse(),
+    };
+    Some(parsed.unwrap_or_else(|error| panic!("{variable}={text}: {error}")))
+}
+
+/// Prints a line at once. The test harness holds back the output of `println!`.
+pub fn show(line: &str) {
+    std::io::stdout().write_all(format!("{line}\n").as_bytes()).expect("standard output is open");
 }
 
 /// Returns the closing lines. Removes the records of this run, and those of aborted runs.

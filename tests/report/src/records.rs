@@ -1,5 +1,5 @@
-//! Files in which the tests of one run of `cargo test` collect lines. They are in a directory next to the test binaries,
-//! which is named after the cargo process.
+//! Files in which the tests of one run of `cargo test` collect lines. They are in a directory next to the test
+//! binaries, which is named after the cargo process.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;

@@ -1,29 +1,63 @@
-//! Checks that cannot run on this machine.
+//! Checks that do not run: those that this machine cannot run, and those that only the full run has.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
+use std::fmt;
 use std::io::Write;
 use std::path::PathBuf;
 
-use crate::records;
+use crate::{is_full_run, records};
 
 /// If this variable is set, a check that cannot run fails its test.
 const NO_SKIPS: &str = "HOLDFAST_NO_SKIPS";
 
 const FILE: &str = "skips";
+const FULL_RUN_FILE: &str = "full-run";
 
-/// Reports that the running test omits a check. `reason` names what is missing, and what to install.
-///
-/// Only a lack of the machine is a reason to skip. A program that is present and fails must fail the test.
+/// The programs that only the full run uses, even if they are installed. All others are small tools of the system.
+const FULL_RUN_PROGRAMS: [&str; 12] =
+    ["git", "go", "haproxy", "java", "javac", "mvn", "nginx", "node", "npm", "promtool", "pytest", "python3"];
+
+/// Why a check does not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Skip {
+    /// What this machine lacks, and what to install.
+    Missing(String),
+    /// The check needs another program, and this is not the full run.
+    OnlyInFullRun,
+}
+
+impl<T: AsRef<str>> From<T> for Skip {
+    fn from(reason: T) -> Skip {
+        Skip::Missing(reason.as_ref().to_owned())
+    }
+}
+
+impl fmt::Display for Skip {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Skip::Missing(reason) => f.write_str(reason),
+            Skip::OnlyInFullRun => f.write_str("only the full run has this check; set HOLDFAST_FULL=1"),
+        }
+    }
+}
+
+/// The error is a reason to [`skip`] a check that needs another program.
+pub fn check_full_run() -> Result<(), Skip> {
+    if is_full_run() { Ok(()) } else { Err(Skip::OnlyInFullRun) }
+}
+
+/// Reports that the running test omits a check. A program that is present and fails must fail the test.
 ///
 /// # Panics
 /// If `HOLDFAST_NO_SKIPS` is set, as in CI.
 #[track_caller]
-pub fn skip(reason: impl Display) {
+pub fn skip(reason: impl Into<Skip>) {
+    let reason = reason.into();
     assert!(std::env::var_os(NO_SKIPS).is_none(), "a check cannot run, and {NO_SKIPS} is set: {reason}");
     let thread = std::thread::current();
     let test = thread.name().map_or_else(|| std::panic::Location::caller().to_string(), str::to_owned);
-    let reason = reason.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+    let Skip::Missing(reason) = reason else { return records::append(FULL_RUN_FILE, &test) };
+    let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
     // The test harness captures `eprintln!`, but not this.
     let line = format!("SKIPPED in {test}: {reason}\n");
     std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
@@ -32,7 +66,7 @@ pub fn skip(reason: impl Display) {
 
 /// Returns what a check needs, or [skips](skip) the check with the error as its reason.
 #[track_caller]
-pub fn or_skip<T>(needed: Result<T, impl Display>) -> Option<T> {
+pub fn or_skip<T>(needed: Result<T, impl Into<Skip>>) -> Option<T> {
     match needed {
         Ok(value) => Some(value),
         Err(reason) => {
@@ -63,20 +97,29 @@ pub fn is_linux() -> bool {
     cfg!(target_os = "linux")
 }
 
-/// Finds a program in the `PATH`. The error is a reason to [`skip`].
-pub fn on_path(program: &str) -> Result<PathBuf, String> {
+/// Finds a program in the `PATH`.
+pub fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file());
-    found.ok_or_else(|| format!("{program} is not in the PATH; install {}", package_of(program)))
+    std::env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
+}
+
+/// Finds a program that a check needs. The error is a reason to [`skip`].
+pub fn on_path(program: &str) -> Result<PathBuf, Skip> {
+    if FULL_RUN_PROGRAMS.contains(&program) {
+        check_full_run()?;
+    }
+    find_program(program)
+        .ok_or_else(|| format!("{program} is not in the PATH; install {}", package_of(program)).into())
 }
 
 /// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
-pub fn chromium() -> Result<PathBuf, &'static str> {
+pub fn chromium() -> Result<PathBuf, Skip> {
+    check_full_run()?;
     let names = ["chromium", "chromium-browser", "google-chrome"];
     std::env::var_os("HOLDFAST_CHROMIUM")
         .map(PathBuf::from)
-        .or_else(|| names.into_iter().find_map(|name| on_path(name).ok()))
-        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path")
+        .or_else(|| names.into_iter().find_map(find_program))
+        .ok_or("chromium is not in the PATH; install Chromium, or set HOLDFAST_CHROMIUM to its path".into())
 }
 
 /// What to install for a program.
@@ -94,7 +137,19 @@ fn package_of(program: &str) -> &str {
 }
 
 pub fn closing_lines() -> Vec<String> {
-    summarize(&records::read(FILE).unwrap_or_default())
+    let mut lines = summarize(&records::read(FILE).unwrap_or_default());
+    if !is_full_run() {
+        let tests = records::read(FULL_RUN_FILE).unwrap_or_default();
+        let count = tests.lines().collect::<BTreeSet<_>>().len();
+        lines.push(format!(
+            "{count} tests have left checks to `HOLDFAST_FULL=1 cargo test`, which .ci/run calls. It adds three \
+             releases of\n\
+             etcd, browsers, the client of Kubernetes, recipes in other languages, more seeds, all graded incidents, \
+             and\n\
+             the check that planted bugs apply. .ci/run also runs the linters, and tests upgrades and packages."
+        ));
+    }
+    lines
 }
 
 /// The number of tests that have skipped a check, then each reason with its tests.
@@ -133,6 +188,6 @@ mod tests {
     #[test]
     fn missing_program_is_named() {
         let reason = on_path("no-such-program").expect_err("there is no such program");
-        assert_eq!(reason, "no-such-program is not in the PATH; install it");
+        assert_eq!(reason.to_string(), "no-such-program is not in the PATH; install it");
     }
 }

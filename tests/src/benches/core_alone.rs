@@ -1,4 +1,5 @@
-//! Measures the core of a single member in this process. Every write to its disk is reported as durable in the next turn.
+//! Measures the core of a single member in this process. Every write to its disk is reported as durable in the next
+//! turn.
 
 use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};

@@ -1,5 +1,5 @@
-//! Measures the writes of a Kubernetes cluster. There are few a second, and each comes at its own time, however long the
-//! ones before it take.
+//! Measures the writes of a Kubernetes cluster. There are few a second, and each comes at its own time, however long
+//! the ones before it take.
 
 use std::time::Duration;
 

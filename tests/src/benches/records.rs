@@ -1,7 +1,7 @@
 //! Measures what the journal with its timeline, and an exact recording, add to the CPU time of a member.
 //!
-//! The differences are smaller than the noise between two runs. So three servers receive the same requests in turns of a
-//! few milliseconds.
+//! The differences are smaller than the noise between two runs. So three servers receive the same requests in turns of
+//! a few milliseconds.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -25,8 +25,8 @@ const EXPIRING_TTL_S: i64 = 20;
 /// A leader revokes a thousand leases per second.
 const EXPIRING: Duration = Duration::from_secs(EXPIRING_LEASES.unsigned_abs() / 1000);
 
-/// Runs `turn` for each server in turn, for `length`. Returns the CPU time of the second server relative to the first, and
-/// that of the third relative to the second.
+/// Runs `turn` for each server in turn, for `length`. Returns the CPU time of the second server relative to the first,
+/// and that of the third relative to the second.
 async fn ratios(servers: &[Server; 3], length: Duration, mut turn: impl AsyncFnMut(usize, u32)) -> [f64; 2] {
     let before = servers.each_ref().map(Server::cpu_s);
     let started = Instant::now();

@@ -1,7 +1,7 @@
 //! `cargo bench-all`: benchmarks of holdfast and, if available, of a real etcd in the same run.
 //!
-//! Each run starts the servers with empty directories, one after the other, so that a slow minute of the machine affects
-//! all of them. CPU is the user and system time of the server's process.
+//! Each run starts the servers with empty directories, one after the other, so that a slow minute of the machine
+//! affects all of them. CPU is the user and system time of the server's process.
 
 #![cfg(not(madsim))]
 
@@ -19,7 +19,7 @@ use holdfast_tests::benches::{
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
-use holdfast_tests::etcd::real_etcd;
+use holdfast_tests::etcd::etcd_for_benchmarks;
 use holdfast_tests::load::{self, Measured, Probe, RANGE_LIMIT, Watchers};
 use holdfast_tests::process::{Program, Server, http_get};
 use holdfast_tests::transcript;
@@ -533,7 +533,8 @@ async fn snapshot(server: &Server, cli: &Cli) -> Figures {
     .await
 }
 
-/// Runs a benchmark several times on each program in turn, adds the values to `results`, and prints a line for each figure.
+/// Runs a benchmark several times on each program in turn, adds the values to `results`, and prints a line for each
+/// figure.
 async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut Results) {
     let parent = cli.directory.clone().unwrap_or_else(std::env::temp_dir);
     let name = format!("{bench:?}").to_lowercase();
@@ -566,7 +567,7 @@ async fn main() {
     assert!(cli.runs > 0 && cli.keys > 0, "nothing to measure");
     let mut programs = vec![cli.server.clone().map_or_else(Program::holdfast, Program::Holdfast)];
     if !cli.alone {
-        match real_etcd() {
+        match etcd_for_benchmarks() {
             Ok(etcd) => programs.push(etcd),
             Err(why) => eprintln!("no comparison with a real etcd: {why}"),
         }

@@ -53,9 +53,10 @@ impl Draft {
     fn sign(&self, subject: &[u8], issuer: &[u8], signer: Key) -> Vec<u8> {
         let algorithm = signer.algorithm(self.digest);
         let version = if self.version == 1 { Vec::new() } else { wrap(0xa0, &[2, 1, self.version - 1]) };
-        let extensions = match self.extensions.is_empty() {
-            true => Vec::new(),
-            false => wrap(0xa3, &wrap(0x30, &self.extensions.concat())),
+        let extensions = if self.extensions.is_empty() {
+            Vec::new()
+        } else {
+            wrap(0xa3, &wrap(0x30, &self.extensions.concat()))
         };
         let validity = sequence(&[&self.not_before, &self.not_after]);
         let key = self.public_key.clone().unwrap_or_else(|| self.key.public());

@@ -103,8 +103,8 @@ impl Way {
             _ if row.is_of(&["holdfast."]) => false,
             // grpc-go ends the connection of a request with trailers.
             Protocol::Grpc(Shape::Trailers) => false,
-            // etcd responds only after the end of the request. Its gateway calls one of its ports, chosen at random, so a
-            // call without a token may have the certificate of the server.
+            // etcd responds only after the end of the request. Its gateway calls one of its ports, chosen at random, so
+            // a call without a token may have the certificate of the server.
             Protocol::Websocket => {
                 row.method.is_client_streaming && caller.token.is_some() && caller.certificate.is_none()
             }

@@ -1,5 +1,5 @@
-//! Flags whose effect takes minutes, or is hard to observe from outside. The tests pass them to a node in this process, with the code
-//! that the server uses, and control its time.
+//! Flags whose effect takes minutes, or is hard to observe from outside. The tests pass them to a node in this process,
+//! with the code that the server uses, and control its time.
 
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, Limits};

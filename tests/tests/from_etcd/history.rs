@@ -25,8 +25,8 @@ async fn hashes_of_revisions_and_of_compactions_are_those_of_etcd() {
         for index in 0..plan.requests {
             let mut request = script.draw_where(is_deterministic);
             if let Request::Compact(compact) = &mut request {
-                // Then both have recorded the hash of the compaction when they respond. etcd would return that of a compaction
-                // at revision 0 instead of the current one.
+                // Then both have recorded the hash of the compaction when they respond. etcd would return that of a
+                // compaction at revision 0 instead of the current one.
                 compact.physical = true;
                 compact.revision = compact.revision.max(1);
             }
@@ -85,7 +85,8 @@ pub fn is_suitable(call: &Call, minor: u32) -> bool {
     }
 }
 
-/// etcd 3.5 responds to a membership change before Raft accepts the next one, and would drop that. A read waits for Raft.
+/// etcd 3.5 responds to a membership change before Raft accepts the next one, and would drop that. A read waits for
+/// Raft.
 async fn finish_change(client: &mut Client) {
     client.get("k", 0).await.expect("served");
 }

@@ -116,7 +116,8 @@ fn member_runs_without_environment_standard_streams_etc_and_proc() {
     if !super::can_mount() {
         return;
     }
-    let script = r#"for path in /etc /proc; do mount -t tmpfs -o ro none $path; done; umask 0; exec env -i "$@" <&- >&-"#;
+    let script = "for path in /etc /proc; do mount -t tmpfs -o ro none $path; done; \
+        umask 0; exec env -i \"$@\" <&- >&-";
     let mut server = sole_member(scratch.path());
     server.set_launcher(&[&super::UNSHARE[..], &["/bin/sh", "-ec", script, "sh"]].concat());
     server.spawn();

@@ -5,7 +5,7 @@
 //! off, a call costs one check of an `Option`.
 //!
 //! Shape: records of kind (u8), offset (u64) and two byte strings, each after its length (u32); little-endian. The
-//! first string is a path in the member directory. `sim/src/power_loss/syscall_log.rs` reads this format.
+//! first string is a path in the member directory. `tests/src/power_loss/syscall_log.rs` reads this format.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

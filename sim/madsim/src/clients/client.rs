@@ -225,12 +225,11 @@ impl Client {
     }
 
     async fn read(&mut self, serializable: bool) -> CallResult<()> {
-        let (from, to) = match self.rng.chance(0.5) {
-            true => ("a".to_owned(), "z".to_owned()),
-            false => {
-                let key = self.key();
-                (key.clone(), format!("{key}\0"))
-            }
+        let (from, to) = if self.rng.chance(0.5) {
+            ("a".to_owned(), "z".to_owned())
+        } else {
+            let key = self.key();
+            (key.clone(), format!("{key}\0"))
         };
         self.range(from, to, 0, serializable).await.map(|(revision, _)| (revision, ()))
     }

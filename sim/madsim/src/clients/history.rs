@@ -373,9 +373,10 @@ impl History {
             }
             _ => false,
         };
-        match is_end_of_lease || self.calls.iter().any(|call| is_unanswered_delete(&call)) {
-            true => Ok(()),
-            false => Err(format!("no client deleted {deleted:?} at {revision}")),
+        if is_end_of_lease || self.calls.iter().any(|call| is_unanswered_delete(&call)) {
+            Ok(())
+        } else {
+            Err(format!("no client deleted {deleted:?} at {revision}"))
         }
     }
 
@@ -459,9 +460,10 @@ fn check_version(
     revision: i64,
 ) -> Result<(), String> {
     let (create, version) = before.map_or((revision, 1), |before| (before.create, before.version + 1));
-    match (seen.create, seen.version, seen.modified) == (create, version, revision) {
-        true => Ok(()),
-        false => Err(format!("{key} at {revision} is {seen:?} after {before:?}")),
+    if (seen.create, seen.version, seen.modified) == (create, version, revision) {
+        Ok(())
+    } else {
+        Err(format!("{key} at {revision} is {seen:?} after {before:?}"))
     }
 }
 

@@ -26,9 +26,10 @@ pub async fn settle(seed: u64, servers: Vec<Server>, shared: Shared) -> Result<i
         let hash = hash_of(server, last).await;
         hashes.push(hash.ok_or("liveness/progress  a member has no hash of the last revision")?);
     }
-    match hashes.windows(2).all(|pair| pair[0] == pair[1]) {
-        true => Ok(last),
-        false => Err(format!("safety/hash_kv  members do not have the same history: {hashes:x?} at {last}")),
+    if hashes.windows(2).all(|pair| pair[0] == pair[1]) {
+        Ok(last)
+    } else {
+        Err(format!("safety/hash_kv  members do not have the same history: {hashes:x?} at {last}"))
     }
 }
 

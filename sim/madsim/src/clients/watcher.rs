@@ -56,9 +56,10 @@ struct OpenStream {
 
 impl Watcher {
     pub async fn run(mut self) {
-        let (key, range_end) = match self.rng.chance(0.6) {
-            true => ("a".to_owned(), "z".to_owned()),
-            false => (format!("key{}", self.rng.below(6)), String::new()),
+        let (key, range_end) = if self.rng.chance(0.6) {
+            ("a".to_owned(), "z".to_owned())
+        } else {
+            (format!("key{}", self.rng.below(6)), String::new())
         };
         let create = pb::WatchCreateRequest {
             key: Bytes::from(key),

@@ -1,7 +1,8 @@
 //! An orchestrator such as Kubernetes, for hosts with `--members-file`. It scales between three and five hosts, loses
 //! volumes, and updates each host's copy of the file late. It never destroys a majority.
 //!
-//! Checks: in the end, exactly the wanted hosts are voters. No member is removed that has its data and is in every file.
+//! Checks: in the end, exactly the wanted hosts are voters. No member is removed that has its data and is in every
+//! file.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -284,9 +284,12 @@ impl RunSettings {
         };
         let (heartbeat_ms, election_ms) = *rng.pick(&[(100, 1000), (100, 1000), (50, 400)]);
         let clocks_are_wrong = rng.chance(0.3);
-        let mut clock = || match clocks_are_wrong {
-            true => (1.0 + DRIFT * (2.0 * rng.unit() - 1.0), rng.between(0, 7200) as i64 - 3600),
-            false => (1.0, 0),
+        let mut clock = || {
+            if clocks_are_wrong {
+                (1.0 + DRIFT * (2.0 * rng.unit() - 1.0), rng.between(0, 7200) as i64 - 3600)
+            } else {
+                (1.0, 0)
+            }
         };
         let clocks = (0..4).map(|_| clock()).collect();
         let has_joining_member = rng.chance(0.15);

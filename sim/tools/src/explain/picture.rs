@@ -4,11 +4,10 @@
 
 use std::fmt::Write;
 
-use raft::StateRole;
-
 use holdfast_sim::history::Op;
 use holdfast_sim::record::{DeliveryResult, MessageKind, MessageRecord, Record, SpanKind, What};
 use holdfast_sim::world::RunOutput;
+use raft::StateRole;
 
 const WIDTH: f64 = 900.0;
 const LEFT: f64 = 60.0;

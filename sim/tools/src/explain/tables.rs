@@ -5,17 +5,16 @@
 use std::collections::BTreeMap;
 
 use holdfast_scenarios::is_unknown;
-
-use raft::StateRole;
-use serde_json::{Value, json};
-
-use super::Subject;
-use super::events::{Event, TimedEvent, last_member_states};
 use holdfast_sim::describe;
 use holdfast_sim::history::{Moment, Op};
 use holdfast_sim::record::{
     Class, DeliveryResult, MemberState, MessageKind, MessageRecord, Note, Record, Span, SpanKind, What,
 };
+use raft::StateRole;
+use serde_json::{Value, json};
+
+use super::Subject;
+use super::events::{Event, TimedEvent, last_member_states};
 
 /// Texts, each stored once.
 #[derive(Default)]

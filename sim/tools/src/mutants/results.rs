@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use holdfast_sim::rng::mix;
+
 use super::MutationError;
 use super::patch::Patch;
-use holdfast_sim::rng::mix;
 
 /// In a printed table, in place of the check that detected the mutant.
 pub const UNDETECTED: &str = "**survived**";

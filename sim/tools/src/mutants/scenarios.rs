@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim::workspace::scenarios;
+
 use super::results::{self, Key, MutantResult, Results};
 use super::trial::Trial;
 use super::{MutationError, MutationRun, MutationSummary, Patch, Tree, describe, outcome, published};
-use holdfast_sim::scenario::Scenario;
-use holdfast_sim::workspace::scenarios;
 
 /// Published results of all scenarios, relative to the root of the workspace.
 const PUBLISHED: &str = "scenarios/results.tsv";

@@ -8,10 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_sim::rng::mix;
+
 use super::MutationError;
 use super::patch::Patch;
 use super::ring::Ring;
-use holdfast_sim::rng::mix;
 
 /// The copy of the workspace.
 pub struct Tree {

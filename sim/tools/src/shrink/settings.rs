@@ -3,10 +3,10 @@
 use holdfast_core::boundary::Limits;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When};
-
-use super::remove_dangling_steps;
 use holdfast_sim::disk::DiskFaults;
 use holdfast_sim::plan::{Plan, SECOND};
+
+use super::remove_dangling_steps;
 
 /// Candidates in each of which one setting is simpler. Candidates that equal the plan are left out.
 pub fn simpler(plan: &Plan) -> Vec<Plan> {

@@ -2,7 +2,6 @@
 
 use holdfast_core::request::{PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
 use holdfast_scenarios::Action;
-
 use holdfast_sim::plan::Plan;
 
 /// Plans in each of which one request is smaller.

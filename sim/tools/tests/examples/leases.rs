@@ -4,11 +4,11 @@ use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::command::LeaseCheckpoint;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     play(

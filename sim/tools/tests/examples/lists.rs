@@ -5,11 +5,11 @@ use holdfast_core::backup::Backup;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     play(Checker::Log, || ModelCluster::new(1), [backups(), keep_alives(), times_to_live()])

@@ -3,12 +3,12 @@
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::members::Change;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
-use holdfast_sim::oracle::members::Change;
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     let all = [changes(), unanswered(), promotions(), strict_checks(), refusals(), transfers()];

@@ -3,12 +3,12 @@
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{LeaseGrantRequest, RangeRequest, Request, RequestOp, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::auth::EntryUser;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
-use holdfast_sim::oracle::auth::EntryUser;
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     let all = [real_time(), stale_members(), malformed(), refusals(), responses(), hashes()];

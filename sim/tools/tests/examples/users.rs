@@ -2,12 +2,12 @@
 
 use holdfast_core::request::{AuthRequest, Credentials, Request, Secret};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::auth::EntryUser;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, play, refused, valid};
-use holdfast_sim::oracle::auth::EntryUser;
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     let with_users = [reads(), renewals(), refusals(), queries(), logins(), entries(), shared_entries()];

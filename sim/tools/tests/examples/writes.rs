@@ -3,11 +3,11 @@
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::{Credentials, PutRequest, Request, RequestOp, Response, Secret};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
-use holdfast_sim::oracle::model::ModelCommand;
 
 pub fn examples() -> Vec<Example> {
     let all = [entries(), responses(), order(), unanswered(), repeats(), leases(), digests()];

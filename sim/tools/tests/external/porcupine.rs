@@ -14,7 +14,7 @@ use holdfast_sim::world::World;
 const HISTORIES: usize = 20;
 
 /// Builds the checker. Errors: what this machine lacks for that.
-fn build_checker() -> Result<PathBuf, String> {
+fn build_checker() -> Result<PathBuf, holdfast_report::Skip> {
     let program = holdfast_report::on_path("go")?;
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/porcupine");
     let checker = Path::new(env!("CARGO_TARGET_TMPDIR")).join("porcupine");
@@ -23,7 +23,7 @@ fn build_checker() -> Result<PathBuf, String> {
     let download = go(&["mod", "download"]);
     if !download.status.success() {
         let error = String::from_utf8_lossy(&download.stderr);
-        return Err(format!("Go cannot download porcupine; connect to a Go module proxy ({error})"));
+        return Err(format!("Go cannot download porcupine; connect to a Go module proxy ({error})").into());
     }
     let to = checker.to_str().expect("the target directory has a name in UTF-8");
     // With the default, Go would need git.

@@ -12,9 +12,8 @@ use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
-use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
-
 use holdfast_sim::rng::Rng;
+use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 
 /// Types that members send to each other, followed by those that raft-rs only uses internally.
 const TYPES: [MessageType; 19] = [

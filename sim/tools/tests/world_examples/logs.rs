@@ -6,9 +6,9 @@ use holdfast_core::boundary::Effect;
 use holdfast_core::command::{Action, Command, CommandHeader};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
+use holdfast_sim::world::World;
 
 use super::{WorldExample, last_index, pair, refused, valid};
-use holdfast_sim::world::World;
 
 pub fn examples() -> Vec<WorldExample> {
     [entries(), states(), restarts(), versions()].concat()

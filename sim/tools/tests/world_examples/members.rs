@@ -5,12 +5,12 @@ use holdfast_core::boundary::Note;
 use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
-
-use super::{WorldExample, last_index, refused, valid};
 use holdfast_sim::history::RecordedResponse;
 use holdfast_sim::oracle::members::{Change, MemberTable};
 use holdfast_sim::world::World;
 use holdfast_sim::world::checks::members::MemberConfig;
+
+use super::{WorldExample, last_index, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [configurations(), learners(), halts(), losses(), convergence(), final_responses()].concat()

@@ -5,11 +5,11 @@ use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::{CheckpointStep, Effect};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::wal::EntryKind;
+use holdfast_sim::history::{Digest, Moment};
+use holdfast_sim::world::World;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{WorldExample, last_index, pair, refused, valid};
-use holdfast_sim::history::{Digest, Moment};
-use holdfast_sim::world::World;
 
 pub fn examples() -> Vec<WorldExample> {
     [statuses(), commits(), applied(), messages(), votes(), leaders(), hashes()].concat()

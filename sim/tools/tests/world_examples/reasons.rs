@@ -10,12 +10,12 @@ use holdfast_core::request::{DowngradeAction, Header, PutRequest, RangeResponse,
 use holdfast_core::status::Status;
 use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
-
-use super::{WorldExample, refused, valid};
 use holdfast_sim::check::AppliedLog;
 use holdfast_sim::world::World;
 use holdfast_sim::world::checks::damage::check_scrub;
 use holdfast_sim::world::faults::damage::damage_file;
+
+use super::{WorldExample, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [work(), refusals(), downgrades(), scrubs(), takeovers()].concat()

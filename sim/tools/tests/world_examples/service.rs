@@ -10,12 +10,12 @@ use holdfast_core::node::AutoCompaction;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{PutRequest, Request, Response};
 use holdfast_core::status::Status;
-
-use super::{WorldExample, pair, refused, valid};
 use holdfast_sim::check::AppliedLog;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 use holdfast_sim::world::checks::past::check_past;
+
+use super::{WorldExample, pair, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [load(), commands(), limits(), compactions(), past_revisions(), streams(), stalls()].concat()

@@ -32,7 +32,8 @@ pub fn plot(results: &Results, section: &Section) -> String {
     let mut svg = String::new();
     let mut put = |element: std::fmt::Arguments<'_>| writeln!(svg, "{element}").expect("a string");
     put(format_args!(
-        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {:.0}" font-family="sans-serif" font-size="12">"#,
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {:.0}\" \
+         font-family=\"sans-serif\" font-size=\"12\">",
         bottom + 8.0
     ));
     put(format_args!(r#"<rect width="100%" height="100%" fill="white"/>"#));

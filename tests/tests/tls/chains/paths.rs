@@ -117,13 +117,14 @@ pub fn unused_certificates(table: &mut Table) {
             chain("decoy", &[Draft { key: Key::Ed25519, ..authority() }, draft]).remove(1)
         };
         let decoys: Vec<_> = serials.into_iter().map(decoy).collect();
-        let drafts = match has_key_ids {
-            true => [
+        let drafts = if has_key_ids {
+            [
                 authority(),
                 intermediate.with("2.5.29.14", &wrap(0x04, b"id")),
                 leaf().with("2.5.29.35", &sequence(&[&wrap(0x80, b"id")])),
-            ],
-            false => [authority(), intermediate, leaf()],
+            ]
+        } else {
+            [authority(), intermediate, leaf()]
         };
         table.add(name, &drafts, verdict).presented.splice(1..1, decoys);
     }

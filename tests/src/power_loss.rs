@@ -18,10 +18,10 @@ use holdfast_core::boundary::{Effect, Effects, Input, Limits};
 use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::state::{STATE_VERSION, State};
 
-use crate::disk::{DiskFaults, SimDisk};
-use crate::plan::{Plan, Profile};
-use crate::rng::derive;
-use crate::world::boot::{check_not_older, config, recover_disk};
+use holdfast_sim::disk::{DiskFaults, SimDisk};
+use holdfast_sim::plan::{Plan, Profile};
+use holdfast_sim::rng::derive;
+use holdfast_sim::world::boot::{check_not_older, config, recover_disk};
 use syscall_log::{Call, Record, Replayer};
 
 /// Ticks within which a single member must have applied its log.

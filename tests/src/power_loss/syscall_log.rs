@@ -1,9 +1,9 @@
-//! Reads the system calls that a server recorded (`server/member/src/disk/syscall_log.rs`), and repeats them on a simulated
-//! disk.
+//! Reads the system calls that a server recorded (`server/member/src/disk/syscall_log.rs`), and repeats them on a
+//! simulated disk.
 
 use std::collections::BTreeMap;
 
-use crate::disk::{DiskError, SimDisk, Sync};
+use holdfast_sim::disk::{DiskError, SimDisk, Sync};
 
 /// One record, made before or after a system call.
 #[derive(Clone, Debug, PartialEq, Eq)]
