@@ -1,6 +1,6 @@
 //! The JSON gateway of a real server must respond as etcd 3.7.4 does.
 //!
-//! The snapshot contains etcd's responses. `INSTA_UPDATE=always cargo test -p holdfast-tests --test gateway
+//! The snapshot contains etcd's responses. `INSTA_UPDATE=always cargo test --test processes
 //! recorded_responses` writes it. Masked are ids, terms, sizes, hashes and tokens, and the reason why JSON cannot be
 //! parsed.
 

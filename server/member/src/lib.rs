@@ -1,6 +1,6 @@
 //! A member of a cluster: runs the core on real disks, sockets and clocks.
 //!
-//! The modules form floors, and each imports only from lower ones. ARCHITECTURE.md has the table.
+//! The modules form floors, and each imports only from lower ones. `ci/src/floors.rs` lists them.
 
 #[cfg(not(madsim))]
 pub mod check_config;
