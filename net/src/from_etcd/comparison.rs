@@ -12,6 +12,7 @@ use holdfast_core::backup::Backup;
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::peer::{PeerMessage, PeerResponse};
 use holdfast_core::request::{Request, Response};
+use holdfast_core::status::Status;
 use holdfast_etcd_files::directory::messages::RaftMessage;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, watch};
@@ -65,6 +66,23 @@ pub struct Users {
     pub checksum: u32,
 }
 
+/// Why this member does not respond to the request of another.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("the member does not compare its data")]
+    NotOffered,
+    #[error("the member is stopping")]
+    Stopping,
+    #[error("unknown request")]
+    UnknownRequest,
+    #[error("the keys of the member have not been found equal to those of etcd")]
+    Unverified,
+    #[error("the member computes another hash")]
+    Busy,
+    #[error(transparent)]
+    Hash(#[from] Status),
+}
+
 impl Comparisons {
     pub fn new() -> Comparisons {
         // etcd could still respond to a question of an earlier run.
@@ -93,23 +111,23 @@ impl Comparisons {
         true
     }
 
-    /// Responds to a request for a path below `PATH`. Errors: the reason for the refusal.
-    pub async fn respond(&self, path: &str) -> Result<Value, String> {
-        let core_handle = self.core_handle.get().ok_or("the member does not compare its data")?;
+    /// Responds to a request for a path below `PATH`.
+    pub async fn respond(&self, path: &str) -> Result<Value, Refusal> {
+        let core_handle = self.core_handle.get().ok_or(Refusal::NotOffered)?;
         let name = path.strip_prefix(PATH).unwrap_or_default();
         if name == "users" {
             let Ok(Response::Backup { backup, .. }) = core_handle.call_as_root(Request::Backup).await else {
-                return Err("the member is stopping".to_owned());
+                return Err(Refusal::Stopping);
             };
             let Users { index, checksum } = Users::of(&backup);
             return Ok(json!({ "index": index.0, "checksum": checksum }));
         }
         let revision =
-            name.strip_prefix("hash/").and_then(|text| text.parse().ok()).ok_or("unknown request")?;
+            name.strip_prefix("hash/").and_then(|text| text.parse().ok()).ok_or(Refusal::UnknownRequest)?;
         if !self.is_verified.load(Ordering::Relaxed) {
-            return Err("the keys of the member have not been found equal to those of etcd".to_owned());
+            return Err(Refusal::Unverified);
         }
-        let _hashing = self.hashing.try_lock().map_err(|_| "the member computes another hash")?;
+        let _hashing = self.hashing.try_lock().map_err(|_| Refusal::Busy)?;
         let Hash { hash, compact_revision, revision } = Hash::of(core_handle, revision).await?;
         Ok(json!({ "hash": hash, "compact_revision": compact_revision, "header": { "revision": revision } }))
     }
@@ -200,14 +218,14 @@ impl Client {
 
 #[doc(hidden)]
 impl Hash {
-    /// The hash of this member at a revision, or at the current one for 0. Errors: the text of the refusal.
-    pub async fn of(core_handle: &CoreHandle, revision: i64) -> Result<Hash, String> {
+    /// The hash of this member at a revision, or at the current one for 0.
+    pub async fn of(core_handle: &CoreHandle, revision: i64) -> Result<Hash, Status> {
         match core_handle.call_as_root(Request::HashKv { revision }).await {
             Ok(Response::HashKv { hash, compact_revision, hash_revision, .. }) => {
                 Ok(Hash { hash, compact_revision, revision: hash_revision })
             }
             Ok(other) => unreachable!("{other:?} is not a hash"),
-            Err(status) => Err(status.text().to_string()),
+            Err(status) => Err(status),
         }
     }
 }

@@ -76,7 +76,7 @@ impl Method {
 
     /// Converts a response message to JSON.
     pub fn response_json(&self, reply: Bytes) -> Result<Vec<u8>, Status> {
-        to_json(&self.output, reply).map_err(Status::internal)
+        to_json(&self.output, reply).map_err(Status::from)
     }
 
     /// Like `request_frame`, but converts a long text on another thread, so that other clients need not wait.
@@ -96,16 +96,38 @@ impl Method {
     }
 }
 
+/// Why a response cannot be converted to JSON.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ResponseError {
+    #[error("{name}: {1}", name = .0.full_name())]
+    Decode(MessageDescriptor, prost::DecodeError),
+    #[error("{name}: {1}", name = .0.full_name())]
+    Serialize(MessageDescriptor, serde_json::Error),
+    #[error(transparent)]
+    FieldHead(#[from] prost::DecodeError),
+    #[error("the response has an unknown field")]
+    UnknownField,
+    #[error("a field is too long")]
+    FieldTooLong,
+    #[error("no response has a field of type {0:?}")]
+    WireType(prost::encoding::WireType),
+}
+
+impl From<ResponseError> for Status {
+    fn from(error: ResponseError) -> Status {
+        Status::internal(error.to_string())
+    }
+}
+
 /// Converts an encoded message to JSON. Errors: it is no such message.
-pub(super) fn to_json(descriptor: &MessageDescriptor, encoded: Bytes) -> Result<Vec<u8>, String> {
-    let failed = |why: String| format!("{}: {why}", descriptor.full_name());
+pub(super) fn to_json(descriptor: &MessageDescriptor, encoded: Bytes) -> Result<Vec<u8>, ResponseError> {
     let mut json = Vec::with_capacity(encoded.len() * 2);
-    let message =
-        DynamicMessage::decode(descriptor.clone(), encoded).map_err(|error| failed(error.to_string()))?;
+    let message = DynamicMessage::decode(descriptor.clone(), encoded)
+        .map_err(|error| ResponseError::Decode(descriptor.clone(), error))?;
     let options = SerializeOptions::new().use_proto_field_name(true);
     message
         .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
-        .map_err(|error| failed(error.to_string()))?;
+        .map_err(|error| ResponseError::Serialize(descriptor.clone(), error))?;
     Ok(json)
 }
 

@@ -9,7 +9,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::Status;
 
-use super::json::to_json;
+use super::json::{ResponseError, to_json};
 
 /// A message of this length is converted in parts, of about this length.
 pub const PART_BYTES: usize = 64 << 10;
@@ -53,7 +53,7 @@ impl JsonWriter {
                 self.end_list();
                 self.open.pop();
                 self.json.push(b'}');
-            } else if !self.write_field(bytes).map_err(Status::internal)? {
+            } else if !self.write_field(bytes)? {
                 return Ok(None);
             }
         }
@@ -61,16 +61,16 @@ impl JsonWriter {
     }
 
     /// Converts the next field, or begins it if it is a long message. Returns false if it has not arrived.
-    fn write_field(&mut self, bytes: &mut BytesMut) -> Result<bool, String> {
+    fn write_field(&mut self, bytes: &mut BytesMut) -> Result<bool, ResponseError> {
         let message = self.open.last_mut().expect("a message is open");
         let Some(head) = bytes.get(..FIELD_HEAD_BYTES_MAX.min(message.remaining_bytes)) else {
             return Ok(false);
         };
         let (number, head_bytes, content_bytes) = read_head(head)?;
-        let field = message.descriptor.get_field(number).ok_or("the response has an unknown field")?;
+        let field = message.descriptor.get_field(number).ok_or(ResponseError::UnknownField)?;
         let field_bytes = head_bytes.saturating_add(content_bytes);
         let remaining_bytes =
-            message.remaining_bytes.checked_sub(field_bytes).ok_or("a field is too long")?;
+            message.remaining_bytes.checked_sub(field_bytes).ok_or(ResponseError::FieldTooLong)?;
         if let Kind::Message(nested) = field.kind()
             && content_bytes >= PART_BYTES
         {
@@ -151,14 +151,14 @@ pub async fn json_bytes(
 }
 
 /// Returns the number of the field at the start of `head`, the length of its head, and that of the contents after it.
-fn read_head(head: &[u8]) -> Result<(u32, usize, usize), String> {
+fn read_head(head: &[u8]) -> Result<(u32, usize, usize), ResponseError> {
     let mut rest = head;
-    let (number, wire_type) = decode_key(&mut rest).map_err(|error| error.to_string())?;
-    let value = decode_varint(&mut rest).map_err(|error| error.to_string())?;
+    let (number, wire_type) = decode_key(&mut rest)?;
+    let value = decode_varint(&mut rest)?;
     let content_bytes = match wire_type {
         WireType::Varint => 0,
         WireType::LengthDelimited => usize::try_from(value).unwrap_or(usize::MAX),
-        other => return Err(format!("no response has a field of type {other:?}")),
+        other => return Err(ResponseError::WireType(other)),
     };
     Ok((number, head.len() - rest.len(), content_bytes))
 }

@@ -149,35 +149,30 @@ impl Acceptor {
         })?;
         match self.check_address(&stream, remote).await {
             Ok(()) => Ok(stream),
-            Err((certificate, why)) => Err(HandshakeError {
-                certificate,
-                socket: Some(stream.into_inner().0),
-                ..HandshakeError::new(&server_name, why)
-            }),
+            Err(refused) => {
+                Err(HandshakeError { server_name, socket: Some(stream.into_inner().0), ..refused })
+            }
         }
     }
 
     /// Checks that the certificate contains the address of the client. etcd also does this after the handshake.
     /// Errors: the certificate, if it can be read, and why it is refused.
-    async fn check_address(
-        &self,
-        stream: &TlsStream<Socket>,
-        remote: Remote,
-    ) -> Result<(), (Option<Arc<Certificate>>, String)> {
+    async fn check_address(&self, stream: &TlsStream<Socket>, remote: Remote) -> Result<(), HandshakeError> {
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let Some(certificate) = presented else { return Ok(()) };
         let Some(ip) = remote.ip() else { return Ok(()) };
         if self.role == PortRole::Clients || self.settings.skip_client_san_verification {
             return Ok(());
         }
-        let certificate = Certificate::read(certificate).map_err(|why| (None, format!("tls: {why}")))?;
+        let certificate =
+            Certificate::read(certificate).map_err(|why| HandshakeError::new("", format!("tls: {why}")))?;
         let names = certificate.names();
-        let certificate = Some(Arc::new(certificate));
-        match tokio::task::spawn_blocking(move || check_address(&names, ip)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(why)) => Err((certificate, why)),
-            Err(error) => Err((certificate, error.to_string())),
-        }
+        let why = match tokio::task::spawn_blocking(move || check_address(&names, ip)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(error) => error.to_string(),
+        };
+        Err(HandshakeError { certificate: Some(Arc::new(certificate)), ..HandshakeError::new("", why) })
     }
 
     /// Logs the same fields as etcd, and also the certificate that was refused and when it is valid.

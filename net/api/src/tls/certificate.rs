@@ -14,7 +14,7 @@ use super::public_key::{Algorithm, PublicKey, SignatureError};
 use super::rustls::pki_types::CertificateDer;
 
 pub(super) mod extensions;
-mod name_constraints;
+pub(super) mod name_constraints;
 pub(super) mod reader;
 mod subject;
 mod syntax;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use super::alert::with_go_text;
+use super::certificate::name_constraints::NameError;
 use super::certificate::{Certificate, ParseError, Time};
 use super::public_key::SignatureError;
 use super::rustls::{self, CertificateError};
@@ -39,7 +40,7 @@ pub enum Refusal {
     #[error("x509: signature check attempts limit reached while verifying certificate chain")]
     TooManySignatures,
     #[error("x509: a root or intermediate certificate is not authorized to sign for this name: {0}")]
-    NameNotAllowed(String),
+    NameNotAllowed(NameError),
     #[error(
         "x509: no valid chains built: the chain has invalid policies; issue the certificate with a policy that its \
          authorities allow"

@@ -7,22 +7,32 @@ use std::net::{IpAddr, ToSocketAddrs};
 use super::certificate::Names;
 use super::settings::quoted;
 
+/// What a certificate lists instead of the address of the client. The texts are those of etcd.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error(
+        "x509: certificate is valid for {}, not {remote}",
+        .listed.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ")
+    )]
+    OtherAddresses { remote: IpAddr, listed: Vec<IpAddr> },
+    #[error("tls: \"{remote}\" does not match any of DNSNames {}", quoted(.listed))]
+    OtherHosts { remote: IpAddr, listed: Vec<String> },
+}
+
 /// Checks that the address `remote` belongs to the names in a certificate. A certificate without host names and
 /// addresses may be used from any address. Host names are looked up, which may block.
-/// Errors: the text is that of etcd.
-pub fn check_address(names: &Names, remote: IpAddr) -> Result<(), String> {
+pub fn check_address(names: &Names, remote: IpAddr) -> Result<(), AddressError> {
     let Names { dns_names, ip_addresses, .. } = names;
     if (dns_names.is_empty() && ip_addresses.is_empty()) || ip_addresses.contains(&remote) {
         return Ok(());
     }
     if dns_names.is_empty() {
-        let listed: Vec<String> = ip_addresses.iter().map(IpAddr::to_string).collect();
-        return Err(format!("x509: certificate is valid for {}, not {remote}", listed.join(", ")));
+        return Err(AddressError::OtherAddresses { remote, listed: ip_addresses.clone() });
     }
     if is_address_of(dns_names, remote) {
         return Ok(());
     }
-    Err(format!("tls: {:?} does not match any of DNSNames {}", remote.to_string(), quoted(dns_names)))
+    Err(AddressError::OtherHosts { remote, listed: dns_names.clone() })
 }
 
 fn is_address_of(dns_names: &[String], remote: IpAddr) -> bool {
@@ -57,8 +67,11 @@ mod tests {
         assert_eq!(check_address(&names(&[], &["10.0.0.1", "127.0.0.1"]), remote), Ok(()));
         assert_eq!(check_address(&names(&["localhost"], &["10.0.0.1"]), remote), Ok(()));
         let text = "x509: certificate is valid for 10.0.0.1, not 127.0.0.1";
-        assert_eq!(check_address(&names(&[], &["10.0.0.1"]), remote), Err(text.to_owned()));
+        assert_eq!(check_address(&names(&[], &["10.0.0.1"]), remote).expect_err("refused").to_string(), text);
         let text = "tls: \"127.0.0.1\" does not match any of DNSNames [\"*.invalid\"]";
-        assert_eq!(check_address(&names(&["*.invalid"], &[]), remote), Err(text.to_owned()));
+        assert_eq!(
+            check_address(&names(&["*.invalid"], &[]), remote).expect_err("refused").to_string(),
+            text
+        );
     }
 }

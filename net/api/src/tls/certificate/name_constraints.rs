@@ -40,6 +40,25 @@ struct Name<'a> {
     domain: &'a str,
 }
 
+/// Why the constraints do not allow a name. The texts are those of Go.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NameError {
+    #[error("{kind} {text:?} is not permitted by any constraint")]
+    NotPermitted { kind: &'static str, text: String },
+    #[error("{kind} {text:?} is excluded by constraint {constraint:?}")]
+    Excluded { kind: &'static str, text: String, constraint: String },
+    #[error("x509: cannot parse dnsName {text:?}")]
+    InvalidDnsName { text: String },
+    #[error("cannot parse rfc822Name {text:?}")]
+    InvalidEmail { text: String },
+    #[error("cannot parse URI host {host:?}")]
+    InvalidHost { host: String },
+    #[error("URI with empty host ({uri:?}) cannot be matched against constraints")]
+    EmptyHost { uri: String },
+    #[error("URI with IP ({uri:?}) cannot be matched against constraints")]
+    AddressAsHost { uri: String },
+}
+
 impl NameConstraints {
     pub(super) fn read(mut value: Reader<'_>) -> Option<NameConstraints> {
         let mut fields = value.sequence()?;
@@ -59,15 +78,15 @@ impl NameConstraints {
         })
     }
 
-    /// Errors: a name is not permitted, is excluded, or cannot be compared. The texts are those of Go.
-    pub fn check(&self, names: &AlternativeNames) -> Result<(), String> {
+    /// Errors: a name is not permitted, is excluded, or cannot be compared.
+    pub fn check(&self, names: &AlternativeNames) -> Result<(), NameError> {
         for address in &names.ip_addresses {
             let key = address_key(*address, 0);
             self.check_name("IP address", &Name { tag: IP, text: &address.to_string(), key, domain: "" })?;
         }
         for text in &names.dns_names {
             if !is_domain(text) {
-                return Err(format!("x509: cannot parse dnsName {text:?}"));
+                return Err(NameError::InvalidDnsName { text: text.clone() });
             }
             self.check_name("DNS name", &Name { tag: DNS, text, key: domain_key(text), domain: text })?;
         }
@@ -76,21 +95,24 @@ impl NameConstraints {
             self.check_name("URI", &Name { tag: URI, text, key: domain_key(domain), domain })?;
         }
         for text in &names.emails {
-            let (local, domain) = mailbox(text).ok_or_else(|| format!("cannot parse rfc822Name {text:?}"))?;
+            let (local, domain) =
+                mailbox(text).ok_or_else(|| NameError::InvalidEmail { text: text.clone() })?;
             let key = mailbox_key(&local, domain);
             self.check_name("email address", &Name { tag: EMAIL, text, key, domain })?;
         }
         Ok(())
     }
 
-    fn check_name(&self, kind: &str, name: &Name<'_>) -> Result<(), String> {
+    fn check_name(&self, kind: &'static str, name: &Name<'_>) -> Result<(), NameError> {
         let Name { tag, text, key, domain } = name;
         if self.permitted.get(tag).is_some_and(|permitted| permitted.covering(key).is_none()) {
-            return Err(format!("{kind} {text:?} is not permitted by any constraint"));
+            return Err(NameError::NotPermitted { kind, text: text.to_string() });
         }
         let Some(excluded) = self.excluded.get(tag) else { return Ok(()) };
         match excluded.covering(key).or_else(|| excluded.matched_by_wildcard(domain)) {
-            Some(constraint) => Err(format!("{kind} {text:?} is excluded by constraint {constraint:?}")),
+            Some(constraint) => {
+                Err(NameError::Excluded { kind, text: text.to_string(), constraint: constraint.clone() })
+            }
             None => Ok(()),
         }
     }
@@ -185,17 +207,16 @@ fn network(base: &[u8]) -> Option<(String, String)> {
 }
 
 /// Errors: the host of the URI is not a domain.
-fn uri_domain(uri: &str) -> Result<String, String> {
+fn uri_domain(uri: &str) -> Result<String, NameError> {
     let host = uri_host(uri).filter(|host| !host.is_empty());
-    let host =
-        host.ok_or_else(|| format!("URI with empty host ({uri:?}) cannot be matched against constraints"))?;
+    let host = host.ok_or_else(|| NameError::EmptyHost { uri: uri.to_owned() })?;
     let name_before_port = host.rsplit_once(':').map(|(name, _)| name);
     let domain = name_before_port.unwrap_or(&host);
     if host.starts_with('[') || domain.parse::<IpAddr>().is_ok() {
-        return Err(format!("URI with IP ({uri:?}) cannot be matched against constraints"));
+        return Err(NameError::AddressAsHost { uri: uri.to_owned() });
     }
     if name_before_port.is_some_and(|name| name.contains([':', ']'])) || !is_domain(domain) {
-        return Err(format!("cannot parse URI host {host:?}"));
+        return Err(NameError::InvalidHost { host });
     }
     Ok(domain.to_owned())
 }
