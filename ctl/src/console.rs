@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::keys::prefix_range;
-use holdfast_client::{Client, Config};
+use holdfast_client::{CallError, Client, Config};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -94,7 +94,7 @@ impl Console {
     }
 
     /// The current revision. Errors: the user may not read the first key with this prefix.
-    async fn revision(&self, prefix: &[u8]) -> Result<i64, Exit> {
+    async fn revision(&self, prefix: &[u8]) -> Result<i64, CallError> {
         let (first, _) = prefix_range(prefix.to_vec());
         let response =
             self.client().range(pb::RangeRequest { count_only: true, ..self.key_request(&first) }).await?;

@@ -3,10 +3,12 @@
 //! etcdctl prints `context deadline exceeded` for all of these. The text remains at the start, since scripts search for
 //! it.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_api::dial::is_refused;
 use holdfast_api::proto::etcdserverpb::StatusRequest;
 use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_client::connect::Connector;
@@ -131,14 +133,14 @@ async fn probe(endpoint: &str, tls: Option<Arc<tls::Config>>) -> State {
         Ok(Ok(state)) => return state,
         Ok(Err(why)) => why,
     };
-    let spoken = timeout(WITHIN, protocol(parsed)).await.ok().flatten();
+    let spoken = timeout(WITHIN, protocol(parsed)).await.unwrap_or(Ok(None));
     State::Silent(match (spoken, is_tls) {
-        (Some(Protocol::Tls), false) => "it speaks TLS, so begin the endpoint with https://".to_owned(),
-        (Some(Protocol::Http), true) => {
+        (Ok(Some(Protocol::Tls)), false) => "it speaks TLS, so begin the endpoint with https://".to_owned(),
+        (Ok(Some(Protocol::Http)), true) => {
             "it does not speak TLS, so begin the endpoint with http://".to_owned()
         }
-        (Some(Protocol::Http), false) => NOT_FOR_CLIENTS.to_owned(),
-        _ if why.ends_with("connection refused") => "nothing listens there (connection refused)".to_owned(),
+        (Ok(Some(Protocol::Http)), false) => NOT_FOR_CLIENTS.to_owned(),
+        (Err(error), _) if is_refused(&error) => "nothing listens there (connection refused)".to_owned(),
         _ => why,
     })
 }
@@ -168,20 +170,20 @@ enum Protocol {
     Tls,
 }
 
-/// Returns `None` if the server uses neither, or if there is no server.
-async fn protocol(endpoint: Endpoint) -> Option<Protocol> {
+/// Returns `None` if the server uses neither. Errors: it cannot be reached.
+async fn protocol(endpoint: Endpoint) -> io::Result<Option<Protocol>> {
     let plain = Endpoint { security: Security::Plain, ..endpoint };
     // Some TLS servers close the connection at a plain request, but all refuse a record that they cannot read.
     for request in [&b"GET /version HTTP/1.0\r\n\r\n"[..], b"\x16\x03\x01\0\0"] {
-        let mut stream = Connector::new(plain.clone(), None).ok()?.connect().await.ok()?;
-        stream.write_all(request).await.ok()?;
+        let mut stream = Connector::new(plain.clone(), None).map_err(io::Error::other)?.connect().await?;
+        stream.write_all(request).await?;
         let mut response = [0; 512];
         let count = stream.read(&mut response).await.unwrap_or(0);
         if let Some(found) = protocol_of(&response[..count]) {
-            return Some(found);
+            return Ok(Some(found));
         }
     }
-    None
+    Ok(None)
 }
 
 /// Recognizes the protocol by the first bytes of a response.

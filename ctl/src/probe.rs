@@ -14,7 +14,7 @@ use holdfast_api::proto::etcdserverpb::{
 use holdfast_api::server_info::VERSION_KEY;
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
-use holdfast_client::{CallError, Client, tls};
+use holdfast_client::{CallError, ChannelError, Client, tls};
 use tokio::join;
 use tokio::time::timeout;
 use tonic::Response;
@@ -25,8 +25,7 @@ use crate::diagnosis::why_silent;
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub endpoint: String,
-    /// Errors: why there is no response, or why the server refuses the request.
-    pub status: Result<StatusResponse, String>,
+    pub status: Result<StatusResponse, ProbeError>,
     /// Whether the status is from Holdfast, and not from etcd or a proxy.
     pub is_holdfast: bool,
     /// `None`: the member does not follow etcd.
@@ -35,6 +34,28 @@ pub struct Probe {
     pub certificate_end_s: Option<i64>,
     /// `None`: the server does not send its time.
     pub clock: Option<ClockOffset>,
+}
+
+/// Why there is no status from an endpoint.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ProbeError {
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    #[error(transparent)]
+    Call(CallError),
+    #[error("no response within {}", duration::format(*.0))]
+    TimedOut(Duration),
+    #[error("the server there belongs to another cluster")]
+    OtherCluster,
+}
+
+impl From<CallError> for ProbeError {
+    fn from(error: CallError) -> ProbeError {
+        match error {
+            CallError::Connection { why, .. } => ChannelError::Unreachable { why }.into(),
+            error => ProbeError::Call(error),
+        }
+    }
 }
 
 /// How far a server's clock is ahead of this machine's. The exact value is between the limits, which are more than a
@@ -94,23 +115,18 @@ async fn status(
     endpoint: &str,
     tls: Option<Arc<tls::Config>>,
     within: Duration,
-) -> Result<Response<StatusResponse>, String> {
-    client.config().check_protection(endpoint)?;
+) -> Result<Response<StatusResponse>, ProbeError> {
     let call = async {
-        let channel = client.channel_to(endpoint).await.map_err(|why| (why, true))?;
+        let channel = client.channel_to(endpoint).await?;
         let response = MaintenanceClient::new(channel).status(client.request(StatusRequest {})).await;
-        response.map_err(|status| match CallError::from(status) {
-            CallError::Connection { why, .. } => (why, true),
-            error => (error.to_string(), false),
-        })
+        Ok(response.map_err(CallError::from)?)
     };
-    match timeout(within, call).await {
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err((why, is_silent))) => {
-            let cause = if is_silent { why_silent(endpoint, tls).await } else { None };
-            Err(cause.unwrap_or(why))
+    match timeout(within, call).await.map_err(|_| ProbeError::TimedOut(within))? {
+        Err(ProbeError::Channel(ChannelError::Unreachable { why })) => {
+            let why = why_silent(endpoint, tls).await.unwrap_or(why);
+            Err(ChannelError::Unreachable { why }.into())
         }
-        Err(_) => Err(format!("no response within {}", duration::format(within))),
+        result => result,
     }
 }
 

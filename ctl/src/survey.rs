@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chrono::Utc;
 use futures_util::future::join_all;
-use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::{CallError, Client};
@@ -19,8 +18,7 @@ use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
 use crate::exit::Exit;
-
-pub const NO_TIMELINE: &str = "no member has returned a timeline";
+use crate::probe::ProbeError;
 
 /// The members of a cluster, and how to reach them.
 pub struct Survey<'a> {
@@ -46,9 +44,24 @@ struct Contact {
     channel: Channel,
 }
 
+/// Why there are no timelines to explain an incident with.
+#[derive(Debug, thiserror::Error)]
+pub enum IncidentError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("no member has returned a timeline: {}", gaps(.0))]
+    NoTimeline(Vec<Missing>),
+}
+
+impl From<IncidentError> for Exit {
+    fn from(error: IncidentError) -> Exit {
+        Exit::error(error)
+    }
+}
+
 impl Survey<'_> {
     /// Reads the member list, which needs no leader. Errors: no endpoint responds.
-    pub async fn new(client: &Client, timeouts: Timeouts) -> Result<Survey<'_>, Exit> {
+    pub async fn new(client: &Client, timeouts: Timeouts) -> Result<Survey<'_>, CallError> {
         let members = client.member_list(pb::MemberListRequest { linearizable: false }).await?.members;
         let advertised = members.iter().flat_map(|member| client.config().usable_urls(&member.client_ur_ls));
         let endpoints = client.config().endpoints.iter().chain(advertised).cloned().collect();
@@ -61,12 +74,12 @@ impl Survey<'_> {
         &self,
         path: &'static str,
         request: &impl Message,
-    ) -> Result<(Vec<Reply<T>>, Vec<Missing>), Exit>
+    ) -> Result<(Vec<Reply<T>>, Vec<Missing>), CallError>
     where
         T: Message + Default,
     {
         let contacts = join_all(self.endpoints.iter().map(|endpoint| self.contact(endpoint))).await;
-        let mut contacts: Vec<(&String, Result<Contact, String>)> =
+        let mut contacts: Vec<(&String, Result<Contact, ProbeError>)> =
             self.endpoints.iter().zip(contacts).collect();
         // Responses contain keys and users, so a member is asked over its best connection.
         contacts.sort_by_key(|(endpoint, _)| Reverse(self.client.config().protection(endpoint)));
@@ -84,7 +97,7 @@ impl Survey<'_> {
             let received_unix_ms = Utc::now().timestamp_millis();
             match response {
                 Ok(response) => Ok(Ok(Reply { member: member.id, response, sent_unix_ms, received_unix_ms })),
-                Err(error) if is_denied(&error) => Err(Exit::from(error)),
+                Err(error) if is_denied(&error) => Err(error),
                 Err(error) => Ok(Err(why_missing(&error))),
             }
         };
@@ -110,7 +123,7 @@ impl Survey<'_> {
 
     /// Reads the timelines of all members, with the entries about the leases that `request` selects.
     /// Errors: the user is not root, or no member has a timeline.
-    pub async fn incident(&self, request: &TimelineRequest) -> Result<Incident, Exit> {
+    pub async fn incident(&self, request: &TimelineRequest) -> Result<Incident, IncidentError> {
         let (replies, missing) =
             self.ask::<TimelineResponse>("/holdfast.v1.Journal/Timeline", request).await?;
         let timelines = replies.iter().map(|Reply { member, response, sent_unix_ms, received_unix_ms }| {
@@ -123,23 +136,19 @@ impl Survey<'_> {
         });
         let incident = Incident::new(Utc::now().timestamp_millis(), timelines.collect(), missing);
         if incident.timelines.is_empty() {
-            return Err(no_timeline(&incident));
+            return Err(IncidentError::NoTimeline(incident.missing));
         }
         Ok(incident)
     }
 
     /// Finds out which member is at an endpoint. Errors: why it does not respond.
-    async fn contact(&self, endpoint: &str) -> Result<Contact, String> {
+    async fn contact(&self, endpoint: &str) -> Result<Contact, ProbeError> {
         let connected = timeout(self.timeouts.dial, self.client.channel_to(endpoint)).await;
-        let channel = connected.map_err(|_| no_response(self.timeouts.dial).to_string())??;
+        let channel = connected.map_err(|_| ProbeError::TimedOut(self.timeouts.dial))??;
         let path = "/etcdserverpb.Maintenance/Status";
-        let status: Result<pb::StatusResponse, _> =
-            self.call(channel.clone(), path, &pb::StatusRequest {}, self.timeouts.dial).await;
-        match status {
-            Ok(status) => Ok(Contact { header: status.header.unwrap_or_default(), channel }),
-            Err(CallError::Connection { why, .. }) => Err(why),
-            Err(error) => Err(error.to_string()),
-        }
+        let status: pb::StatusResponse =
+            self.call(channel.clone(), path, &pb::StatusRequest {}, self.timeouts.dial).await?;
+        Ok(Contact { header: status.header.unwrap_or_default(), channel })
     }
 
     async fn call<T>(
@@ -159,14 +168,12 @@ impl Survey<'_> {
 }
 
 fn no_response(within: Duration) -> CallError {
-    CallError::Own(format!("no response within {}", duration::format(within)))
+    CallError::Own(ProbeError::TimedOut(within).to_string())
 }
 
-/// The error for an incident without any timeline.
-pub fn no_timeline(incident: &Incident) -> Exit {
-    let gaps = incident.missing.iter().map(|missing| format!("{} {}", missing.name, missing.why));
-    let gaps = holdfast_incident::words::printable(&gaps.collect::<Vec<_>>().join("; "));
-    Exit::error(format!("{NO_TIMELINE}: {gaps}"))
+fn gaps(missing: &[Missing]) -> String {
+    let gaps = missing.iter().map(|missing| format!("{} {}", missing.name, missing.why));
+    holdfast_incident::words::printable(&gaps.collect::<Vec<_>>().join("; "))
 }
 
 fn is_denied(error: &CallError) -> bool {

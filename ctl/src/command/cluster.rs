@@ -19,6 +19,7 @@ use std::time::Duration;
 use holdfast_client::Client;
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::observer::ObserveError;
 pub use self::observer::Observer;
 use self::overview::Overview;
 use self::problem::Problem;
@@ -89,8 +90,8 @@ async fn watch(
     loop {
         let next = Instant::now() + interval;
         let observed = match observer.examine().await {
-            Err(exit) => Err(diagnosis::explained(parsed, exit).await),
-            observed => observed,
+            Err(error) => Err(diagnosis::explained(parsed, error.into()).await),
+            Ok(examination) => Ok(examination),
         };
         print(before.as_bytes())?;
         before = after;

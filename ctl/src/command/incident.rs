@@ -19,7 +19,7 @@ use crate::cli::spec::{Flag, FlagSpec, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 use crate::output::screen::paragraph;
 use crate::output::{print_error_line, print_line};
-use crate::survey::{Survey, no_timeline};
+use crate::survey::{IncidentError, Survey};
 
 /// Longer files are refused. Seven members with full timelines take a fifth of this.
 const FILE_MIB_MAX: u64 = 256;
@@ -105,7 +105,7 @@ impl Selection {
     /// Writes the file, and names the members that it lacks.
     pub fn save(&self, mut incident: Incident, path: &Path) -> CommandResult {
         if incident.timelines.is_empty() {
-            return Err(no_timeline(&incident));
+            return Err(IncidentError::NoTimeline(incident.missing).into());
         }
         incident.cut(self.since_ms, self.until_ms);
         why::gaps(&incident, 0, true).iter().for_each(|gap| print_error_line(&format!("Warning: {gap}")));

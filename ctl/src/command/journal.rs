@@ -68,24 +68,30 @@ async fn journal(parsed: &ParsedArgs) -> CommandResult {
 
 /// The revision at a given time, for `get --at`.
 pub async fn revision_at(client: &Client, text: &str) -> Result<RevisionAtResponse, Exit> {
+    client.revision_at(revision_request(text)?).await.map_err(explained)
+}
+
+/// Errors: the text is no time.
+pub(crate) fn revision_request(text: &str) -> Result<RevisionAtRequest, Exit> {
     let now = Utc::now();
     let unix_ms = parse_time(text, now).map_err(Exit::arguments)?;
-    let client_unix_ms = now.timestamp_millis();
-    client.revision_at(RevisionAtRequest { unix_ms, client_unix_ms }).await.map_err(explained)
+    Ok(RevisionAtRequest { unix_ms, client_unix_ms: now.timestamp_millis() })
 }
 
 /// Explains the errors of a server that has no journal, or whose journal does not contain the time.
 pub fn explained(error: CallError) -> Exit {
-    match &error {
-        CallError::Status { code: Code::Unimplemented, .. } => Exit::error(
+    explanation(&error).map(Exit::error).unwrap_or_else(|| error.into())
+}
+
+/// `None`: the error is not about the journal.
+pub(crate) fn explanation(error: &CallError) -> Option<&str> {
+    match error {
+        CallError::Status { code: Code::Unimplemented, .. } => Some(
             "this server does not remember when its revisions were: only holdfast does, and not with \
              --local-journal=false",
         ),
-        CallError::Status { text, .. } => match text.strip_prefix("holdfast: ") {
-            Some(text) => Exit::error(text),
-            None => error.into(),
-        },
-        _ => error.into(),
+        CallError::Status { text, .. } => text.strip_prefix("holdfast: "),
+        _ => None,
     }
 }
 

@@ -28,8 +28,8 @@ impl MemberArg {
         match &self.id {
             Ok(id) => Ok(*id),
             Err(invalid) => {
-                let found = find(&members(client).await?, &self.text);
-                found.map_err(|why| Exit::arguments(format!("{invalid}: {why}")))
+                let members = members(client).await?;
+                find(&members, &self.text).map_err(|why| Exit::arguments(format!("{invalid}: {why}")))
             }
         }
     }
@@ -53,38 +53,47 @@ async fn members(client: &Client) -> Result<Vec<pb::Member>, Exit> {
     Ok(client.member_list(pb::MemberListRequest { linearizable: true }).await?.members)
 }
 
-/// Finds the id of the member with a name. Errors: why there is none, and what to type instead.
-fn find(members: &[pb::Member], name: &str) -> Result<u64, String> {
+/// Why a name selects no member, and what to type instead.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum NameError<'a> {
+    #[error("{} members have the name {}; type an ID: {}", .members.len(), quote(.name), with_urls(.members))]
+    Ambiguous { name: &'a str, members: Vec<&'a pb::Member> },
+    #[error(
+        "no member has the name {}; a member has no name before its first start; type its ID: {}",
+        quote(.name), with_urls(.members)
+    )]
+    Unstarted { name: &'a str, members: Vec<&'a pb::Member> },
+    #[error("no member has the name {}; did you mean {}?", quote(.name), quote_all(.near, " or "))]
+    Misspelled { name: &'a str, near: Vec<&'a str> },
+    #[error("no member has the name {}; the names are {}", quote(.name), quote_all(.names, ", "))]
+    Unknown { name: &'a str, names: Vec<&'a str> },
+}
+
+fn quote(name: &str) -> String {
+    quoted(name.as_bytes())
+}
+
+fn quote_all(names: &[&str], separator: &str) -> String {
+    names.iter().copied().map(quote).collect::<Vec<_>>().join(separator)
+}
+
+fn with_urls(members: &[&pb::Member]) -> String {
+    let each = members.iter().map(|member| format!("{:x} ({})", member.id, member.peer_ur_ls.join(",")));
+    each.collect::<Vec<_>>().join(" or ")
+}
+
+/// Finds the id of the member with a name.
+fn find<'a>(members: &'a [pb::Member], name: &'a str) -> Result<u64, NameError<'a>> {
     let (named, unstarted): (Vec<_>, Vec<_>) = members.iter().partition(|member| !member.name.is_empty());
-    let with_urls = |members: &[&pb::Member]| {
-        let each = members.iter().map(|member| format!("{:x} ({})", member.id, member.peer_ur_ls.join(",")));
-        each.collect::<Vec<_>>().join(" or ")
-    };
     let namesakes: Vec<&pb::Member> = named.iter().copied().filter(|member| member.name == name).collect();
-    let name_text = quoted(name.as_bytes());
+    let near = nearest(&named, name);
     match namesakes.as_slice() {
-        [member] => return Ok(member.id),
-        [] => {}
-        _ => {
-            let count = namesakes.len();
-            let ids = with_urls(&namesakes);
-            return Err(format!("{count} members have the name {name_text}; type an ID: {ids}"));
-        }
+        [member] => Ok(member.id),
+        [] if !unstarted.is_empty() => Err(NameError::Unstarted { name, members: unstarted }),
+        [] if !near.is_empty() => Err(NameError::Misspelled { name, near }),
+        [] => Err(NameError::Unknown { name, names: named.iter().map(|member| &*member.name).collect() }),
+        _ => Err(NameError::Ambiguous { name, members: namesakes }),
     }
-    if !unstarted.is_empty() {
-        let ids = with_urls(&unstarted);
-        return Err(format!(
-            "no member has the name {name_text}; a member has no name before its first start; type its ID: {ids}"
-        ));
-    }
-    let quote = |name: &&str| quoted(name.as_bytes());
-    let near: Vec<String> = nearest(&named, name).iter().map(quote).collect();
-    Err(if near.is_empty() {
-        let names: Vec<String> = named.iter().map(|member| quoted(member.name.as_bytes())).collect();
-        format!("no member has the name {name_text}; the names are {}", names.join(", "))
-    } else {
-        format!("no member has the name {name_text}; did you mean {}?", near.join(" or "))
-    })
 }
 
 /// The names that differ from `name` in the fewest letters, if these are few.
@@ -110,7 +119,8 @@ mod tests {
     fn a_name_selects_the_only_member_that_has_it() {
         let mut members = vec![member(10, "db-a"), member(11, "db-b"), member(12, "backup")];
         assert_eq!(find(&members, "db-b"), Ok(11));
-        let refused = |members: &[pb::Member], name: &str| find(members, name).expect_err("refused");
+        let refused =
+            |members: &[pb::Member], name: &str| find(members, name).expect_err("refused").to_string();
         assert_eq!(
             refused(&members, "db-c"),
             "no member has the name \"db-c\"; did you mean \"db-a\" or \"db-b\"?"
@@ -137,7 +147,7 @@ mod tests {
             "; a member has no name before its first start; type its ID: b (http://10.0.0.11:2380)";
         for name in ["m2", ""] {
             let text = format!("no member has the name {name:?}{expected}");
-            assert_eq!(find(&members, name), Err(text));
+            assert_eq!(find(&members, name).expect_err("refused").to_string(), text);
         }
     }
 }

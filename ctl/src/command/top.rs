@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::Client;
 use holdfast_client::keys::prefix_range;
+use holdfast_client::{CallError, Client};
 use tokio::time::Instant;
 
 use self::client_use::{ClientUse, MemberClients};
@@ -89,6 +89,17 @@ pub async fn measure(
     timeout: Duration,
     count_max: usize,
 ) -> Result<Top, Exit> {
+    Ok(read(client, overview, prefix, timeout, count_max).await?)
+}
+
+/// Like `measure`, for the console, whose advice depends on the kind of the error.
+pub(crate) async fn read(
+    client: &Client,
+    overview: &Overview,
+    prefix: Vec<u8>,
+    timeout: Duration,
+    count_max: usize,
+) -> Result<Top, CallError> {
     let members = member_clients(client, overview).await;
     let mut prefixes = Prefixes::default();
     for (_, clients) in &members {

@@ -147,18 +147,32 @@ async fn parse_op(line: &str) -> Result<pb::RequestOp, Exit> {
     Ok(pb::RequestOp { request: Some(request) })
 }
 
-/// Parses a comparison such as `mod("key") > "0"`.
-fn parse_compare(line: &str) -> Result<pb::Compare, String> {
+/// Why a line is no comparison.
+#[derive(Debug, thiserror::Error)]
+enum CompareError<'a> {
+    #[error("malformed comparison: {line}{}", quote_advice(.line))]
+    NoTarget { line: &'a str },
+    #[error("malformed comparison: {line}; got {target}(\"\")  \"\"{}", quote_advice(.line))]
+    Malformed { line: &'a str, target: &'a str },
+    #[error("invalid txn compare request: {line}")]
+    InvalidNumber { line: &'a str },
+    #[error("malformed comparison: {line} (unknown target {target})")]
+    UnknownTarget { line: &'a str, target: &'a str },
+    #[error("malformed comparison: {line} (unknown operator {})", quoted(.operator.as_bytes()))]
+    UnknownOperator { line: &'a str, operator: &'a str },
+}
+
+fn quote_advice(line: &str) -> &'static str {
     let quotes = ['\u{201c}', '\u{201d}', '\u{201e}', '\u{2033}'];
-    let advice = if line.contains(quotes) { "; quotes must be straight ones" } else { "" };
-    let malformed = || format!("malformed comparison: {line}{advice}");
-    let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
-    let parts = compare_parts(rest)
-        .ok_or_else(|| format!("malformed comparison: {line}; got {target}(\"\")  \"\"{advice}"))?;
-    let (key, result, value) = parts;
-    let invalid = |_| format!("invalid txn compare request: {line}");
+    if line.contains(quotes) { "; quotes must be straight ones" } else { "" }
+}
+
+/// Parses a comparison such as `mod("key") > "0"`.
+fn parse_compare(line: &str) -> Result<pb::Compare, CompareError<'_>> {
+    let (target, rest) = line.split_once('(').ok_or(CompareError::NoTarget { line })?;
+    let (key, result, value) = compare_parts(rest).ok_or(CompareError::Malformed { line, target })?;
     let text = String::from_utf8_lossy(&value).into_owned();
-    let number = |base| parse_int(&text, base).map_err(invalid);
+    let number = |base| parse_int(&text, base).map_err(|_| CompareError::InvalidNumber { line });
     let (target, union) = match target {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number(10)?)),
         "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number(10)?)),
@@ -166,19 +180,14 @@ fn parse_compare(line: &str) -> Result<pb::Compare, String> {
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.into())),
         // Hexadecimal, as everywhere else for leases. etcdctl itself refuses every lease here.
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
-        unknown => return Err(format!("malformed comparison: {line} (unknown target {unknown})")),
+        _ => return Err(CompareError::UnknownTarget { line, target }),
     };
     let result = match result {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        other => {
-            return Err(format!(
-                "malformed comparison: {line} (unknown operator {})",
-                quoted(other.as_bytes())
-            ));
-        }
+        operator => return Err(CompareError::UnknownOperator { line, operator }),
     };
     Ok(pb::Compare {
         result: result.into(),
@@ -216,7 +225,7 @@ mod tests {
             (r#"size("k") > "1""#, r#"malformed comparison: size("k") > "1" (unknown target size)"#),
             (r#"mod("k") ~ "1""#, r#"malformed comparison: mod("k") ~ "1" (unknown operator "~")"#),
         ] {
-            assert_eq!(parse_compare(line).expect_err("refused"), text);
+            assert_eq!(parse_compare(line).expect_err("refused").to_string(), text);
         }
         assert!(parse_compare(r#"mod(k) > "1""#).is_err());
     }

@@ -21,7 +21,7 @@ use crate::cli::globals::Timeouts;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::survey::Survey;
+use crate::survey::{IncidentError, Survey};
 
 const BEFORE: Flag<String> =
     Flag::text("before", "", "explain the last loss before this time, in RFC 3339 or relative as in -10m");
@@ -82,7 +82,11 @@ async fn lease(parsed: &ParsedArgs) -> CommandResult {
 /// An answer, and the timelines if it has needed them.
 pub(crate) type Explanation = (Answer, Option<Incident>);
 
-pub(crate) async fn explain_lease(client: &Client, timeouts: Timeouts, id: i64) -> Result<Explanation, Exit> {
+pub(crate) async fn explain_lease(
+    client: &Client,
+    timeouts: Timeouts,
+    id: i64,
+) -> Result<Explanation, IncidentError> {
     let survey = Survey::new(client, timeouts).await?;
     let incident =
         survey.incident(&TimelineRequest { leases: vec![id], ..TimelineRequest::default() }).await?;

@@ -8,14 +8,14 @@ use holdfast_client::page::page;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
+use super::failure::Failure;
 use super::{Answer, Console};
 use crate::cli::globals::Timeouts;
-use crate::command::cluster::Observer;
 use crate::command::cluster::etcd_move::EtcdMove;
 use crate::command::cluster::findings::Examination;
 use crate::command::cluster::overview::{MemberView, Overview};
+use crate::command::cluster::{ObserveError, Observer};
 use crate::command::top;
-use crate::exit::Exit;
 
 /// For this long, all tabs of the browser share one check of the members.
 const SHARED: Duration = Duration::from_millis(1900);
@@ -27,7 +27,7 @@ const USAGE_ROWS: usize = 10;
 /// The latest check of the members.
 pub struct Members {
     observer: Observer,
-    latest: Option<(Instant, Result<Examination, Exit>)>,
+    latest: Option<(Instant, Result<Examination, ObserveError>)>,
 }
 
 impl Members {
@@ -36,11 +36,11 @@ impl Members {
     }
 }
 
-async fn overview(console: &Console) -> Result<Overview, Exit> {
+async fn overview(console: &Console) -> Result<Overview, ObserveError> {
     Ok(examination(console).await?.overview)
 }
 
-async fn examination(console: &Console) -> Result<Examination, Exit> {
+async fn examination(console: &Console) -> Result<Examination, ObserveError> {
     let shared = if console.lab.is_some() { SHARED_IN_LAB } else { SHARED };
     let mut members = console.members.lock().await;
     if let Some((_, found)) = members.latest.as_ref().filter(|(at, _)| at.elapsed() < shared) {
@@ -139,8 +139,9 @@ fn sum(metrics: &str, name: &str, texts: &[&str]) -> Option<f64> {
 
 pub async fn usage(console: &Console, prefix: &[u8]) -> Answer {
     let overview = overview(console).await?;
-    let top =
-        top::measure(&console.client, &overview, prefix.to_vec(), console.timeouts.call, USAGE_ROWS).await?;
+    let top = top::read(&console.client, &overview, prefix.to_vec(), console.timeouts.call, USAGE_ROWS)
+        .await
+        .map_err(Failure::of_history)?;
     let tables = top.tables().into_iter().map(|table| json!({ "header": table.header, "rows": table.rows }));
     let limit =
         format!("The tables name only the largest prefixes and clients, at most {USAGE_ROWS} of each.");

@@ -5,6 +5,7 @@ use holdfast_core::status::Status as Refusal;
 use serde_json::{Value, json};
 use tonic::Code;
 
+use crate::command::cluster::ObserveError;
 use crate::exit::Exit;
 
 /// An error in the words of the command line, with advice.
@@ -42,6 +43,22 @@ impl Failure {
         Failure { advice: "It is unknown whether the cluster has applied this change.", ..error.into() }
     }
 
+    /// The failure of a watch that the server has canceled. etcd's protocol has only a text for the reason.
+    pub fn of_canceled_watch(reason: String) -> Failure {
+        let with_code =
+            reason.strip_prefix("rpc error: code = ").and_then(|rest| rest.split_once(" desc = "));
+        let text = with_code.map_or(&*reason, |(_, description)| description).to_owned();
+        Failure { advice: advice(&CallError::Status { code: Code::Unknown, text }), ..Failure::new(reason) }
+    }
+
+    /// The failure of calls that read past changes. They pass on the reason for a canceled watch as `Own`.
+    pub fn of_history(error: CallError) -> Failure {
+        match error {
+            CallError::Own(reason) => Failure::of_canceled_watch(reason),
+            error => error.into(),
+        }
+    }
+
     pub fn json(self) -> Value {
         json!({ "failure": { "error": self.error, "advice": self.advice, "is_limit": self.is_limit } })
     }
@@ -53,10 +70,19 @@ impl From<CallError> for Failure {
     }
 }
 
+impl From<ObserveError> for Failure {
+    fn from(error: ObserveError) -> Failure {
+        match error {
+            ObserveError::Call(error) => error.into(),
+            ObserveError::NoResponse => Failure::new(error.to_string()),
+        }
+    }
+}
+
+/// An `Exit` has only a text, and so gets no advice. The error of a call must arrive as a `CallError`.
 impl From<Exit> for Failure {
     fn from(exit: Exit) -> Failure {
-        let error = exit.text.unwrap_or_default();
-        Failure { advice: call_error(&error).as_ref().map_or("", advice), error, is_limit: false }
+        Failure::new(exit.text.unwrap_or_default())
     }
 }
 
@@ -77,21 +103,6 @@ fn advice(error: &CallError) -> &'static str {
     }
 }
 
-/// The error of a call whose whole text this is. The code that the console shares with commands returns only texts. A
-/// part of a text proves nothing, because texts quote keys, names, and the errors of single members.
-fn call_error(text: &str) -> Option<CallError> {
-    if text == CallError::TimedOut.to_string() {
-        return Some(CallError::TimedOut);
-    }
-    let with_code = text.strip_prefix("rpc error: code = ").and_then(|rest| rest.split_once(" desc = "));
-    let description = with_code.map_or(text, |(_, description)| description);
-    if let Some(why) = description.strip_prefix("connection error: ").filter(|_| with_code.is_some()) {
-        return Some(CallError::Connection { endpoint: String::new(), why: why.to_owned(), unsent: false });
-    }
-    let refusal = Refusal::ALL.iter().find(|refusal| refusal.text() == description)?;
-    Some(CallError::Status { code: Code::from_i32(refusal.code() as i32), text: description.to_owned() })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,16 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_an_error_has_its_advice_and_a_text_that_quotes_it_has_none() {
-        let refusals = Refusal::ALL.iter().copied().map(refused);
-        for error in refusals.chain([CallError::TimedOut, broken(true)]) {
-            assert_eq!(Failure::from(Exit::from(error.clone())).advice, advice(&error), "{error}");
+    fn a_canceled_watch_has_the_advice_of_its_refusal_but_not_of_one_that_it_quotes() {
+        for error in Refusal::ALL.iter().copied().map(refused) {
+            assert_eq!(Failure::of_canceled_watch(error.to_string()).advice, advice(&error), "{error}");
             for quoting in [format!("\"{error}\" is no time"), format!("m1 does not respond: {error}")] {
-                assert_eq!(Failure::from(Exit::error(&quoting)).advice, "", "{quoting}");
+                assert_eq!(Failure::of_canceled_watch(quoting.clone()).advice, "", "{quoting}");
             }
         }
         let of_watch = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
-        assert!(Failure::from(Exit::error(of_watch)).advice.contains("lacks the right"));
+        assert!(Failure::of_canceled_watch(of_watch.to_owned()).advice.contains("lacks the right"));
     }
 
     #[test]

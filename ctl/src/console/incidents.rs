@@ -14,8 +14,7 @@ use super::failure::Failure;
 use super::{Answer, Console};
 use crate::command::journal::parse_time;
 use crate::command::why::{explain_key, explain_lease, lease_id};
-use crate::exit::Exit;
-use crate::survey::{NO_TIMELINE, Survey};
+use crate::survey::{IncidentError, Survey};
 
 /// Number of entries of the timelines, and of expired leases, that are listed.
 const ENTRIES_MAX: usize = 200;
@@ -25,7 +24,7 @@ const SELECTED_LEASES_MAX: usize = 10_000;
 
 /// The timelines with the leases that have expired since a time, and that time.
 async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure> {
-    let since_ms = parse_time(since, Utc::now()).map_err(Exit::error)?;
+    let since_ms = parse_time(since, Utc::now()).map_err(Failure::new)?;
     let request = TimelineRequest {
         expired_since_unix_ms: since_ms,
         expired_until_unix_ms: i64::MAX,
@@ -36,10 +35,11 @@ async fn read(console: &Console, since: &str) -> Result<(Incident, i64), Failure
 }
 
 /// Distinguishes a server that keeps no timeline from members that do not respond.
-async fn advised<T>(console: &Console, result: Result<T, Exit>) -> Result<T, Failure> {
+async fn advised<T>(console: &Console, result: Result<T, IncidentError>) -> Result<T, Failure> {
     let error = match result {
-        Err(Exit { text: Some(text), .. }) if text.starts_with(NO_TIMELINE) => text,
-        result => return Ok(result?),
+        Ok(found) => return Ok(found),
+        Err(IncidentError::Call(error)) => return Err(Failure::of_history(error)),
+        Err(error @ IncidentError::NoTimeline(_)) => error.to_string(),
     };
     Err(match console.client().timeline(&TimelineRequest::default()).await {
         Err(CallError::Status { code: Code::Unimplemented, .. }) => {

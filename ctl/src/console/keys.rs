@@ -14,9 +14,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, kubernetes, leases};
-use crate::exit::Exit;
 
 /// Number of entries on a page of a folder.
 const PAGE_ENTRIES: usize = 100;
@@ -112,7 +112,7 @@ pub struct Watch {
 }
 
 /// The changes of a prefix. The first update has none, and tells where the watch begins.
-pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item = Answer> + use<>, Exit> {
+pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item = Answer> + use<>, Failure> {
     // This request also renews an expired token.
     let current = console.revision(&watch.prefix).await?;
     let after = if watch.after > 0 { watch.after } else { current };
@@ -126,10 +126,13 @@ pub async fn watch(console: &Console, watch: Watch) -> Result<impl Stream<Item =
     };
     let watcher = Watcher::new(&console.client, create).requiring_leader().in_fragments();
     let updates = stream::unfold(watcher, async |mut watcher| {
-        let next = watcher.next().await?;
+        let next = match watcher.try_next().await? {
+            Ok(next) => next,
+            Err(error) => return Some((Err(error.into()), watcher)),
+        };
         let answer = match next.error() {
             Some(_) if next.compact_revision > 0 => Ok(update(next.compact_revision, &[], true)),
-            Some(error) => Err(Exit::error(error).into()),
+            Some(reason) => Err(Failure::of_canceled_watch(reason)),
             None => {
                 Ok(update(next.events.last().map_or(0, |event| event.kv.mod_revision), &next.events, false))
             }

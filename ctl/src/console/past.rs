@@ -11,7 +11,6 @@ use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
 use super::{Answer, Console, keys};
 use crate::command::{diff, history, journal};
-use crate::exit::Exit;
 
 /// Number of changes on a page of a history.
 const PAGE_CHANGES: usize = 30;
@@ -79,9 +78,12 @@ pub async fn times(console: &Console, revisions: Vec<i64>) -> Vec<i64> {
 pub async fn revisions(console: &Console, prefix: &[u8], from: &str, to: &str) -> Answer {
     let revision = async |moment: &str| match moment.parse::<i64>() {
         Ok(revision @ 1..) => Ok(revision),
-        Ok(_) => Err(Exit::error("the first revision is 1")),
-        Err(_) if moment.is_empty() || moment == "now" => console.revision(prefix).await,
-        Err(_) => Ok(journal::revision_at(&console.client(), moment).await?.revision),
+        Ok(_) => Err(Failure::new("the first revision is 1")),
+        Err(_) if moment.is_empty() || moment == "now" => Ok(console.revision(prefix).await?),
+        Err(_) => match console.client().revision_at(journal::revision_request(moment)?).await {
+            Ok(response) => Ok(response.revision),
+            Err(error) => Err(journal::explanation(&error).map(Failure::new).unwrap_or_else(|| error.into())),
+        },
     };
     Ok(json!({ "from": revision(from.trim()).await?, "to": revision(to.trim()).await? }))
 }

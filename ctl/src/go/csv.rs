@@ -5,18 +5,25 @@
 const BARE_QUOTE: &str = "bare \" in non-quoted-field";
 const MISPLACED_QUOTE: &str = "extraneous or missing \" in quoted-field";
 
+/// A misplaced quote. The text is that of Go.
+#[derive(Debug, thiserror::Error)]
+#[error("parse error on line {line}, column {column}: {fault}")]
+pub(crate) struct QuoteError {
+    line: usize,
+    column: usize,
+    fault: &'static str,
+}
+
 /// Returns the fields of the first line that is not empty. A field may be in double quotes, in which two quotes stand
 /// for one. Unlike in Go, a line that ends with a comma continues on the next one, so that no value is lost.
-///
-/// Errors: Go's text for a misplaced quote.
-pub(crate) fn fields(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn fields(text: &str) -> Result<Vec<String>, QuoteError> {
     let text = text.replace("\r\n", "\n");
     let text = text.strip_suffix('\r').unwrap_or(&text);
-    let error = |rest: &str, fault: &str| {
+    let error = |rest: &str, fault| {
         let before = &text[..text.len() - rest.len()];
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
         let line = before.matches('\n').count() + 1;
-        format!("parse error on line {line}, column {}: {fault}", before.len() - line_start + 1)
+        QuoteError { line, column: before.len() - line_start + 1, fault }
     };
     let mut fields = Vec::new();
     let mut rest = text.trim_start_matches('\n');
@@ -83,7 +90,7 @@ mod tests {
             [("a,b\"", 4, BARE_QUOTE), ("\"a\"b", 3, MISPLACED_QUOTE), ("\"ab", 4, MISPLACED_QUOTE)]
         {
             assert_eq!(
-                fields(text),
+                fields(text).map_err(|error| error.to_string()),
                 Err(format!("parse error on line 1, column {column}: {fault}")),
                 "{text}"
             );

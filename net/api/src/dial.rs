@@ -194,8 +194,25 @@ fn connect_error(tried: &[SocketAddr], failures: &[(SocketAddr, io::Error)]) -> 
         io::Error::new(io::ErrorKind::AddrNotAvailable, "dial tcp: no suitable address found")
     } else {
         let kind = failures.first().map_or(io::ErrorKind::TimedOut, |(_, error)| error.kind());
-        io::Error::new(kind, causes.join("; "))
+        let last = failures.iter().find(|(failed, _)| Some(failed) == tried.last());
+        let last_kind = last.map_or(io::ErrorKind::TimedOut, |(_, error)| error.kind());
+        io::Error::new(kind, DialError { causes, last_kind })
     }
+}
+
+/// Why each address of a host has failed. The `io::Error` around it has the kind of the first failure.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .causes.join("; "))]
+struct DialError {
+    causes: Vec<String>,
+    last_kind: io::ErrorKind,
+}
+
+/// Whether the last address has refused the connection. An earlier one may only lack a route, as `::1` often does.
+#[doc(hidden)]
+pub fn is_refused(error: &io::Error) -> bool {
+    let of_dial = error.get_ref().and_then(|error| error.downcast_ref::<DialError>());
+    of_dial.map_or(error.kind(), |error| error.last_kind) == io::ErrorKind::ConnectionRefused
 }
 
 /// Returns the name of this machine. If it cannot be read, it is empty, as in etcd.

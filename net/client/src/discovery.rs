@@ -78,7 +78,7 @@ impl Services {
 ///
 /// Errors: the settings of the system cannot be read.
 pub async fn services(domain: &str, service: &str, suffix: &str) -> Result<Services, String> {
-    let conf = ResolvConf::read()?;
+    let conf = ResolvConf::read().map_err(|error| error.to_string())?;
     let dash = if suffix.is_empty() { "" } else { "-" };
     let query = async |service: String, scheme| {
         let name = format!("_{service}{dash}{suffix}._tcp.{domain}");

@@ -36,6 +36,8 @@ use tonic::{Request, Response, Status};
 pub use self::endpoint::Endpoint;
 pub use self::error::CallError;
 use self::pool::Pool;
+#[doc(hidden)]
+pub use self::protection::ChannelError;
 use self::unary::{decode, send};
 use crate::exit::{Code, Exit};
 

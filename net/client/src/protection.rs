@@ -18,6 +18,19 @@ pub enum Protection {
     Tls,
 }
 
+/// Why there is no connection to an endpoint.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[doc(hidden)]
+pub enum ChannelError {
+    #[error(
+        "not contacted, because {endpoint} would receive the password or token without TLS; \
+         to allow that, add it to --endpoints"
+    )]
+    Unprotected { endpoint: String },
+    #[error("{why}")]
+    Unreachable { why: String },
+}
+
 impl Config {
     #[doc(hidden)]
     pub fn protection(&self, endpoint: &str) -> Protection {
@@ -39,14 +52,11 @@ impl Config {
 
     /// Errors: the user has a password or a token, and this endpoint must not receive it.
     #[doc(hidden)]
-    pub fn check_protection(&self, endpoint: &str) -> Result<(), String> {
+    pub fn check_protection(&self, endpoint: &str) -> Result<(), ChannelError> {
         if self.identity == LoginMethod::Anonymous || self.protects_secrets(endpoint) {
             return Ok(());
         }
-        Err(format!(
-            "not contacted, because {endpoint} would receive the password or token without TLS; \
-             to allow that, add it to --endpoints"
-        ))
+        Err(ChannelError::Unprotected { endpoint: endpoint.to_owned() })
     }
 
     /// The URLs of a member that may be contacted. If there is none, all are returned, so that `check_protection`
@@ -63,9 +73,11 @@ impl Client {
     ///
     /// Errors: the endpoint must not receive the token, or why it cannot be reached.
     #[doc(hidden)]
-    pub async fn channel_to(&self, endpoint: &str) -> Result<Channel, String> {
+    pub async fn channel_to(&self, endpoint: &str) -> Result<Channel, ChannelError> {
         self.config.check_protection(endpoint)?;
-        Connector::new(Endpoint::parse(endpoint), self.tls())?.channel().await
+        let unreachable = |why| ChannelError::Unreachable { why };
+        let connector = Connector::new(Endpoint::parse(endpoint), self.tls()).map_err(unreachable)?;
+        connector.channel().await.map_err(unreachable)
     }
 }
 

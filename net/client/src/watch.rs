@@ -96,22 +96,28 @@ impl Watcher {
     /// Returns the next response, or `None` after the last one, which contains the reason. The future may be dropped
     /// while it waits.
     pub async fn next(&mut self) -> Option<WatchUpdate> {
+        Some(self.try_next().await?.unwrap_or_else(|error| WatchUpdate {
+            canceled: true,
+            closed: Some(error.to_string()),
+            ..WatchUpdate::default()
+        }))
+    }
+
+    /// Like `next`, but returns the error of the stream itself instead of its text.
+    #[doc(hidden)]
+    pub async fn try_next(&mut self) -> Option<Result<WatchUpdate, CallError>> {
         let mut update = WatchUpdate::default();
         while !self.ended {
             match self.receive().await {
                 Ok(response) => {
                     let is_whole = !response.fragment || self.in_fragments;
                     if let Some(update) = self.take(response, &mut update).filter(|_| is_whole) {
-                        return Some(update);
+                        return Some(Ok(update));
                     }
                 }
                 Err(error) if error.is_final() => {
                     self.ended = true;
-                    return Some(WatchUpdate {
-                        canceled: true,
-                        closed: Some(error.to_string()),
-                        ..WatchUpdate::default()
-                    });
+                    return Some(Err(error));
                 }
                 Err(_) => {
                     self.stream = None;

@@ -13,7 +13,7 @@ use super::problem::Problem;
 use super::split::Side;
 use super::witness::{READ_FAST, Witness, is_same_address};
 use crate::output::screen::plain;
-use crate::probe::Probe;
+use crate::probe::{Probe, ProbeError};
 
 /// The limit for a linearizable read if the heartbeat interval is unknown. etcd counts a longer one as slow.
 /// Source: etcd 3.7.4 server/etcdserver/read/read.go (readIndexRetryTime).
@@ -68,7 +68,7 @@ pub fn silent_endpoints(overview: &Overview, silent: &[Probe], given: &[String])
         let text = format!(
             "The endpoint {} does not respond: {}. It is unknown what its clients see.",
             plain(probe.endpoint.as_bytes()),
-            words::printable(probe.status.as_ref().err()?)
+            words::printable(&probe.status.as_ref().err()?.to_string())
         );
         Some(Problem { kind: "no_reply", member_id: 0, text })
     };
@@ -123,10 +123,10 @@ fn twin(overview: &Overview, witness: &Witness) -> Problem {
 
 /// The state of the side `shown`. A member whose address leads to one of the `others` counts as not responding.
 pub fn overview(at_unix_ms: i64, shown: &Side, others: &[Side], silent: &[Probe]) -> Overview {
-    let elsewhere = others.iter().flat_map(|side| &side.witnesses).map(|it| Probe {
-        status: Err("the server there belongs to another cluster".to_owned()),
-        ..it.probe.clone()
-    });
+    let elsewhere = others
+        .iter()
+        .flat_map(|side| &side.witnesses)
+        .map(|it| Probe { status: Err(ProbeError::OtherCluster), ..it.probe.clone() });
     let own = shown.witnesses.iter().map(|it| match it.confirmed_status() {
         Some(status) if status.header.is_some_and(|header| header.member_id == it.id()) => {
             Probe { status: Ok(status.clone()), ..it.probe.clone() }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::Utc;
 use futures_util::future::join_all;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::{Client, LoginMethod};
+use holdfast_client::{CallError, Client, LoginMethod};
 use tokio::join;
 use tokio::time::Instant;
 
@@ -59,6 +59,21 @@ struct Look {
     silent: Vec<Probe>,
 }
 
+/// Why no endpoint has listed the members.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ObserveError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("no endpoint responds within --dial-timeout")]
+    NoResponse,
+}
+
+impl From<ObserveError> for Exit {
+    fn from(error: ObserveError) -> Exit {
+        Exit::error(error)
+    }
+}
+
 impl Observer {
     pub fn new(client: Client, timeouts: Timeouts) -> Observer {
         let endpoints = client.config().endpoints.iter().cloned().collect();
@@ -72,13 +87,13 @@ impl Observer {
     }
 
     /// Like `observe`, but only with the problems that the status of the members shows.
-    pub(crate) async fn locate(&mut self) -> Result<Overview, Exit> {
+    pub(crate) async fn locate(&mut self) -> Result<Overview, ObserveError> {
         let Look { shown, others, silent } = self.look().await?;
         Ok(findings::overview(Utc::now().timestamp_millis(), &shown, &others, &silent))
     }
 
     /// Like `observe`, and also returns what could not be checked.
-    pub(crate) async fn examine(&mut self) -> Result<Examination, Exit> {
+    pub(crate) async fn examine(&mut self) -> Result<Examination, ObserveError> {
         let Look { shown, others, silent } = self.look().await?;
         let mut overview = findings::overview(Utc::now().timestamp_millis(), &shown, &others, &silent);
         let within = self.timeouts.dial;
@@ -115,7 +130,7 @@ impl Observer {
     }
 
     /// Errors: no endpoint lists the members.
-    async fn look(&mut self) -> Result<Look, Exit> {
+    async fn look(&mut self) -> Result<Look, ObserveError> {
         if self.cluster_id.is_some() && matches!(self.client.config().identity, LoginMethod::Password { .. })
         {
             // A call renews the token if it has expired since the last check. The probes report any failure.
@@ -137,7 +152,7 @@ impl Observer {
                 let is_proxy = list.header.is_none() && !witnesses.is_empty();
                 match (is_proxy, looks_left) {
                     (true, _) => {}
-                    (false, 0) => return Err(Exit::error("no endpoint responds within --dial-timeout")),
+                    (false, 0) => return Err(ObserveError::NoResponse),
                     (false, _) => continue,
                 }
             }

@@ -157,7 +157,7 @@ fn silence(member: &pb::Member, members: &[pb::Member], probes: &[Probe]) -> Str
     let reasons = member.client_ur_ls.iter().map(|url| {
         let probe = probes.iter().find(|probe| probe.endpoint == *url);
         let why = match probe.map(|probe| (&probe.status, id_of(probe))) {
-            Some((Err(why), _)) => why.clone(),
+            Some((Err(why), _)) => why.to_string(),
             Some((Ok(_), Some(id))) => {
                 let other = members.iter().find(|other| other.id == id);
                 let name = other.map_or_else(|| format!("{id:x}"), |other| plain(other.name.as_bytes()));

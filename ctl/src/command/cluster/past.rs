@@ -56,6 +56,15 @@ pub struct Counters {
     pub losses: BTreeMap<u64, usize>,
 }
 
+/// What is known about a member that may restart in a loop.
+#[derive(Debug, thiserror::Error)]
+enum Unproven {
+    #[error("Its metrics do not show when it has started.")]
+    UnknownStart,
+    #[error("It started {} ago.", words::duration(*.uptime_ms))]
+    RecentStart { uptime_ms: i64 },
+}
+
 impl Past {
     /// `within`: the timeout of each request.
     pub async fn read(overview: &Overview, shown: &Side, within: Duration) -> Past {
@@ -164,9 +173,9 @@ impl Past {
         losses.filter(|(count, ..)| *count >= SERIES_MIN).max()
     }
 
-    /// Errors: the counters allow for a loop, but do not prove one. The text has what is known.
-    fn restarts_by_counters(&self, overview: &Overview, id: u64) -> Result<Option<String>, String> {
-        let own = self.counters.get(&id).ok_or("Its metrics do not show when it has started.")?;
+    /// Errors: the counters allow for a loop, but do not prove one.
+    fn restarts_by_counters(&self, overview: &Overview, id: u64) -> Result<Option<String>, Unproven> {
+        let own = self.counters.get(&id).ok_or(Unproven::UnknownStart)?;
         if own.uptime_ms > WINDOW_MS {
             return Ok(None);
         }
@@ -187,7 +196,7 @@ impl Past {
         let may_all_restart = others().all(|it| it.uptime_ms <= WINDOW_MS)
             && terms.max().is_some_and(|term| term >= FIRST_TERM + CRASHES_MIN as u64);
         if losses >= CRASHES_MIN || may_all_restart {
-            Err(format!("It started {uptime} ago."))
+            Err(Unproven::RecentStart { uptime_ms: own.uptime_ms })
         } else {
             Ok(None)
         }

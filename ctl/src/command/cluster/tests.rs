@@ -159,7 +159,7 @@ fn reads_that_are_slow_or_fail_are_reported() {
     let (overview, mut shown) = healthy();
     assert_eq!(kinds(&findings::reads(&overview, &shown, None)), []);
     shown.witnesses[1].read = Some(Ok(Read { took: Duration::from_millis(800), status: None }));
-    shown.witnesses[2].read = Some(Err("no response within 2s".to_owned()));
+    shown.witnesses[2].read = Some(Err(CallError::Own("no response within 2s".to_owned())));
     shown.witnesses.push(witness("d 1 123 0 2 20"));
     let found = |heartbeat| kinds(&findings::reads(&overview, &shown, heartbeat));
     assert_eq!(found(None), [("unanswered", 3), ("no_leader", 1), ("slow", 2)]);

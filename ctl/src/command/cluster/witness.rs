@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use crate::cli::globals::Timeouts;
-use crate::probe::{Probe, probe};
+use crate::probe::{Probe, ProbeError, probe};
 
 /// A linearizable read that is faster than this is not repeated, and never reported.
 pub const READ_FAST: Duration = Duration::from_millis(300);
@@ -31,7 +31,7 @@ pub struct Witness {
     /// Sorted by id. `None`: the endpoint has not listed them; a learner never does.
     pub members: Option<Vec<pb::Member>>,
     /// `None`: it was not tried, because the member is a learner or knows no leader.
-    pub read: Option<Result<Read, String>>,
+    pub read: Option<Result<Read, CallError>>,
     /// `None`: the endpoint has accepted no second connection.
     pub connection: Option<Connection>,
 }
@@ -86,7 +86,7 @@ impl Witness {
             return;
         }
         let Some(connection) = &self.connection else {
-            self.read = Some(Err("it accepts no further connection".to_owned()));
+            self.read = Some(Err(CallError::Own("it accepts no further connection".to_owned())));
             return;
         };
         for _ in 0..READ_ATTEMPTS {
@@ -102,7 +102,7 @@ impl Witness {
                 }
                 Err(_) if fastest.is_some() => return,
                 Err(error) => {
-                    self.read = Some(Err(error.to_string()));
+                    self.read = Some(Err(error.clone()));
                     if !error.is_unavailable() {
                         return;
                     }
@@ -193,7 +193,10 @@ async fn probe_as_user(client: &Client, endpoint: &str, is_given: bool, within: 
     let refusals = [Refusal::InvalidAuthToken, Refusal::UserEmpty, Refusal::AuthOldRevision];
     // A server that receives a token from a later entry than it has does not refuse it, but waits. It still shows its
     // clock.
-    let may_be_token = |why: &String| found.clock.is_some() || refusals.iter().any(|it| why == it.text());
+    let may_be_token = |error: &ProbeError| {
+        found.clock.is_some()
+            || matches!(error, ProbeError::Call(error) if refusals.iter().any(|it| error.is(*it)))
+    };
     let has_password = matches!(client.config().identity, LoginMethod::Password { .. });
     if !has_password || !found.status.as_ref().is_err_and(may_be_token) {
         return (client.clone(), found);

@@ -42,7 +42,7 @@ pub struct ClientUse {
 pub async fn request(client: &Client, endpoint: &str) -> MemberClients {
     let channel = match client.channel_to(endpoint).await {
         Ok(channel) => channel,
-        Err(why) => return MemberClients::Refused(why),
+        Err(error) => return MemberClients::Refused(error.to_string()),
     };
     let mut service = ClientsClient::new(channel).max_decoding_message_size(client.receive_bytes_max());
     match service.list(client.request(ClientsRequest {})).await {

@@ -13,15 +13,14 @@ use super::lock::Lock;
 use super::{Explanation, time_to_live, with_leader, within};
 use crate::cli::globals::Timeouts;
 use crate::command::history;
-use crate::exit::Exit;
 use crate::output::History;
-use crate::survey::Survey;
+use crate::survey::{IncidentError, Survey};
 
 pub(crate) async fn explain_key(
     client: &Client,
     timeouts: Timeouts,
     key: &[u8],
-) -> Result<Explanation, Exit> {
+) -> Result<Explanation, IncidentError> {
     let inquiry = Inquiry { client, timeouts, key };
     let confirmed = inquiry.confirmed_revision().await;
     let history = inquiry.changes(inquiry.range(0), 2).await?;
@@ -97,7 +96,7 @@ impl Inquiry<'_> {
     }
 
     /// The timelines, with the entries about these leases, and about those that had the key or its lock at their end.
-    async fn incident(&self, leases: impl Iterator<Item = i64>) -> Result<Incident, Exit> {
+    async fn incident(&self, leases: impl Iterator<Item = i64>) -> Result<Incident, IncidentError> {
         let request =
             TimelineRequest { leases: leases.collect(), key: self.key.to_vec().into(), ..Default::default() };
         Survey::new(&self.client(), self.timeouts).await?.incident(&request).await
@@ -142,7 +141,7 @@ impl Inquiry<'_> {
         (answer, incident)
     }
 
-    async fn explain_missing(&self, history: &History, lock: &Lock) -> Result<Explanation, Exit> {
+    async fn explain_missing(&self, history: &History, lock: &Lock) -> Result<Explanation, IncidentError> {
         let incident;
         let answer = if let Some(deletion) = Deletion::last_of(&history.events) {
             incident = self.incident(deletion.lease.into_iter()).await?;

@@ -2,9 +2,11 @@
 //!
 //! Source: resolv.conf(5); Go 1.26 net/dnsconfig_unix.go (dnsReadConfig) and net/dnsclient_unix.go (nameList).
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+
+use holdfast_api::go::system::error_text;
 
 const SYSTEM_FILE: &str = "/etc/resolv.conf";
 /// Further name servers are ignored, as by the system.
@@ -28,19 +30,25 @@ pub struct ResolvConf {
     pub is_tcp_only: bool,
 }
 
+/// The file with the settings cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("open {path}: {}", error_text(.source))]
+pub struct ReadError {
+    path: String,
+    source: io::Error,
+}
+
 impl ResolvConf {
     /// The settings of the system, or of the file that `HOLDFAST_RESOLV_CONF` names.
     ///
     /// Errors: a file that exists and cannot be read, or that the variable names and is missing.
-    pub fn read() -> Result<ResolvConf, String> {
+    pub fn read() -> Result<ResolvConf, ReadError> {
         let named = std::env::var("HOLDFAST_RESOLV_CONF").ok();
         let path = named.as_deref().unwrap_or(SYSTEM_FILE);
         let mut text = match std::fs::read(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => String::new(),
-            Err(error) => {
-                return Err(format!("open {path}: {}", holdfast_api::go::system::error_text(&error)));
-            }
+            Err(source) => return Err(ReadError { path: path.to_owned(), source }),
         };
         // Both variables take precedence over the file, as in resolv.conf(5).
         for (variable, keyword) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {

@@ -72,7 +72,7 @@ async fn query(conf: &ResolvConf, server: SocketAddr, name: &Name) -> Result<Vec
         Some(response) => response,
         None => within_timeout(conf, query_over_tcp(server, &query)).await?,
     };
-    check_response(&response).map_err(Failure::Unknown)?;
+    check_response(&response)?;
     let records = response.answers().iter().filter_map(|record| match record.data() {
         RData::SRV(srv) => Some(srv.clone()),
         _ => None,
@@ -93,17 +93,18 @@ async fn within_timeout<T>(
 }
 
 /// Errors: the response has neither all records, nor shows that there are none.
-fn check_response(response: &Message) -> Result<(), String> {
+fn check_response(response: &Message) -> Result<(), Failure> {
     let has_authority = |kind| response.name_servers().iter().any(|record| record.record_type() == kind);
     // A server that does no recursion responds with other name servers, and without an SOA record.
     let is_referral =
         response.answers().is_empty() && has_authority(RecordType::NS) && !has_authority(RecordType::SOA);
-    match response.response_code() {
-        _ if response.truncated() => Err("the response is truncated over TCP, too".to_owned()),
-        ResponseCode::NoError if is_referral => Err("lame referral".to_owned()),
-        ResponseCode::NoError | ResponseCode::NXDomain => Ok(()),
-        code => Err(format!("server misbehaving ({code})")),
-    }
+    let why = match response.response_code() {
+        _ if response.truncated() => "the response is truncated over TCP, too".to_owned(),
+        ResponseCode::NoError if is_referral => "lame referral".to_owned(),
+        ResponseCode::NoError | ResponseCode::NXDomain => return Ok(()),
+        code => format!("server misbehaving ({code})"),
+    };
+    Err(Failure::Unknown(why))
 }
 
 #[cfg(test)]

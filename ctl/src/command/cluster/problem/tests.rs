@@ -37,6 +37,7 @@ fn status(id: u64) -> pb::StatusResponse {
 }
 
 fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
+    let status = status.map_err(|why| holdfast_client::ChannelError::Unreachable { why }.into());
     let clock = Some(ClockOffset { min_ms: -700, max_ms: 400 });
     Probe {
         endpoint: url(id),
