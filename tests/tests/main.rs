@@ -49,6 +49,7 @@ mod recipes;
 mod reference;
 mod remedies;
 mod restart;
+mod ring2;
 mod ring3;
 mod secrets;
 mod snapshot;
@@ -56,3 +57,9 @@ mod srv;
 mod start_scripts;
 mod tcp_gateway;
 mod tls;
+
+/// Tests start in the order of their names, so this one runs beside all others.
+#[test]
+fn a_simulated_server_passes_ring_2() {
+    ring2::run();
+}

@@ -1,7 +1,8 @@
-//! Ring 2. Runs only with `--cfg madsim`: `cargo madsim-test`, or through `launch_ring2`.
+//! Ring 2. Runs only with `--cfg madsim`: `cargo madsim-test`, or through `tests/tests/ring2.rs`.
 #![cfg(madsim)]
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::request::{
@@ -10,7 +11,7 @@ use holdfast_core::request::{
 
 use holdfast_madsim::clients::check_history;
 use holdfast_madsim::clients::history::{CallOutcome, ClientRequest, History, Keys, ObservedKey};
-use holdfast_madsim::ring2::runner::Ring2Runner;
+use holdfast_madsim::ring2::runner::{Ring2Runner, run_and_check_determinism};
 use holdfast_madsim::ring2::scenario_run::{ScenarioReport, run_scenario};
 use holdfast_madsim::ring2::support;
 use holdfast_madsim::ring2::{Report, run_seed};
@@ -145,7 +146,15 @@ fn black_box_checker_refuses_a_read_without_an_acknowledged_put() {
 #[test]
 fn three_members_are_linearizable_under_faults() {
     let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(400, 2_000));
-    let results = runner(seeds).random_runs();
+    let finished = AtomicU64::new(0);
+    let results = runner(seeds).run(|seed| {
+        let result = run_and_check_determinism(seed);
+        let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_multiple_of(100) {
+            println!("{count} of {seeds} seeds have run");
+        }
+        result
+    });
     for failed in &results.failed {
         println!("{}", failed.text());
     }

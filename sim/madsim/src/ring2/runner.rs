@@ -70,7 +70,7 @@ impl Ring2Runner {
 }
 
 /// Runs one seed, and some of the seeds twice.
-fn run_and_check_determinism(seed: u64) -> Result<RandomRunReport, String> {
+pub fn run_and_check_determinism(seed: u64) -> Result<RandomRunReport, String> {
     let report = run_random_seed(seed)?;
     if seed.is_multiple_of(REPEATED_SHARE) {
         let again = run_random_seed(seed)?;
