@@ -50,6 +50,15 @@ class Build:
         self.exports: dict[str, Export] = {}
         # What signatures call each type. `name_types` fills it.
         self.names: dict[Key, str] = {}
+        # For each type, the traits that our other crates implement for it.
+        self.traits: dict[Key, list[tuple[str, Json]]] = {}
+        for name, crate in self.crates.items():
+            for item in crate["index"].values():
+                block = item["inner"].get("impl")
+                if block and block["trait"] and (target := block["for"].get("resolved_path")):
+                    key = self.resolve((name, target["id"]))
+                    if key[0] != name:
+                        self.traits.setdefault(key, []).append((name, block))
         for name in PROMISED:
             if name in self.crates:
                 self.export_module(name, (name, self.crates[name]["root"]), True, ())
@@ -168,12 +177,12 @@ class Build:
             yield " requires", ", ".join(sorted(self.item(it)["name"] for it in required))
         elif is_complete and "non_exhaustive" not in item["attrs"]:
             yield " consists of", ", ".join(sorted(self.item(it)["name"] for it in named))
-        for number in inner.get("impls", []) if kind in ("struct", "enum") else []:
-            block = self.item((crate, number))["inner"]["impl"]
+        blocks = [(crate, self.item((crate, number))["inner"]["impl"]) for number in inner.get("impls", [])]
+        for owner, block in blocks + self.traits.get(key, []):
             if not block["trait"]:
                 named += [(crate, number) for number in block["items"]]
             elif not (block["blanket_impl"] or block["is_negative"] or block["trait"]["path"] in INTERNAL_TRAITS):
-                yield f" implements {self.text(crate, block['trait'])} for {self.text(crate, block['for'])}", "yes"
+                yield f" implements {self.text(owner, block['trait'])} for {self.text(owner, block['for'])}", "yes"
         for member in named:
             separator = "." if "struct_field" in self.item(member)["inner"] else "::"
             for suffix, description in self.members(member, with_hidden):

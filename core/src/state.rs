@@ -96,7 +96,7 @@ impl State {
     pub(crate) fn hash_of_revision(&self, revision: Revision) -> HashRun {
         let compacted = self.kv.compacted();
         if self.version >= ETCD_SINCE {
-            HashRun::as_etcd(revision, compacted)
+            HashRun::as_etcd(revision.0, compacted.0)
         } else {
             HashRun::new(revision.0, compacted.0)
         }
@@ -105,7 +105,7 @@ impl State {
     /// Starts the hash of a compaction at `revision`, after one at `before`.
     pub(crate) fn hash_of_compaction(&self, revision: Revision, before: Revision) -> HashRun {
         if self.version >= ETCD_SINCE {
-            HashRun::as_etcd_compaction(revision, before)
+            HashRun::as_etcd_compaction(revision.0, before.0)
         } else {
             HashRun::new(revision.0, before.0)
         }

@@ -53,13 +53,13 @@ impl HashRun {
     }
 
     /// Starts the hash that etcd returns for a revision.
-    pub fn as_etcd(rev: Revision, compact: Revision) -> HashRun {
+    pub fn as_etcd(rev: i64, compact: i64) -> HashRun {
         let crc = crc32c::crc32c(b"key");
-        HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev.0, compact.0) }
+        HashRun { crc, formula: Formula::Etcd { without_keys: Some(crc) }, ..HashRun::part(rev, compact) }
     }
 
     /// Starts the hash that etcd records for a compaction at `rev`. A deletion at that revision counts as a key there.
-    pub fn as_etcd_compaction(rev: Revision, before: Revision) -> HashRun {
+    pub fn as_etcd_compaction(rev: i64, before: i64) -> HashRun {
         HashRun { formula: Formula::Etcd { without_keys: None }, ..HashRun::as_etcd(rev, before) }
     }
 

@@ -43,8 +43,7 @@ pub enum Event {
     Stop,
 }
 
-/// Has no values.
-#[doc(hidden)]
+/// A type without values.
 #[derive(Debug)]
 pub struct Jump(pub(crate) Infallible);
 
