@@ -1,7 +1,7 @@
 //! The page of figures: for each section a plot, a table, and the methods of its benchmarks.
 
 use std::fmt::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::rows::{Benchmark, INTRODUCTION, OTHER_MEASUREMENTS, Row, SECTIONS, Section};
 use super::{ETCD, LIMIT, OURS, Ratio, Results, number, plot};
@@ -21,7 +21,8 @@ impl Results {
             page.extend(section.benchmarks.iter().map(|benchmark| self.method(benchmark)));
             files.push((plot.into(), plot::plot(self, section)));
         }
-        page.push_str(OTHER_MEASUREMENTS);
+        let before = std::fs::read_to_string(in_docs("reference/figures.md")).expect("the page exists");
+        page.push_str(&before[before.find(OTHER_MEASUREMENTS).expect("the page has this heading")..]);
         files.push(("reference/figures.md".into(), page));
         files
     }
@@ -90,4 +91,8 @@ fn list_item(text: &str) -> String {
         item.push_str(word);
     }
     item + "\n"
+}
+
+pub(super) fn in_docs(path: impl AsRef<Path>) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(path)
 }

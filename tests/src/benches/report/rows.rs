@@ -70,41 +70,8 @@ results.
 - Each workload names the commit of its result. These commits differ, and the current build may be faster or slower.
 ";
 
-/// The end of the page: figures that are not among the stored results.
-pub const OTHER_MEASUREMENTS: &str = "
-## Other measurements
-
-`--write` does not renew these figures.
-
-**Shares of CPU time** come from `perf record` of the server during `cargo bench-all --alone put` and `get`, at commit
-`12e9b896`:
-
-| part | put | get |
-| --- | --- | --- |
-| kernel | 39 %, of which 15 are for the log | 24 % |
-| HTTP/2 | 19 % | 26 % |
-| tokio, memory allocation and copies | 19 % | 23 % |
-| gRPC, protobuf, credentials, metrics | 8 % | 12 % |
-| core | 6 % | 9 % |
-| other | 9 % | 6 % |
-
-**Renewals.** In `cargo bench-all renewals`, each of ten streams renews 1,000 leases at once, waits for all responses,
-and starts again. The last measurement gave 2.14x the rate of etcd, with 0.40x its CPU time.
-
-**The journal.** `cargo bench-all records` sends the same requests to three servers in turn. The journal adds no CPU
-time to a put, 3 % while 100,000 leases expire, and 8 % to renewals. An exact recording adds none to a put, and another
-2 % to renewals.
-
-**A lab** of three members starts and ends in 59 ms, and at most 89 ms: the median and maximum of 200 calls of
-`holdfast_lab.start().close()` in Python, with a release build.
-
-**The conversion** of an etcd database of 2 GB takes about 17 s, until the member serves clients.
-
-**A mapped checkpoint**, which Holdfast [does not use](../internals/costs.md#a-key), serves 10,000 random reads of 1M
-keys in 1.5 ms from the page cache, and in 320 ms without it.
-
-**The console** can be measured with [figures.js](../../ctl/console/tests/figures.js).
-";
+/// From this heading on, the page is written by hand.
+pub const OTHER_MEASUREMENTS: &str = "\n## Other measurements\n";
 
 pub const SECTIONS: &[Section] = &[
     Section { name: "requests", title: "Requests", benchmarks: REQUESTS },

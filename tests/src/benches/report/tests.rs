@@ -1,5 +1,6 @@
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use super::page::in_docs;
 use super::page::verdict;
 use super::rows::{Row, SECTIONS, Section};
 use super::*;
@@ -46,10 +47,6 @@ fn results_can_be_stored_and_replaced() {
 fn numbers_have_three_digits() {
     let numbers = [0.0, 0.456, 12.34, 123.4, 1234.5, 1_234_567.0].map(number);
     assert_eq!(numbers, ["0.00", "0.46", "12.3", "123", "1,234", "1,234,567"]);
-}
-
-fn in_docs(path: impl AsRef<Path>) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(path)
 }
 
 fn read(path: impl AsRef<Path>) -> String {
