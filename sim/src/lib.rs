@@ -19,6 +19,7 @@ pub mod oracle;
 pub mod plan;
 pub mod scenario;
 pub mod script;
+pub mod seeds;
 pub mod threads;
 pub mod workload;
 pub mod workspace;

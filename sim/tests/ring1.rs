@@ -4,59 +4,30 @@ use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
 use holdfast_report::{number, show};
-use holdfast_sim::plan::Profile;
-use holdfast_sim::run::{SeedResults, SeedRunner};
+use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS};
 
-/// Number of seeds of each profile. `HOLDFAST_SIM_SEEDS` sets another total for all profiles together.
-const SEEDS: [(Profile, u64); 21] = [
-    (Profile::Standard, 700),
-    (Profile::TargetedCrashes, 440),
-    (Profile::SlowDisk, 100),
-    (Profile::FullDisk, 100),
-    (Profile::BitRot, 100),
-    (Profile::NoFaults, 50),
-    (Profile::Votes, 130),
-    (Profile::StaleReads, 130),
-    (Profile::LeaseClocks, 100),
-    (Profile::WatchPartitions, 100),
-    (Profile::PowerLoss, 100),
-    (Profile::LeaderIsolation, 130),
-    (Profile::LaggingMembers, 100),
-    (Profile::Auth, 170),
-    (Profile::Membership, 170),
-    (Profile::Wipes, 110),
-    (Profile::Greedy, 60),
-    (Profile::Maintenance, 60),
-    (Profile::Divergence, 140),
-    (Profile::Large, 12),
-    (Profile::FromEtcd, 130),
-];
-
-/// The number from which seeds are derived.
-fn base() -> u64 {
-    number("HOLDFAST_SIM_BASE").unwrap_or(0x0401_d5a5)
+fn runner() -> SeedRunner {
+    SeedRunner {
+        base: holdfast_sim::seeds::base(),
+        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(TEST_SEEDS),
+        jobs: holdfast_sim::threads::processor_count(),
+        profile: None,
+        members: None,
+        twice: false,
+        failures_max: 10,
+        until: None,
+        progress: None,
+    }
 }
 
-/// The number of seeds in `SEEDS`.
-fn total() -> u64 {
-    SEEDS.iter().map(|(_, seeds)| seeds).sum()
-}
-
-/// The number of seeds of each profile in this run.
-fn shares() -> [(Profile, u64); SEEDS.len()] {
-    let requested = number("HOLDFAST_SIM_SEEDS").unwrap_or(total());
-    SEEDS.map(|(profile, seeds)| (profile, (seeds * requested).div_ceil(total())))
-}
-
-fn runner(profile: Profile, seeds: u64, twice: bool) -> SeedResults {
-    let jobs = holdfast_sim::threads::processor_count();
-    let base = base();
-    let profile = Some(profile);
-    let members = None;
-    let failures_max = 3;
-    let until = None;
-    let progress = None;
-    SeedRunner { base, seeds, jobs, profile, members, twice, failures_max, until, progress }.run()
+fn show_progress(results: &SeedResults) {
+    if results.seeds.is_multiple_of(200) {
+        show(&format!(
+            "ring 1: {} seeds have run, and {} have failed",
+            results.seeds,
+            results.failures.len()
+        ));
+    }
 }
 
 fn fail_if_any(results: &SeedResults) {
@@ -69,17 +40,14 @@ fn fail_if_any(results: &SeedResults) {
 #[test]
 fn seeds_of_every_profile_pass_all_checks() {
     let start = Instant::now();
-    let count: u64 = shares().iter().map(|(_, seeds)| seeds).sum();
-    let mut all = SeedResults::default();
-    for (profile, seeds) in shares() {
-        show(&format!("ring 1: {} of {count} seeds have run; next: {}", all.seeds, profile.name()));
-        all.merge(runner(profile, seeds, false));
-    }
+    let runner = SeedRunner { progress: Some(show_progress), ..runner() };
+    show(&format!("ring 1: running {} seeds from the base {:#x}", runner.seeds, runner.base));
+    let all = runner.run();
     let summary = all.summary(start.elapsed().as_secs_f64());
-    show(&format!("ring 1: base={:#x} {summary}", base()));
+    show(&format!("ring 1: {summary}"));
     rings::record(Ring::Core, &summary);
     fail_if_any(&all);
-    if count >= total() {
+    if runner.seeds >= TEST_SEEDS {
         check_coverage(&all);
     }
 }
@@ -122,7 +90,6 @@ fn check_coverage(all: &SeedResults) {
 
 #[test]
 fn repeated_seed_has_an_identical_trace() {
-    for (profile, seeds) in shares() {
-        fail_if_any(&runner(profile, seeds.div_ceil(20), true));
-    }
+    let runner = runner();
+    fail_if_any(&SeedRunner { seeds: runner.seeds.div_ceil(20), twice: true, ..runner }.run());
 }

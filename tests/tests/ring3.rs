@@ -105,11 +105,12 @@ async fn observations_of_clients_are_linearizable_under_faults() {
     if !is_linux() {
         return;
     }
+    let base = holdfast_sim::seeds::base();
     let seeds = match number("HOLDFAST_RING3_SEED") {
         Some(seed) => vec![seed],
         // One seed in four has five members.
         None => (0..number("HOLDFAST_RING3_SEEDS").unwrap_or(SEEDS))
-            .map(|n| (derive(3, n) & !3) | (n % 4))
+            .map(|n| (derive(base, n) & !3) | (n % 4))
             .collect(),
     };
     let mut sum = Report::default();

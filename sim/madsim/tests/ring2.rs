@@ -23,7 +23,7 @@ use holdfast_sim::workspace::{scenarios, workspace};
 /// Seeds on all cores, with the settings of the environment.
 fn runner(seeds: u64) -> Ring2Runner {
     Ring2Runner {
-        base: number("HOLDFAST_SIM_BASE").unwrap_or(1),
+        base: holdfast_sim::seeds::base(),
         first: number("HOLDFAST_RING2_FIRST").unwrap_or(0),
         seeds: number("HOLDFAST_RING2_SEEDS").unwrap_or(seeds).min(seeds),
         jobs: holdfast_sim::threads::processor_count(),
@@ -72,7 +72,7 @@ fn responses_of_one_server_fit_one_sequence_of_revisions() {
 
 #[test]
 fn repeated_seed_gives_clients_the_same_results() {
-    let base = number("HOLDFAST_SIM_BASE").unwrap_or(1);
+    let base = holdfast_sim::seeds::base();
     for n in 0..10 {
         let [first, second] = [(); 2].map(|()| run_seed(derive(base, n)));
         assert_eq!(first, second, "base {base} seed {n}");

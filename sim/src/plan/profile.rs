@@ -68,10 +68,26 @@ impl Profile {
         current.or(former.map(|(_, profile)| *profile))
     }
 
-    /// The profile of a seed if none is given. All occur; `NoFaults` is rare.
+    /// The profile of a seed if none is given.
     pub fn of_seed(seed: u64) -> Profile {
-        let weights = [5, 4, 2, 2, 3, 1, 3, 3, 2, 2, 2, 2, 2, 3, 4, 2, 2, 2, 1, 3, 1];
-        Profile::ALL[Rng::named(seed, "profile").weighted(&weights)]
+        Profile::ALL[Rng::named(seed, "profile").weighted(&Profile::ALL.map(Profile::weight))]
+    }
+
+    /// How often seeds draw this profile, in relation to the others.
+    fn weight(self) -> u32 {
+        match self {
+            Profile::Standard => 70,
+            Profile::TargetedCrashes => 44,
+            Profile::Auth | Profile::Membership => 17,
+            Profile::Divergence => 14,
+            Profile::Votes | Profile::StaleReads | Profile::LeaderIsolation | Profile::FromEtcd => 13,
+            Profile::Wipes => 11,
+            Profile::SlowDisk | Profile::FullDisk | Profile::BitRot | Profile::PowerLoss => 10,
+            Profile::LeaseClocks | Profile::WatchPartitions | Profile::LaggingMembers => 10,
+            Profile::Greedy | Profile::Maintenance => 6,
+            Profile::NoFaults => 5,
+            Profile::Large => 2,
+        }
     }
 
     /// The profile whose faults this one has.

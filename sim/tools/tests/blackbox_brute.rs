@@ -31,10 +31,6 @@ use search::is_explained;
 
 /// Number of correct histories. Each is also corrupted in every way.
 const HISTORIES: u64 = 3000;
-/// The number from which histories are derived. `HOLDFAST_SIM_BASE` sets another one.
-fn base() -> u64 {
-    std::env::var("HOLDFAST_SIM_BASE").map_or(31, |text| text.parse().expect("a number"))
-}
 
 const CALLS: (u64, u64) = (4, 9);
 const SECOND_NS: u64 = 1_000_000_000;
@@ -491,8 +487,9 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
 #[test]
 fn brute_force_black_box_and_log_agree() {
     let mut table: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    let base = holdfast_sim::seeds::base();
     for n in 0..sample_or_full(HISTORIES / 10, HISTORIES) {
-        let valid = TinyDatabase::new(derive(base(), n)).run();
+        let valid = TinyDatabase::new(derive(base, n)).run();
         assert_eq!(check::check(&valid).map(|_| ()), Ok(()), "history {n}");
         assert_eq!(run_checks("as it is", n, &valid), (true, true), "history {n}");
         for (name, corrupt) in CORRUPTIONS {

@@ -4,7 +4,7 @@ use holdfast_sim::crash_states::check_crash_states;
 
 #[test]
 fn recovery_is_correct_on_fifty_thousand_crash_states() {
-    let base = holdfast_report::number("HOLDFAST_SIM_BASE").unwrap_or(1);
+    let base = holdfast_sim::seeds::base();
     let report = check_crash_states(base, 50_000).unwrap_or_else(|failure| panic!("{failure:?}"));
     println!("{report:?}");
     assert!(report.checkpoints > 100, "{report:?}");
