@@ -208,7 +208,9 @@ fn lab_prints_what_it_shows() {
 
 #[test]
 fn standby_prints_what_it_shows() {
-    Page::sections("operate/clustering.md", |heading| heading == STANDBY).check();
+    Page::sections("operate/clustering.md", |heading| heading == STANDBY)
+        .after("operate/clustering.md", 1)
+        .check();
 }
 
 #[test]
