@@ -23,8 +23,7 @@ pub static SPEC: Spec =
     .long(
         "Shows a hash of the key-value history in a snapshot.
 
-The argument may also be the data directory of a stopped member. The hash is the one that etcd computes,
-so it differs from the hash that a running Holdfast member reports.
+The argument may also be the data directory of a stopped member. The hash is the one that etcd computes.
 
 The simple format has these fields: hash, hash revision, compact revision.",
     )
