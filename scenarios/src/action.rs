@@ -68,6 +68,10 @@ pub enum Action {
     Mishandle { member: MemberRef, accident: Accident },
     /// A member loses its disk. It restarts under its old id after `returns_ns`, or never.
     Wipe { member: MemberRef, returns_ns: Option<u64> },
+    /// Stops all members, and restores them from a backup of this one.
+    Restore(MemberRef),
+    /// Destroys all other members, and restarts this one with `--force-new-cluster`.
+    ForceNewCluster(MemberRef),
     /// Restarts a member with the program of another release, whose newest version of the state is `state_version`.
     ChangeRelease { member: MemberRef, state_version: u32 },
     /// Delays all messages from one member to another.
@@ -137,6 +141,8 @@ impl Kind for Action {
         ("misplace_write", || damage(Damage::MisplacedWrite { to: 0 })),
         ("mishandle", || Action::Mishandle { member: ONE, accident: Accident::NoLog }),
         ("wipe", || Action::Wipe { member: ONE, returns_ns: None }),
+        ("restore", || Action::Restore(ONE)),
+        ("force_new_cluster", || Action::ForceNewCluster(ONE)),
         ("change_release", || Action::ChangeRelease { member: ONE, state_version: STATE_VERSION }),
         ("clog", || Action::Clog { from: ONE, to: ONE, lasts_ns: 0 }),
         ("hold", || filter(FilterAction::Hold)),
@@ -158,7 +164,10 @@ impl Kind for Action {
     fn fields(&mut self, f: &mut Fields<'_>) -> Read<()> {
         match self {
             Action::Wait | Action::Call { .. } => Ok(()),
-            Action::Member(member) | Action::CompactAll(member) => f.only(Member, member),
+            Action::Member(member)
+            | Action::CompactAll(member)
+            | Action::Restore(member)
+            | Action::ForceNewCluster(member) => f.only(Member, member),
             Action::Cut { .. }
             | Action::CutLinks(_)
             | Action::CutClients(_)

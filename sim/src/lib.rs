@@ -30,6 +30,8 @@ pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;
 #[cfg(not(madsim))]
+pub mod pairs;
+#[cfg(not(madsim))]
 pub mod record;
 #[cfg(not(madsim))]
 pub mod replay;

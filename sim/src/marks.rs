@@ -177,6 +177,14 @@ marks! {
     WipedMemberRefused,
     /// A member that had lost its disk was removed.
     WipedMemberRemoved,
+    /// All members were restored from a backup.
+    Restored,
+    /// A member started with `--force-new-cluster`.
+    ClusterForced,
+    /// A learner started with `--force-new-cluster`.
+    LearnerForced,
+    /// A member raised the NOSPACE alarm.
+    QuotaReached,
     /// The state version was raised in a cluster in which some members had started with the previous release.
     StateVersionRaised,
     /// A member converted a log of etcd with entries that it did not know to be committed.
@@ -269,6 +277,13 @@ impl Marks {
     pub fn add(&mut self, other: &Marks) {
         for (hits, more) in self.hits.iter_mut().zip(&other.hits) {
             *hits += more;
+        }
+    }
+
+    /// Counts one more run for each event that has happened in `run`.
+    pub fn count_run(&mut self, run: &Marks) {
+        for (runs, hits) in self.hits.iter_mut().zip(&run.hits) {
+            *runs += u64::from(*hits > 0);
         }
     }
 

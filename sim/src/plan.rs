@@ -7,9 +7,11 @@ mod clocks;
 mod costs;
 mod extra_conditions;
 mod faults;
+mod features;
 mod fixed_values;
 mod from_etcd;
 mod membership;
+mod operators;
 mod planted_fault;
 mod profile;
 mod recording;
@@ -31,7 +33,9 @@ pub use clocks::ClockPlan;
 pub use costs::{Greed, GreedPlan};
 use faults::Draw;
 pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
+pub use features::Feature;
 pub use membership::{MemberMachine, MembershipPlan};
+pub use operators::OperatorPlan;
 pub use planted_fault::PlantedFault;
 pub use profile::Profile;
 pub use recording::{Recording, RunProperties};
@@ -61,6 +65,8 @@ named_enum! {
 pub struct MemberPlan {
     /// Speed of its clock; 1 is true time.
     pub clock_rate: f64,
+    /// Its work takes so many times as long as `Timing::work_unit_ns`.
+    pub slowness: u64,
     pub limits: Limits,
     pub sizes: Sizes,
     pub layout: LayoutConfig,
@@ -95,6 +101,8 @@ pub struct ClientPlan {
     pub cancels_timed_out: f64,
     /// Probability that a response is lost.
     pub reply_lost: f64,
+    /// Probability that a client sends another request about its lease at the instant of the deadline.
+    pub returns_at_deadline: f64,
     pub mix: Mix,
     pub keys: usize,
     /// Shortest and longest value; a few are much longer.
@@ -172,6 +180,7 @@ pub struct Plan {
     pub membership: MembershipPlan,
     pub wipes: WipePlan,
     pub releases: ReleasePlan,
+    pub operators: OperatorPlan,
     pub clocks: ClockPlan,
     pub clients: ClientPlan,
     pub streams: StreamPlan,
@@ -208,19 +217,27 @@ impl Plan {
 
     /// The plan of a seed with `size` members.
     pub fn draw_sized(seed: u64, profile: Profile, size: usize) -> Plan {
-        let mut plan = Plan::draw_for_scenario(seed, profile, size);
+        let mut plan = Plan::draw_with(seed, profile, size, &Feature::draw(seed, profile, size));
         plan.add_costs();
         plan
     }
 
-    /// Like `draw_sized`, but work takes no time and sizes have their defaults, unless the profile is about them. The
+    /// Like `draw_sized`, but work takes no time and there is no feature, unless the profile is about them. The
     /// expectations of scenarios rely on that.
     pub fn draw_for_scenario(seed: u64, profile: Profile, size: usize) -> Plan {
-        let faults =
-            if profile == Profile::FromEtcd { from_etcd::draw_faults(seed) } else { profile.faults() };
-        let mut plan = Plan { profile, ..Plan::draw_faults(seed, faults, size) };
+        Plan::draw_with(seed, profile, size, Feature::of_profile(profile).as_slice())
+    }
+
+    fn draw_with(seed: u64, profile: Profile, size: usize, features: &[Feature]) -> Plan {
+        let mut plan = Plan { profile, ..Plan::draw_faults(seed, Plan::faults_of(seed, profile), size) };
+        plan.add_features(features);
         plan.adapt_to_profile();
         plan
+    }
+
+    /// The profile whose faults a seed has.
+    fn faults_of(seed: u64, profile: Profile) -> Profile {
+        if profile == Profile::FromEtcd { from_etcd::draw_faults(seed) } else { profile.faults() }
     }
 
     fn draw_faults(seed: u64, profile: Profile, size: usize) -> Plan {
@@ -245,10 +262,9 @@ impl Plan {
             seed,
             profile,
             members: draw_members(rng, profile, size, drift, election_ns),
-            membership: MembershipPlan::draw(seed, profile, |rng| {
-                draw_members(rng, profile, 1, drift, election_ns).pop().expect("one member was drawn")
-            }),
-            wipes: WipePlan::draw(seed, profile),
+            membership: MembershipPlan::none(),
+            wipes: WipePlan::none(),
+            operators: OperatorPlan::default(),
             releases: ReleasePlan::none(),
             clocks: ClockPlan::draw(seed, profile),
             clients: ClientPlan {
@@ -260,6 +276,7 @@ impl Plan {
                 timeout_ns: rng.log_between(50 * MS, 20 * SECOND),
                 cancels_timed_out: *rng.pick(&[0.0, 0.5, 1.0]),
                 reply_lost: *rng.pick(&[0.0, 0.0, 0.02]),
+                returns_at_deadline: 0.0,
                 value_bytes_min: 0,
                 value_bytes_max: rng.log_between(1, 4096),
                 mix: Mix::draw(rng),
@@ -277,7 +294,7 @@ impl Plan {
             partitions,
             drift,
             settings: ClusterSettings::draw(seed, rng, (heartbeat_ns, election_ticks)),
-            auth: draw_auth(&mut Rng::named(seed, "auth"), profile),
+            auth: None,
             digest_turns: rng.log_between(200, 5000),
             duration: DurationPlan {
                 lead_in_ns: 0,
@@ -292,8 +309,6 @@ impl Plan {
             planted: None,
         };
         plan.add_extra_conditions();
-        plan.releases =
-            ReleasePlan::draw(seed, profile, plan.members.iter_mut().chain(&mut plan.membership.joining));
         plan
     }
 
@@ -394,17 +409,6 @@ fn draw_integrity(rng: &mut Rng) -> IntegrityChecks {
     IntegrityChecks { initial: rng.chance(0.2), periodic_ns, compaction_ns }
 }
 
-/// Rare unless the profile is about it, since refused requests hide other bugs.
-fn draw_auth(rng: &mut Rng, profile: Profile) -> Option<AuthPlan> {
-    let share = *rng.pick(&[0.05, 0.15, 0.3]);
-    let is_enabled = match profile {
-        Profile::Auth => true,
-        Profile::NoFaults | Profile::FullDisk | Profile::Membership | Profile::Wipes => false,
-        _ => rng.chance(0.05),
-    };
-    is_enabled.then_some(AuthPlan { share })
-}
-
 fn draw_drift(rng: &mut Rng, profile: Profile) -> f64 {
     match profile {
         // A leader whose clock runs at a third of the speed notices late that another one was elected.
@@ -435,6 +439,7 @@ fn draw_members(
         let state_version = STATE_VERSION;
         members.push(MemberPlan {
             clock_rate,
+            slowness: 1,
             limits,
             sizes: Sizes::default(),
             layout,

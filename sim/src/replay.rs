@@ -9,7 +9,9 @@ use holdfast_core::state::{STATE_VERSION, State};
 
 use crate::check::Violation;
 use crate::history::History;
+use crate::oracle::model::ModelCommand;
 use crate::rng::Rng;
+use crate::world::disasters::restored;
 
 /// Applies the log entry by entry, in slices drawn from `seed`, and compares every digest that a node reported with
 /// that of the replay at the same index. Returns the number of digests compared.
@@ -33,7 +35,11 @@ pub fn check_digests(history: &History, seed: u64) -> Result<u64, Violation> {
     while applier.is_busy() || !queue.is_empty() {
         let mut work = rng.log_between(1, 1000) as u32;
         let before = state.applied;
-        if let Err(error) = applier.step(&mut state, &mut queue, &mut work) {
+        if let ModelCommand::Restore(members) = &history.log[before.0 as usize].command {
+            queue.pop_front();
+            state = restored(&state, members.clone());
+            applier = Applier::new(STATE_VERSION);
+        } else if let Err(error) = applier.step(&mut state, &mut queue, &mut work) {
             let what = format!("entry {} cannot be applied again: {}", error.index, error.why);
             return Err(Violation { check: "replay", what, at: history.end });
         }

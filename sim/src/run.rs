@@ -8,6 +8,7 @@ use std::time::Instant;
 use crate::check::{self, Checked, Violation};
 use crate::coverage::Coverage;
 use crate::marks::{Mark, Marks};
+use crate::pairs::Pairs;
 use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
@@ -56,6 +57,7 @@ impl Failure {
             "assert" => 10,
             "no_progress" | "busy" | "memory" | "stalled_leader" | "work" => 12,
             "calm_election" | "calm_expiry" | "calm_service" => 12,
+            "leftover" | "retry" | "timeout" => 12,
             "determinism" => 13,
             _ => 11,
         }
@@ -91,6 +93,7 @@ pub struct Report {
     pub counts: Counts,
     pub marks: Marks,
     pub coverage: Coverage,
+    pub pairs: Pairs,
     pub checked: Checked,
     pub replayed: u64,
     pub trace_hash: u64,
@@ -156,7 +159,9 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
     let coverage = Coverage::of(&output.history);
     marks.hit_if(Mark::UnansweredApplied, checked.unanswered_applied > 0);
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
-    Ok(Report { counts: output.counts, marks, coverage, checked, replayed, trace_hash: output.trace.hash() })
+    let pairs = Pairs::of(&output.plan, &marks);
+    let trace_hash = output.trace.hash();
+    Ok(Report { counts: output.counts, marks, coverage, pairs, checked, replayed, trace_hash })
 }
 
 /// Runs a plan twice. Both traces must be identical.
@@ -197,8 +202,10 @@ pub struct SeedRunner {
 pub struct SeedResults {
     pub seeds: u64,
     pub counts: Counts,
+    /// For each mark, the number of runs that have hit it.
     pub marks: Marks,
     pub coverage: Coverage,
+    pub pairs: Pairs,
     pub checked: Checked,
     pub replayed: u64,
     /// Each seed with the hash of its trace.
@@ -256,7 +263,8 @@ fn trace_hash_of(result: &Result<Report, Failure>) -> u64 {
 impl SeedResults {
     fn add(&mut self, report: &Report) {
         self.counts.add(&report.counts);
-        self.marks.add(&report.marks);
+        self.marks.count_run(&report.marks);
+        self.pairs.add(&report.pairs);
         self.coverage.add(&report.coverage);
         self.checked.add(&report.checked);
         self.replayed += report.replayed;
@@ -268,6 +276,7 @@ impl SeedResults {
         self.counts.add(&other.counts);
         self.marks.add(&other.marks);
         self.coverage.add(&other.coverage);
+        self.pairs.add(&other.pairs);
         self.checked.add(&other.checked);
         self.replayed += other.replayed;
         self.traces.extend(other.traces);

@@ -1,6 +1,7 @@
 //! The workload: client requests, drawn so that they conflict often.
 
 mod auth;
+mod edges;
 pub mod greedy;
 mod mix;
 
@@ -8,7 +9,7 @@ pub use auth::{AuthWorkload, root};
 pub use mix::Mix;
 
 use bytes::Bytes;
-use holdfast_core::base::{LeaseId, MemberId};
+use holdfast_core::base::{KeyValue, LeaseId, MemberId};
 use holdfast_core::boundary::{StreamOp, WatchCreate};
 use holdfast_core::request::{
     Alarm, CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest,
@@ -32,8 +33,10 @@ pub struct Workload {
     revision: i64,
     compacted: i64,
     leases: Vec<LeaseId>,
+    /// Keys from recent responses, newest first.
+    known_keys: Vec<KeyValue>,
     written: u64,
-    /// Number of keys put in bulk so far.
+    /// Number of keys put in bulk since all of them were deleted.
     bulk: u64,
 }
 
@@ -50,14 +53,20 @@ impl Workload {
             revision: 1,
             compacted: 0,
             leases: Vec::new(),
+            known_keys: Vec::new(),
             written: 0,
             bulk: 0,
         }
     }
 
-    /// Learns revisions and leases from a response.
+    /// Learns revisions, keys and leases from a response.
     pub fn learn_from_response(&mut self, revision: i64, response: &Response) {
         self.revision = self.revision.max(revision);
+        if let Response::Range(range) = response
+            && let Some(kv) = range.kvs.first().filter(|kv| !greedy::owns(&kv.key))
+        {
+            self.remember(kv);
+        }
         if let Response::LeaseGrant { id, .. } = response
             && !self.leases.contains(id)
             && !greedy::LEASES.contains(&id.0)
@@ -118,15 +127,17 @@ impl Workload {
     }
 
     fn key(&mut self) -> Bytes {
-        self.rng.pick(&self.keys).clone()
+        let key = self.rng.pick(&self.keys).clone();
+        if self.rng.chance(0.03) { self.end_after(&key) } else { key }
     }
 
-    /// Draws a range end for `key`: none, its prefix, another key (which may be lower), or from-key.
+    /// Draws a range end for `key`: none, its prefix, another key (which may be lower), an edge, or from-key.
     fn range_end(&mut self, key: &Bytes) -> Bytes {
-        match self.rng.weighted(&[6, 3, 3, 1]) {
+        match self.rng.weighted(&[12, 5, 6, 2, 2]) {
             0 => Bytes::new(),
             1 => prefix_end(key),
             2 => self.key(),
+            3 => self.end_after(key),
             _ => Bytes::from_static(&[0]),
         }
     }
@@ -156,8 +167,10 @@ impl Workload {
     /// all of them, or revokes the newest lease, instead.
     fn bulk(&mut self) -> Request {
         let all = || (Bytes::from_static(b"bulk/"), Bytes::from_static(b"bulk0"));
-        match self.rng.weighted(&[30, 1, 1, 1]) {
+        let deletes = if self.bulk >= 1200 { 10 } else { 0 };
+        match self.rng.weighted(&[30, deletes, 1, 1]) {
             1 => {
+                self.bulk = 0;
                 let (key, range_end) = all();
                 Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: self.rng.chance(0.3) })
             }
@@ -261,7 +274,11 @@ impl Workload {
         ];
         for bound in bounds {
             if self.rng.chance(0.1) {
-                *bound = self.rng.below(self.revision as u64 + 2) as i64;
+                *bound = match self.known_key() {
+                    Some(kv) if self.rng.chance(0.5) => self.near(kv.mod_revision),
+                    Some(kv) => self.near(kv.create_revision),
+                    None => self.rng.below(self.revision as u64 + 2) as i64,
+                };
             }
         }
     }
@@ -295,6 +312,10 @@ impl Workload {
             CompareResult::Less,
             CompareResult::NotEqual,
         ]);
+        if let Some(kv) = self.known_key() {
+            let union = self.operand_near(target, &kv);
+            return Compare { result, target, key: Bytes::copy_from_slice(&kv.key), range_end, union };
+        }
         let number = match target {
             CompareTarget::Version => self.rng.below(3) as i64,
             CompareTarget::Lease => self.lease().0,
@@ -338,7 +359,7 @@ impl Workload {
         TxnRequest { compare, success, failure }
     }
 
-    /// Draws a request that is invalid by its form.
+    /// Draws a request that is invalid by its form, or only just valid.
     fn malformed(&mut self) -> Request {
         match self.rng.below(8) {
             0 => Request::Put(PutRequest { value: self.value(), ..PutRequest::default() }),
@@ -357,7 +378,8 @@ impl Workload {
                 Request::Txn(TxnRequest { success, ..TxnRequest::default() })
             }
             6 => {
-                let success = (0..129).map(|_| RequestOp::Range(RangeRequest::default())).collect();
+                let range = RequestOp::Range(RangeRequest { key: self.key(), ..RangeRequest::default() });
+                let success = vec![range; self.near(129) as usize];
                 Request::Txn(TxnRequest { success, ..TxnRequest::default() })
             }
             _ => Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(9), ttl: 9_000_000_001 }),

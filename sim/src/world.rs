@@ -13,6 +13,7 @@ pub mod boot;
 pub mod checks;
 mod clients;
 mod crashes;
+pub mod disasters;
 mod disk_queues;
 mod environment;
 mod event;

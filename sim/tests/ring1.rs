@@ -84,6 +84,8 @@ fn check_coverage(all: &SeedResults) {
     }
     let missing: Vec<&str> = all.marks.missing().map(|mark| mark.name()).collect();
     assert!(missing.is_empty(), "marks that no seed hit: {missing:?}");
+    let missing = all.pairs.rare(1);
+    assert!(missing.is_empty(), "features that never met: {missing:?}");
     let missing = all.coverage.missing();
     assert!(missing.is_empty(), "requests and commands that no seed reached: {missing:?}");
 }

@@ -13,21 +13,28 @@ use holdfast_sim::workspace::{scenarios, workspace};
 /// Seeds of each scenario.
 const SEEDS: u64 = 8;
 
+/// Seeds of a scenario whose first ones have not hit all its marks.
+const SEEDS_FOR_MARKS: u64 = 200;
+
 #[test]
 fn every_scenario_passes_and_hits_its_marks() {
     let workspace = &workspace();
     let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
+    let base = holdfast_sim::seeds::base();
     let mut failures = Vec::new();
     for scenario in &scenarios {
         let runner = ScenarioRunner {
             scenario,
-            base: 0x5ce2_a210,
+            base,
             seeds: SEEDS,
             jobs: holdfast_sim::threads::processor_count(),
             twice: false,
             failures_max: 1,
         };
-        let results = runner.run();
+        let mut results = runner.run();
+        if results.failures.is_empty() && !runner.unhit(&results).is_empty() {
+            results = ScenarioRunner { seeds: SEEDS_FOR_MARKS, ..runner.clone() }.run();
+        }
         failures.extend(results.failures.iter().map(|failure| failure.to_string()));
         let unhit = runner.unhit(&results);
         if !unhit.is_empty() && results.failures.is_empty() {

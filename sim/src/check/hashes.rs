@@ -6,7 +6,8 @@ use holdfast_core::command::Command;
 use holdfast_core::raft::Payload;
 use holdfast_core::state::ETCD_SINCE;
 
-use crate::history::{History, Moment, Op};
+use crate::history::{History, LogEntry, Moment, Op};
+use crate::oracle::model::ModelCommand;
 
 /// The formula of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +39,11 @@ impl Formulas {
         let of_etcd =
             history.log.iter().zip(1..).find(|(entry, _)| entry.is_from_etcd()).map(|(_, index)| index);
         // An entry has no effect if its member has restarted since it proposed it, and then there is another one.
-        let last = of_etcd.or(raising().last()).unwrap_or(u64::MAX);
+        let is_restore = |entry: &LogEntry| matches!(entry.command, ModelCommand::Restore(_));
+        // A restored cluster begins with the first version again.
+        let restored = history.log.iter().rposition(is_restore).unwrap_or(0) as u64;
+        let is_current = |index: &u64| *index > restored;
+        let last = of_etcd.filter(is_current).or(raising().filter(is_current).last()).unwrap_or(u64::MAX);
         let mut changed = BTreeMap::new();
         for op in &history.ops {
             if let Some(response) = op.response.as_ref().filter(|response| response.applied >= last) {

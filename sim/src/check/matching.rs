@@ -205,6 +205,7 @@ fn check_owners(
             | ModelCommand::Expire { .. }
             | ModelCommand::Checkpoint { .. }
             | ModelCommand::Member(_)
+            | ModelCommand::Restore(_)
             | ModelCommand::Publish { .. } => {}
         }
     }

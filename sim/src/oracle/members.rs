@@ -47,6 +47,12 @@ pub struct MemberTable {
 }
 
 impl MemberTable {
+    /// The table of a new cluster.
+    pub fn of(members: &[Member]) -> MemberTable {
+        let row = |member: &Member| Row { member: member.clone(), was_removed: false };
+        MemberTable { rows: members.iter().map(row).collect() }
+    }
+
     /// The current members, ascending by id, as in a MemberList response.
     pub fn list(&self) -> Vec<Member> {
         let mut members: Vec<Member> = self.current().cloned().collect();

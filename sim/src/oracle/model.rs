@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use holdfast_core::base::{KeyRange, LeaseId, MemberId};
 use holdfast_core::command::LeaseCheckpoint;
 use holdfast_core::request::{
-    Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, RangeRequest, Request,
-    RequestOp, Response, Secret, TxnRequest,
+    Alarm, AuthRequest, AuthResponse, CompactRequest, Header, LeaseGrantRequest, Member, RangeRequest,
+    Request, RequestOp, Response, Secret, TxnRequest,
 };
 use holdfast_core::status::Status;
 
@@ -40,6 +40,8 @@ pub enum ModelCommand {
     AutoCompaction { revision: i64 },
     /// A member raises the NOSPACE alarm.
     NoSpace(MemberId),
+    /// A new cluster with these members is restored from a backup, which has everything except for tokens.
+    Restore(Vec<Member>),
 }
 
 /// The state after a prefix of the log, except for what the store records.
@@ -132,6 +134,11 @@ impl Model {
                 let mut alarms = self.at(position - 1).alarms().clone();
                 alarms.insert((*member, Alarm::NoSpace));
                 self.alarms.push((position, alarms));
+                None
+            }
+            ModelCommand::Restore(members) => {
+                self.member_tables.push((position, MemberTable::of(members)));
+                self.tokens.iter_mut().for_each(|period| period.until = period.until.min(position));
                 None
             }
             ModelCommand::Expire { id, granted, term: of } => {

@@ -5,7 +5,7 @@ use holdfast_core::node::IntegrityChecks;
 use holdfast_core::sizes::Sizes;
 use holdfast_core::work::BYTES_PER_UNIT;
 
-use super::{MS, MembershipPlan, Plan, Profile, ReleasePlan, SECOND};
+use super::{MS, MembershipPlan, Plan, Profile, SECOND};
 use crate::rng::Rng;
 use crate::workload::Mix;
 
@@ -82,21 +82,16 @@ impl Plan {
             Profile::Divergence => {
                 self.use_production_settings();
                 (self.clients.mix, self.clients.ops_max, self.streams.count) = (Mix::puts(), 200, 0);
-                self.clients.mix.add(&if rng.chance(0.7) { Mix::modest() } else { Mix::none() });
                 let pause_ns = Some(rng.log_between(200 * MS, 3 * SECOND));
                 self.settings.integrity = match rng.below(3) {
                     0 => IntegrityChecks { initial: true, ..IntegrityChecks::default() },
                     1 => IntegrityChecks { periodic_ns: pause_ns, ..IntegrityChecks::default() },
                     _ => IntegrityChecks { compaction_ns: pause_ns, ..IntegrityChecks::default() },
                 };
-            }
-            Profile::FromEtcd => self.move_from_etcd(rng),
-            Profile::Maintenance => {
-                (self.auth, self.releases) = (None, ReleasePlan::none());
-                self.all_members_mut().for_each(|member| member.state_version = super::STATE_VERSION);
-                // Several downgrades have to fit into the fault phase, and each needs a restart of all members.
-                self.clients.think_ns = (self.clients.think_ns.0 * 2, self.clients.think_ns.1 * 2);
-                (self.crashes.blackout_every_ns, self.crashes.max) = (8 * SECOND, 40);
+                // A compaction may remove the difference before the member restarts.
+                if !self.settings.integrity.initial && rng.chance(0.7) {
+                    self.clients.mix.add(&Mix::modest());
+                }
             }
             _ => {}
         }
@@ -115,8 +110,8 @@ impl Plan {
         if matches!(profile, Profile::Greedy | Profile::Divergence) {
             return;
         }
-        if let Some(mut rng) = switched_on("small sizes", 0.4) {
-            self.all_members_mut().for_each(|member| member.sizes = draw_sizes(&mut rng));
+        if switched_on("deadlines", 0.5).is_some() {
+            self.clients.returns_at_deadline = 0.5;
         }
         if let Some(mut rng) =
             switched_on("slow revocations", if profile == Profile::LeaseClocks { 0.3 } else { 0.03 })
@@ -129,31 +124,46 @@ impl Plan {
         }
         let greed = match profile {
             Profile::LaggingMembers => 0.4,
-            Profile::NoFaults | Profile::Large | Profile::FullDisk | Profile::Auth => 0.0,
+            Profile::NoFaults | Profile::Large | Profile::FullDisk => 0.0,
             _ => 0.01,
         };
-        if let Some(mut rng) = switched_on("greed", greed).filter(|_| self.auth.is_none()) {
+        let slow_member = match profile {
+            _ if self.members.len() < 3 => 0.0,
+            Profile::LaggingMembers => 0.5,
+            Profile::NoFaults | Profile::Large => 0.0,
+            _ => 0.04,
+        };
+        if let Some(mut rng) = switched_on("greed", greed) {
             self.add_greed(&mut rng);
             // The rest of the plan is not made for heavy writes.
             let greed = self.greed.as_mut().expect("it was added above");
             (greed.keys, greed.value_bytes) = (greed.keys.min(60), greed.value_bytes.min(2 << 10));
             // Otherwise each entry might need a snapshot of all the greedy client's data.
             self.each_limit(|limits| limits.log_lag_bytes_max = limits.log_lag_bytes_max.max(4 << 10));
-        } else if let Some(mut rng) =
-            switched_on("slow work", if profile == Profile::LaggingMembers { 0.5 } else { 0.0 })
-        {
-            self.slow_down_work(&mut rng);
+        } else if let Some(mut rng) = switched_on("slow member", slow_member) {
+            self.slow_down_member(&mut rng);
         }
     }
 
-    /// An entry or a compaction takes longer than a snapshot, which therefore interrupts it.
-    fn slow_down_work(&mut self, rng: &mut Rng) {
-        self.timing.work_unit_ns = rng.between(MS / 2, 2 * MS);
+    pub(super) fn lower_sizes(&mut self, rng: &mut Rng) {
+        self.all_members_mut().for_each(|member| member.sizes = draw_sizes(rng));
+    }
+
+    /// One member is nearly always in the middle of an entry, a read or a compaction, and often needs a snapshot, which
+    /// therefore interrupts them.
+    fn slow_down_member(&mut self, rng: &mut Rng) {
+        self.timing.work_unit_ns = 20 * REAL_UNIT_NS;
+        self.network.loss = self.network.loss.max(0.03);
+        self.clients.keys = rng.between(10, 24) as usize;
+        self.clients.mix.work_long();
         let log_bytes = rng.between(1, 200);
         self.each_limit(|limits| {
-            (limits.work_max, limits.checkpoint_piece_bytes_max) = (2, 1 << 20);
+            limits.checkpoint_piece_bytes_max = 1 << 20;
             (limits.log_tail_bytes_max, limits.log_lag_bytes_max) = (log_bytes, log_bytes);
         });
+        let slow = rng.below(self.members.len() as u64) as usize;
+        self.members[slow].slowness = rng.between(200, 1000);
+        self.members[slow].limits.work_max = 2;
     }
 
     /// Timeouts and limits with which a cluster without faults must keep its leader.

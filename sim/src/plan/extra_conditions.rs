@@ -58,13 +58,6 @@ impl Plan {
         if let Some(mut rng) = switched_on("hostile", if profile == Profile::NoFaults { 0.0 } else { 0.1 }) {
             self.network.hostile = *rng.pick(&[0.005, 0.05]);
         }
-        if let Some(mut rng) =
-            switched_on("little memory", if profile == Profile::NoFaults { 0.0 } else { 0.2 })
-        {
-            self.members
-                .iter_mut()
-                .for_each(|member| member.client_memory_bytes = Some(rng.log_between(256, 64 << 10)));
-        }
         if profile == Profile::LaggingMembers {
             self.crashes.after_received = *Rng::named(seed, "received states").pick(&[0.0, 0.3, 0.8]);
             self.network.late_chunks = *Rng::named(seed, "late pieces").pick(&[0.0, 0.05, 0.3]);
@@ -112,7 +105,7 @@ impl Plan {
     fn use_large_requests(&mut self) {
         let rng = &mut Rng::named(self.seed, "large");
         self.clients.ops_max = 120;
-        if rng.chance(0.5) {
+        if rng.chance(0.7) {
             self.clients.mix.put_many();
         } else {
             self.clients.value_bytes_max = rng.log_between(64 << 10, 1_572_000);

@@ -279,7 +279,7 @@ impl Draw<'_> {
             }
             Profile::TargetedCrashes | Profile::Votes => faults.sync_ns = (2 * MS, 150 * MS),
             Profile::FullDisk => {
-                faults.capacity_bytes = rng.log_between(1 << 20, 8 << 20);
+                faults.capacity_bytes = rng.log_between(512 << 10, 4 << 20);
                 faults.sync_fails = *rng.pick(&[0.0, 0.002]);
             }
             _ => faults.sync_fails = *rng.pick(&[0.0, 0.0, 0.0005]),

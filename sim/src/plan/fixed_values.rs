@@ -31,6 +31,7 @@ impl Plan {
         for member in &mut self.members {
             *member = MemberPlan {
                 clock_rate: 1.0,
+                slowness: 1,
                 limits: Limits::default(),
                 sizes: Sizes::default(),
                 layout: LayoutConfig::default(),

@@ -2,7 +2,7 @@
 
 use holdfast_core::state::STATE_VERSION;
 
-use super::{AuthPlan, MembershipPlan, Plan, Profile, ReleasePlan, SECOND, WipePlan};
+use super::{Plan, Profile, ReleasePlan, SECOND};
 use crate::rng::Rng;
 
 /// The profile whose faults accompany the move.
@@ -22,11 +22,11 @@ pub(super) fn draw_faults(seed: u64) -> Profile {
 }
 
 impl Plan {
-    /// Lets all members begin with etcd, and removes what the simulated etcd cannot do as the real one does.
+    /// Lets the initial members begin with etcd, and removes what the simulated etcd cannot do as the real one does.
     pub fn begin_with_etcd(&mut self) {
         self.settings.begins_with_etcd = true;
         self.settings.lease_checkpoint_ns = None;
-        for member in self.all_members_mut() {
+        for member in &mut self.members {
             member.runs_etcd = true;
             member.state_version = STATE_VERSION;
         }
@@ -34,11 +34,6 @@ impl Plan {
 
     pub(super) fn move_from_etcd(&mut self, rng: &mut Rng) {
         self.begin_with_etcd();
-        // Refused requests hide other bugs, so half of the moves have no users.
-        let users = &mut Rng::named(self.seed, "users of the move");
-        self.auth = users.chance(0.5).then(|| AuthPlan { share: *users.pick(&[0.15, 0.3]) });
-        self.membership = MembershipPlan::none();
-        self.wipes = WipePlan::none();
         self.releases = ReleasePlan { every_ns: rng.log_between(SECOND, 10 * SECOND), downgrade: 0.0 };
         // An expiry by etcd also ends a later lease with the same id.
         self.clients.mix.leave_lease_ids_to_members();

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 
-use super::{MS, MemberPlan, Profile, SECOND};
+use super::{MS, MemberPlan, SECOND};
 use crate::rng::Rng;
 
 /// The member that a new machine belongs to.
@@ -66,38 +66,11 @@ impl MembershipPlan {
         }
     }
 
-    /// The plan of a seed; `draw_member` draws a machine.
-    pub fn draw(
-        seed: u64,
-        profile: Profile,
-        mut draw_member: impl FnMut(&mut Rng) -> MemberPlan,
-    ) -> MembershipPlan {
-        let mut rng = Rng::named(seed, "membership");
-        let rng = &mut rng;
-        let share = match profile {
-            Profile::Membership => *rng.pick(&[0.02, 0.05, 0.12]),
-            // Damaged disks and removed members together could cost the cluster its quorum.
-            Profile::BitRot => 0.0,
-            // Only changes that replace members with lost disks: any other change could cost the quorum that is left.
-            Profile::Wipes => 0.0,
-            _ => *rng.pick(&[0.0, 0.0, 0.0, 0.0, 0.0, 0.005]),
-        };
-        if profile == Profile::Wipes {
-            let joining_members = (0..10).map(|_| draw_member(rng)).collect();
-            return MembershipPlan {
-                joining: joining_members,
-                never: 0.0,
-                takes_address: 0.7,
-                ..MembershipPlan::none()
-            };
-        }
-        if share == 0.0 {
-            return MembershipPlan::none();
-        }
-        let count = if profile == Profile::Membership { rng.between(4, 14) } else { 3 };
+    /// Random changes of the membership, still without machines.
+    pub fn draw(rng: &mut Rng) -> MembershipPlan {
         MembershipPlan {
-            share,
-            joining: (0..count).map(|_| draw_member(rng)).collect(),
+            share: *rng.pick(&[0.02, 0.05, 0.12]),
+            joining: Vec::new(),
             known_members: Vec::new(),
             voters_max: *rng.pick(&[3, 5, 7]),
             strict_reconfig: rng.chance(0.7),

@@ -79,14 +79,14 @@ impl Profile {
             Profile::Standard => 70,
             Profile::TargetedCrashes => 44,
             Profile::Auth | Profile::Membership => 17,
-            Profile::Divergence => 14,
+            Profile::Divergence => 11,
             Profile::Votes | Profile::StaleReads | Profile::LeaderIsolation | Profile::FromEtcd => 13,
             Profile::Wipes => 11,
             Profile::SlowDisk | Profile::FullDisk | Profile::BitRot | Profile::PowerLoss => 10,
             Profile::LeaseClocks | Profile::WatchPartitions | Profile::LaggingMembers => 10,
             Profile::Greedy | Profile::Maintenance => 6,
             Profile::NoFaults => 5,
-            Profile::Large => 2,
+            Profile::Large => 4,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use holdfast_core::state::DOWNGRADES_SINCE;
 
-use super::{MemberPlan, Profile, SECOND};
+use super::{MemberPlan, SECOND};
 use crate::rng::Rng;
 
 /// The state version of an earlier release, which lacks the features of all later ones.
@@ -23,17 +23,8 @@ impl ReleasePlan {
         ReleasePlan { every_ns: 0, downgrade: 0.0 }
     }
 
-    /// The plan of a seed. In one run of four, some of `members` start with the previous release.
-    pub fn draw<'a>(
-        seed: u64,
-        profile: Profile,
-        members: impl Iterator<Item = &'a mut MemberPlan>,
-    ) -> ReleasePlan {
-        let mut rng = Rng::named(seed, "releases");
-        // Lost disks together with members that stop at newer entries could cost the cluster its quorum.
-        if matches!(profile, Profile::NoFaults | Profile::Wipes) || !rng.chance(0.25) {
-            return ReleasePlan::none();
-        }
+    /// Random changes of programs. Some of `members` start with the previous release.
+    pub fn draw<'a>(rng: &mut Rng, members: impl Iterator<Item = &'a mut MemberPlan>) -> ReleasePlan {
         for member in members {
             if rng.chance(0.7) {
                 member.state_version = EARLIER;

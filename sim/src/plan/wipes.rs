@@ -1,6 +1,6 @@
 //! Lost disks, and how operators repair the cluster.
 
-use super::{MS, Profile, SECOND};
+use super::{MS, SECOND};
 use crate::rng::Rng;
 
 /// Members that lose their disks. The others always remain a quorum.
@@ -22,16 +22,13 @@ impl WipePlan {
         WipePlan { every_ns: 0, returns: 0.0, return_ns: (MS, SECOND), repair: 0.0 }
     }
 
-    pub fn draw(seed: u64, profile: Profile) -> WipePlan {
-        let mut rng = Rng::named(seed, "wipes");
-        if profile != Profile::Wipes {
-            return WipePlan::none();
-        }
+    /// Random losses, still without repairs.
+    pub fn draw(rng: &mut Rng) -> WipePlan {
         WipePlan {
             every_ns: *rng.pick(&[2 * SECOND, 4 * SECOND, 8 * SECOND]),
             returns: *rng.pick(&[0.0, 0.5, 1.0]),
             return_ns: (MS, rng.log_between(10 * MS, 2 * SECOND)),
-            repair: *rng.pick(&[0.05, 0.2]),
+            repair: 0.0,
         }
     }
 }

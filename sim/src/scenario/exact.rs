@@ -106,6 +106,7 @@ fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
         (disk.copies_on_write, disk.keeps_failed_pages) = (false, false);
         (disk.stall, disk.sync_fails) = (0.0, 0.0);
     }
+    f.unless(1, "slowness", Number(1, 1000), &mut member.slowness)?;
     f.option("quota_bytes", COUNT, quota_bytes)?;
     f.option("client_memory_bytes", COUNT, client_memory_bytes)?;
     f.unless(u64::MAX, "capacity_bytes", COUNT, &mut disk.capacity_bytes)?;
@@ -153,7 +154,8 @@ fn joining_members(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
         JoiningMember { plan: plan.clone(), id, takes_address_of }
     });
     let mut joining: Vec<JoiningMember> = joining.collect();
-    let new = JoiningMember { plan: plan.members[0].clone(), id: None, takes_address_of: None };
+    let machine = MemberPlan { runs_etcd: false, ..plan.members[0].clone() };
+    let new = JoiningMember { plan: machine, id: None, takes_address_of: None };
     f.sections("joining_member", &new, &mut joining, JoiningMember::fields)?;
     if !joining.is_sorted_by_key(|member| member.id.is_none()) {
         return Err(FileError::new(place, "joining members with an `id` must come before those without"));

@@ -30,29 +30,15 @@ pub struct AuthWorkload {
     tokens: Vec<Secret>,
     /// Highest auth revision in a response.
     revision: u64,
-    /// Whether the run is about tokens. Faults lose requests of the setup, so it is then repeated until a login
-    /// succeeds.
-    needs_tokens: bool,
 }
 
 impl AuthWorkload {
     pub fn new(seed: u64, plan: AuthPlan, keys: Vec<Bytes>) -> AuthWorkload {
         let rng = Rng::named(seed, "guests");
-        let mut workload = AuthWorkload {
-            plan,
-            rng,
-            keys,
-            setup: VecDeque::new(),
-            tokens: Vec::new(),
-            revision: 1,
-            needs_tokens: false,
-        };
+        let mut workload =
+            AuthWorkload { plan, rng, keys, setup: VecDeque::new(), tokens: Vec::new(), revision: 1 };
         workload.setup = workload.draw_setup();
         workload
-    }
-
-    pub fn with_tokens(self, needs_tokens: bool) -> AuthWorkload {
-        AuthWorkload { needs_tokens, ..self }
     }
 
     fn draw_setup(&mut self) -> VecDeque<AuthRequest> {
@@ -103,7 +89,8 @@ impl AuthWorkload {
         if !is_due {
             return None;
         }
-        if self.needs_tokens && self.tokens.is_empty() && self.setup.is_empty() && self.rng.chance(0.3) {
+        // Faults lose requests of the setup, so it is repeated until a login succeeds.
+        if self.tokens.is_empty() && self.setup.is_empty() && self.rng.chance(0.1) {
             self.setup = self.draw_setup();
         }
         if let Some(next) = self.setup.pop_front() {
@@ -146,7 +133,7 @@ impl AuthWorkload {
 
     /// Draws the credentials of the next request.
     pub fn credentials(&mut self) -> Credentials {
-        if let Some(newest) = self.tokens.last().filter(|_| self.needs_tokens && self.rng.chance(0.2)) {
+        if let Some(newest) = self.tokens.last().filter(|_| self.rng.chance(0.1)) {
             return Credentials::Token(newest.clone());
         }
         match self.rng.weighted(&[14, 8, 3, 5, 1, 1, 1]) {
@@ -202,9 +189,9 @@ impl AuthWorkload {
             PermissionKind::Unknown(5),
         ]);
         let key = self.rng.pick(&self.keys).clone();
-        let range_end = match self.rng.weighted(&[3, 2, 3, 1]) {
+        let range_end = match self.rng.weighted(&[3, 3, 3, 1]) {
             0 => Bytes::new(),
-            1 => Bytes::from([&key[..], &[0xff]].concat()),
+            1 => Bytes::from([&key[..], &[*self.rng.pick(&[0, 0xff, 0xff])]].concat()),
             2 => self.rng.pick(&self.keys).clone(),
             _ => Bytes::from_static(&[0]),
         };

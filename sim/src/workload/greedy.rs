@@ -24,13 +24,18 @@ pub const TTL_S: i64 = 3;
 /// Bytes after which a txn of `fill` ends.
 const FILL_BYTES_MAX: u64 = 64 << 10;
 
+/// Whether a key belongs to the greedy client.
+pub fn owns(key: &[u8]) -> bool {
+    key.starts_with(PREFIX)
+}
+
 /// Whether a request is from the greedy client.
 pub fn is_greedy(request: &Request) -> bool {
     match request {
-        Request::Range(range) => range.key.starts_with(PREFIX),
-        Request::DeleteRange(delete) => delete.key.starts_with(PREFIX),
+        Request::Range(range) => owns(&range.key),
+        Request::DeleteRange(delete) => owns(&delete.key),
         Request::Txn(txn) => {
-            matches!(txn.success.first(), Some(RequestOp::Put(put)) if put.key.starts_with(PREFIX))
+            matches!(txn.success.first(), Some(RequestOp::Put(put)) if owns(&put.key))
         }
         Request::LeaseGrant(LeaseGrantRequest { id, .. }) | Request::LeaseKeepAlive { id } => {
             LEASES.contains(&id.0)

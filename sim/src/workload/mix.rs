@@ -28,13 +28,26 @@ impl Mix {
 
     /// Adds puts of hundreds of keys, which are then deleted together.
     pub fn put_many(&mut self) {
-        self.weights[16] = 60;
+        let [_, _, deletes, wipes, .., bulk] = &mut self.weights;
+        (*deletes, *wipes, *bulk) = (0, 0, 120);
     }
 
     /// Compacts so often that it coincides with reads, watches and snapshots that take several turns.
     pub fn compact_often(&mut self) {
         let [puts, ranges, _, _, txns, read_txns, compactions, ..] = &mut self.weights;
         (*puts, *ranges, *txns, *read_txns, *compactions) = (30, 20, 20, 10, 16);
+    }
+
+    /// Makes entries, reads and compactions that concern many keys common.
+    pub fn work_long(&mut self) {
+        let [puts, _, deletes, wipes, _, _, compactions, .., hashes, _, _, _, _] = &mut self.weights;
+        (*puts, *deletes, *wipes, *compactions, *hashes) = (80, 6, 3, 1, 3);
+    }
+
+    /// Frees space and disarms alarms, so that a full cluster does not refuse all writes until the end.
+    pub fn free_space(&mut self) {
+        let [_, _, _, _, _, _, compactions, .., maintenance, _, _, _] = &mut self.weights;
+        (*compactions, *maintenance) = (3, 20);
     }
 
     /// Grants, revokes and renews the same few lease ids.

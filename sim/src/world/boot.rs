@@ -116,7 +116,7 @@ impl World {
     /// Starts a process: it recovers the directory, and creates a node.
     pub fn start(&mut self, m: usize) {
         let machine = &self.machines[m];
-        if machine.directory.is_refused || machine.is_off || machine.stays_down {
+        if machine.directory.is_refused || machine.is_off || machine.is_destroyed || machine.stays_down {
             return;
         }
         // Two events may have requested this start: the loss of the disk and a crash, or an early start and the
@@ -149,7 +149,11 @@ impl World {
             Ok(lost) => self.env.counts.entries_lost += lost,
             Err(error) => return self.env.fail("recovery", format!("m{m}: {error}")),
         }
-        self.checks.forget_terms_above(m, found.map_or(0, |found| found.log.hard.term.0));
+        let term = found.map_or(0, |found| found.log.hard.term.0);
+        if self.checks.is_forced(m) {
+            self.checks.forget_elections_after(term.max(self.checks.logs[m].base().1));
+        }
+        self.checks.forget_terms_above(m, term);
         if found.is_some_and(|found| found.dropped().is_some()) {
             self.env.counts.dropped_tails += 1;
             self.env.marks.hit(Mark::TornTailDropped);
@@ -184,7 +188,9 @@ impl World {
         let found = recovered.found.as_ref();
         let layout = recover::layout(config.identity, self.env.plan.member(m).layout, found);
         let checkpoint_index = found.map_or(LogIndex(0), |found| found.checkpoint_index());
+        let is_forced = self.checks.is_forced(m);
         let boot = match recovered.found {
+            Some(found) if is_forced => Boot::ForceNewCluster(Box::new(found)),
             Some(found) => Boot::Existing(Box::new(found), self.machines.start_config(&self.env, m)),
             None => Boot::Fresh(self.machines.start_config(&self.env, m)),
         };
@@ -203,6 +209,9 @@ impl World {
             }
             Err(error) => return self.refuse(m, error.to_string()),
         };
+        if is_forced {
+            self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
+        }
         self.limit_memory(m, &mut node);
         if self.env.plan.member(m).runs_etcd {
             node.imitate_etcd();

@@ -4,6 +4,7 @@ pub mod commands;
 mod compactions;
 mod connections;
 pub mod damage;
+mod disasters;
 mod divergence;
 pub mod downgrades;
 mod forgeries;
@@ -70,6 +71,7 @@ pub struct Checks {
     pub compactions: Compactions,
     pub load: Load,
     pub takeover: Takeover,
+    forced_start: Option<disasters::ForcedStart>,
     /// The member to which a planted fault has sent another value.
     pub divergent: Option<MemberId>,
 }

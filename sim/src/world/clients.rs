@@ -1,6 +1,7 @@
 //! Clients: each sends one request at a time to some member, and waits for the response until a timeout.
 
 mod admin;
+pub mod deadlines;
 pub mod greedy;
 mod maintenance;
 pub mod streams;
@@ -76,10 +77,7 @@ impl Clients {
         Clients {
             list: vec![Client::default(); plan.clients.count as usize],
             slots: vec![Slot::default(); plan.streams.count as usize],
-            auth_workload: plan.auth.map(|auth| {
-                AuthWorkload::new(seed, auth, workload.keys().to_vec())
-                    .with_tokens(plan.settings.begins_with_etcd)
-            }),
+            auth_workload: plan.auth.map(|auth| AuthWorkload::new(seed, auth, workload.keys().to_vec())),
             workload,
             admin: Admin::new(seed),
             maintenance: Maintenance::new(seed),
@@ -147,6 +145,32 @@ impl Clients {
     pub fn add_scripted_client(&mut self) -> u32 {
         self.list.push(Client { is_scripted: true, ..Client::default() });
         self.list.len() as u32 - 1
+    }
+
+    /// Sends requests at once, each from a client of its own.
+    fn send_without_waiting(
+        &mut self,
+        env: &mut Environment,
+        machines: &mut Machines,
+        m: usize,
+        requests: impl IntoIterator<Item = Request>,
+    ) {
+        if machines.serving_run(m).is_none() {
+            return;
+        }
+        let timeout_ns = env.plan.clients.timeout_ns;
+        let credentials = self.own_credentials();
+        for request in requests {
+            self.record_call(
+                env,
+                m,
+                StepRequest { timeout_ns, ..StepRequest::new(request.clone()) },
+                &credentials,
+            );
+            let client = self.add_scripted_client();
+            let op = self.send_request(env, machines, client, m, (request, credentials.clone()));
+            env.clock.schedule_after(timeout_ns, Event::RequestTimeout { op });
+        }
     }
 
     /// Sends a request. Returns its number.

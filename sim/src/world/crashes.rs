@@ -194,7 +194,7 @@ impl World {
         self.env.log(Some(m), Class::Crash, || format!("m{m} stops: {why}"));
         self.close_run(m, process.run);
         let mut rng = self.env.random.rng_for("halt", m as u64, self.machines[m].run_count);
-        if self.env.phase == Phase::Faults && rng.chance(0.3) {
+        if self.env.phase == Phase::Faults && rng.chance(0.8) {
             let (low, high) = self.env.plan.crashes.restart_ns;
             self.env.clock.schedule_after(rng.between(low, high), Event::Start { member: m as u32 });
         } else {

@@ -18,6 +18,10 @@ pub enum Event {
     GreedyStart,
     Greed,
     GreedyRenewals,
+    /// The lease that this request has granted or renewed is about to expire, or has just expired.
+    Deadline {
+        op: u32,
+    },
     /// The client of the final reads sends its next request.
     FinalRequest,
     /// A request arrives at its member.
@@ -102,6 +106,10 @@ pub enum Event {
     Partition,
     /// A random disk is lost.
     Wipe,
+    /// All members are restored from the backup of a random one.
+    Restore,
+    /// A random member starts with `--force-new-cluster`.
+    ForcedStart,
     /// A random member's program changes to another release.
     Release,
     /// A random machine is suspended. `Resume` continues it; its clock stood still for `lost_ns`.
@@ -140,6 +148,7 @@ impl Event {
         matches!(
             self,
             Event::Think { .. }
+                | Event::Deadline { .. }
                 | Event::GreedyStart
                 | Event::Greed
                 | Event::GreedyRenewals
@@ -154,6 +163,8 @@ impl Event {
                 | Event::Clog
                 | Event::Partition
                 | Event::Wipe
+                | Event::Restore
+                | Event::ForcedStart
                 | Event::Release
                 | Event::Suspend
                 | Event::SwitchCut { .. }
@@ -179,6 +190,7 @@ impl World {
             Event::GreedyStart => self.clients.start_greed(&mut self.env, &mut self.machines),
             Event::Greed => self.clients.on_greed(&mut self.env, &mut self.machines, &self.checks),
             Event::GreedyRenewals => self.clients.renew_greedily(&mut self.env, &mut self.machines),
+            Event::Deadline { op } => self.clients.on_deadline(&mut self.env, &mut self.machines, op),
             Event::FinalRequest => self.clients.send_final_request(&mut self.env, &mut self.machines),
             Event::Arrive { op } => self.on_arrive(op),
             Event::ResponseSent { op } => self.machines.on_response_sent(&mut self.env, op),
@@ -220,6 +232,8 @@ impl World {
                 &self.checks,
             ),
             Event::Wipe => self.on_wipe_due(),
+            Event::Restore => self.on_restore_due(),
+            Event::ForcedStart => self.on_forced_start_due(),
             Event::Release => self.on_release_due(),
             Event::Suspend => on_suspend_due(&mut self.env, &mut self.machines, &self.checks),
             Event::Resume { run, lost_ns } => {

@@ -1,6 +1,7 @@
 //! Random faults, and those that last.
 //!
-//! Faults that end a process concern all parts of the world: they are in `crashes`, `wipes` and `releases`.
+//! Faults that end a process concern all parts of the world: they are in `crashes`, `wipes`, `disasters` and
+//! `releases`.
 
 pub mod accidents;
 pub mod damage;
@@ -57,6 +58,8 @@ pub fn schedule_faults(env: &mut Environment) {
     }
     env.schedule_fault(env.plan.partitions.every_ns, Event::Partition);
     env.schedule_fault(env.plan.wipes.every_ns, Event::Wipe);
+    env.schedule_fault(env.plan.operators.restore_every_ns, Event::Restore);
+    env.schedule_fault(env.plan.operators.force_every_ns, Event::ForcedStart);
     env.schedule_fault(env.plan.releases.every_ns, Event::Release);
     env.schedule_fault(env.plan.clocks.suspend_every_ns, Event::Suspend);
 }

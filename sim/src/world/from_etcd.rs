@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use holdfast_core::apply::Applier;
-use holdfast_core::backup::{Backup, HistoryRequest, Restore, history_chunk};
+use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::MemberId;
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::etcd_peer::{may_come_from_etcd, may_reach_etcd};
@@ -14,10 +14,12 @@ use holdfast_core::peer::PeerMessage;
 use holdfast_core::recover::Found;
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::{STATE_VERSION, State};
+use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_core::wal::{Entry, HardState, Identity, Layout, Resume};
 
 use super::World;
 use super::boot::recover_disk;
+use super::disasters::with_history;
 use super::machines::machine::Directory;
 use super::network::MessageInFlight;
 use crate::disk::{DiskFaults, SimDisk};
@@ -89,7 +91,6 @@ impl World {
         database.follows_etcd().then_some(EtcdFiles { identity, database, hard, tail })
     }
 
-    /// Writes a new directory with the code that the server uses. Real processes test a crash in between.
     fn replace_files(&mut self, m: usize, EtcdFiles { identity, database, hard, tail }: EtcdFiles) {
         self.env.marks.hit_if(
             Mark::UncommittedEntriesConverted,
@@ -100,9 +101,21 @@ impl World {
         self.env.log(Some(m), Class::Disk, || {
             format!("m{m} converts the database of etcd at entry {}", database.applied)
         });
-        let state = converted(&database);
+        self.write_directory(m, identity, &converted(&database), hard, tail);
+        self.checks.logs[m].on_copied();
+    }
+
+    /// Writes a new directory with the code that the server uses. Real processes test a crash in between.
+    pub(super) fn write_directory(
+        &mut self,
+        m: usize,
+        identity: Identity,
+        state: &State,
+        hard: HardState,
+        tail: Vec<Entry>,
+    ) {
         let mut checkpoints = Checkpoints::new(Vec::new(), Vec::new());
-        let mut encoder = StateEncoder::begin(&state, identity);
+        let mut encoder = StateEncoder::begin(state, identity);
         let mut ops = Vec::new();
         while !encoder.is_finished() {
             ops.extend(checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
@@ -119,22 +132,14 @@ impl World {
         }
         let machine = &mut self.machines[m];
         machine.disk.take_files_of(disk);
-        machine.directory = Directory { has_received: true, ..Directory::default() };
-        self.checks.logs[m].on_copied();
+        let segment = machine.disk.list(LOG).into_iter().rfind(|name| name.ends_with(".wal"));
+        let last_append = (segment.expect("the log was just written"), 0);
+        machine.directory = Directory { has_received: true, last_append, ..Directory::default() };
     }
 }
 
 /// Passes a state through what etcd's database contains of it.
 fn converted(database: &State) -> State {
-    let backup = Backup::of(database);
-    let Backup { revision, compact_revision, .. } = backup;
-    let mut restore = Restore::from_etcd(backup, database.versions.cluster).expect("the state is valid");
-    let mut next = Some((0, 0));
-    while let Some(from) = next {
-        let chunk = history_chunk(&database.kv, &HistoryRequest { revision, compact_revision, from });
-        let chunk = chunk.expect("the state does not change");
-        next = chunk.next;
-        chunk.records.into_iter().try_for_each(|record| restore.record(record)).expect("the state is valid");
-    }
-    restore.finish()
+    let restore = Restore::from_etcd(Backup::of(database), database.versions.cluster);
+    with_history(restore.expect("the state is valid"), database)
 }

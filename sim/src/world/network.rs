@@ -63,7 +63,7 @@ pub struct MessageInFlight {
     to_run: Option<usize>,
     pub sent_ns: u64,
     is_late: bool,
-    /// Whether it is a late copy that had not arrived when the faults stopped, and is dropped.
+    /// Whether it is dropped: a late copy at the end of the faults, or any message in a disaster.
     pub is_ended: bool,
     /// Its number in the record of the run, if there is one.
     pub recorded: Option<usize>,
@@ -128,6 +128,11 @@ impl Network {
             link.base_ns = link.base_ns.min(1_000_000);
             link.clogged_until_ns = 0;
         }
+    }
+
+    /// Drops all messages that are in flight.
+    pub fn end_messages(&mut self) {
+        self.sent_messages.iter_mut().flatten().for_each(|message| message.is_ended = true);
     }
 
     /// When a message that is sent now arrives.

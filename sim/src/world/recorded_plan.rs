@@ -17,7 +17,7 @@ use holdfast_scenarios::{Action, MemberRef, Occurrence, ScenarioStep, StepReques
 
 use super::RunOutput;
 use crate::history::{History, Moment};
-use crate::plan::{DurationPlan, MemberMachine, Plan, Recording, ReleasePlan, WipePlan};
+use crate::plan::{DurationPlan, MemberMachine, OperatorPlan, Plan, Recording, ReleasePlan, WipePlan};
 
 /// An action that was performed on the world.
 #[derive(Clone, Debug)]
@@ -131,6 +131,7 @@ fn without_random_faults(plan: &Plan) -> Plan {
     (plan.clients.ops_max, plan.clients.count, plan.streams.count, plan.streams.eager_progress) =
         (0, 1, 0, 0.0);
     plan.greed = None;
+    plan.clients.returns_at_deadline = 0.0;
     let crashes = &mut plan.crashes;
     (crashes.every_ns, crashes.blackout_every_ns, crashes.flips_max) = (0, 0, 0);
     (crashes.at_effect, crashes.at_disk_op) = (0.0, 0.0);
@@ -139,6 +140,7 @@ fn without_random_faults(plan: &Plan) -> Plan {
     plan.network.clog_every_ns = 0;
     plan.partitions.every_ns = 0;
     (plan.wipes, plan.releases) = (WipePlan::none(), ReleasePlan::none());
+    plan.operators = OperatorPlan::default();
     plan.clocks.suspend_every_ns = 0;
     for member in plan.all_members_mut() {
         (member.disk.sync_fails, member.disk.stall) = (0.0, 0.0);

@@ -9,6 +9,7 @@ use holdfast_core::status::Status;
 
 use super::World;
 use super::checks::mark_auth_result;
+use super::clients::deadlines::schedule_deadline;
 use super::clients::{Client, think};
 use super::environment::{Phase, op_of};
 use super::event::Event;
@@ -128,6 +129,7 @@ impl World {
         }
         if let Ok(response) = &recorded.result {
             self.env.counts.acknowledged += 1;
+            schedule_deadline(&mut self.env, waiter.0 as u32, response);
             self.clients.workload.learn_from_response(recorded.revision().unwrap_or(0), response);
             if let Some(auth_workload) = &mut self.clients.auth_workload {
                 auth_workload.learn_from_response(response);

@@ -229,6 +229,8 @@ impl World {
                 }
             }
             Action::Wipe { member, returns_ns } => self.wipe_for(member.number(), returns_ns)?,
+            Action::Restore(source) => self.restore(source.number())?,
+            Action::ForceNewCluster(survivor) => self.force_new_cluster(survivor.number())?,
             Action::ChangeRelease { member, state_version } => {
                 self.change_release(member.number(), state_version);
             }

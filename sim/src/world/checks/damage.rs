@@ -6,6 +6,7 @@ use holdfast_core::checkpoint::files::checkpoint_file;
 use super::Checks;
 use super::members::is_quorum;
 use crate::history::LogEntry;
+use crate::oracle::model::ModelCommand;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
@@ -63,7 +64,9 @@ impl Checks {
         let applied = &env.history.log[status.applied_before as usize..status.applied as usize];
         let is_of_later_run =
             |entry: &LogEntry| entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch);
-        if applied.iter().any(is_of_later_run) {
+        // The runs of a restored member are counted from the beginning again.
+        let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore(_));
+        if applied.iter().rev().take_while(is_current).any(is_of_later_run) {
             let what = format!(
                 "m{m} lost its disk and continues, although it received an entry of a later run of its own"
             );

@@ -36,6 +36,11 @@ impl VersionHistory {
         VersionHistory { began_mixed, ..VersionHistory::default() }
     }
 
+    /// Records a restore: the new cluster has the versions of a first start.
+    pub fn reset_at(&mut self, index: u64) {
+        self.changes.push((index, Versions::default()));
+    }
+
     pub fn at(&self, index: u64) -> Versions {
         self.changes
             .iter()
@@ -107,6 +112,7 @@ impl Checks {
         let is_right = match (result, action) {
             (Err(status), _) if is_unknown(*status) || is_overload(*status) => true,
             (Err(Status::NotSupportedForLearner), _) => true,
+            (Err(Status::NotCapable), _) => env.history.follows_etcd_at(first as usize),
             (Err(status), _) => {
                 target.is_some_and(|target| past.any(|past| refusal(past, target) == Some(*status)))
             }

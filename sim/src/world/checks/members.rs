@@ -7,6 +7,7 @@ use raft::eraftpb::MessageType;
 
 use super::Checks;
 use crate::check::RepeatFilter;
+use crate::marks::Mark;
 use crate::oracle::members::{Change, MemberTable};
 use crate::oracle::model::ModelCommand;
 use crate::record::Class;
@@ -119,13 +120,22 @@ impl Checks {
             }
             ModelCommand::Member(change) => {
                 let change = change.clone();
-                let is_bootstrap = entry.id.is_none();
-                if configs.member_table.change(&change).is_ok() {
-                    self.on_members_changed(env, machines, index, &change, is_bootstrap);
+                let is_requested = entry.id.is_some();
+                let is_bootstrap = !is_requested && index <= env.plan.members.len() as u64;
+                if configs.member_table.change(&change).is_err() {
+                    return;
+                }
+                self.on_members_changed(env, machines, index, &change, is_bootstrap);
+                if let (true, Change::Promote(id)) = (is_requested, change) {
+                    self.check_caught_up(env, machines, id);
                 }
             }
             ModelCommand::Nothing => self.observe_downgrade(env, index),
-            ModelCommand::NoSpace(member) => self.check_space_alarm(env, machines, *member),
+            ModelCommand::NoSpace(member) => {
+                let member = *member;
+                env.marks.hit(Mark::QuotaReached);
+                self.check_space_alarm(env, machines, member);
+            }
             _ => self.observe_corrupt_alarm(env, machines, index),
         }
     }
@@ -143,7 +153,7 @@ impl Checks {
         match numbers {
             // Every member has the initial ones from the start.
             Some(_) if is_bootstrap => self.configs.list[0].member_table = member_table,
-            Some(voters) => self.use_membership(env, machines, index, change, member_table, voters),
+            Some(voters) => self.use_membership(env, index, change, member_table, voters),
             None => env.fail("members", format!("entry {index} adds a member without a machine: {change:?}")),
         }
     }
@@ -151,7 +161,6 @@ impl Checks {
     fn use_membership(
         &mut self,
         env: &mut Environment,
-        machines: &Machines,
         index: u64,
         change: &Change,
         member_table: MemberTable,
@@ -162,9 +171,6 @@ impl Checks {
         self.configs.list.push(MemberConfig { from: index, member_table, voters });
         self.configs.new_changes.push(change.clone());
         env.counts.member_changes += 1;
-        if let Change::Promote(id) = change {
-            self.check_caught_up(env, machines, *id);
-        }
     }
 
     /// Checks that a promoted learner had at least nine tenths of the entries that every voter had on disk when the

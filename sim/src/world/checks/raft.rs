@@ -57,6 +57,14 @@ impl Checks {
             .retain(|known, _| *known <= term || leaders.get(known).is_some_and(|leader| *leader != m));
     }
 
+    /// Forgets all terms after `term`. After a disaster, no member knows of them, so their numbers are used again.
+    pub fn forget_elections_after(&mut self, term: u64) {
+        self.first_seen.retain(|known, _| *known <= term);
+        self.elections.leaders.retain(|known, _| *known <= term);
+        self.elections.candidates.retain(|known, _| *known <= term);
+        self.elections.votes.retain(|(known, _), _| *known <= term);
+    }
+
     /// The member that considers itself leader, in the latest term if there are several.
     pub fn leader(&self) -> Option<usize> {
         let leading = (0..self.statuses.len()).filter(|m| self.statuses[*m].leads);
@@ -182,6 +190,7 @@ impl Checks {
                 return;
             }
         }
+        self.end_forced_start(m);
         if status.leads {
             for entry in &mut env.history.log[before.applied as usize..status.applied as usize] {
                 entry.led_ns.get_or_insert(env.clock.now_ns);
@@ -244,7 +253,7 @@ impl Checks {
         let record = record.clone();
         // The first entries add the initial members, and every member has them from the start.
         let is_bootstrap = index <= env.plan.members.len() as u64 && record.kind == EntryKind::Conf;
-        if !is_bootstrap && !self.is_kept_by_quorum(index, term) {
+        if !is_bootstrap && !self.is_kept_by_quorum(index, term) && !self.is_committed_by_force(index) {
             let what = format!("m{m} applied entry {index} of term {term}, which no quorum has on disk");
             return env.fail("durability", what);
         }

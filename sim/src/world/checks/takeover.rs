@@ -8,6 +8,7 @@ use holdfast_core::boundary::Input;
 use holdfast_core::command::{Command, RequestId};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Request;
+use holdfast_core::state::State;
 
 use super::Checks;
 use super::members::is_quorum;
@@ -21,19 +22,32 @@ use crate::world::environment::Environment;
 pub struct Takeover {
     is_committed: bool,
     ids: BTreeSet<RequestId>,
-    /// The entry that has granted each lease. The members do not record it.
+    /// The entry that has granted each lease of etcd or of a backup. The members do not record it.
     grants: BTreeMap<LeaseId, u64>,
 }
 
 impl Takeover {
+    /// Records the entries that have granted the leases of a state that is about to be restored.
+    pub fn keep_grants(&mut self, state: &State) {
+        let leases = state.leases.iter(None).filter(|lease| lease.granted.0 > 0);
+        self.grants.extend(leases.map(|lease| (lease.id, lease.granted.0)));
+    }
+
     /// Checks a newly committed entry, and completes it for the model.
     pub fn observe(&mut self, env: &mut Environment, index: u64, entry: &mut LogEntry) {
         let Some(id) = entry.id else { return };
         if self.ids.contains(&id) {
             env.fail("takeover", format!("entry {index} repeats {id:?}, which etcd has applied"));
         }
-        if let ModelCommand::Expire { id, granted: granted @ 0, .. } = &mut entry.command {
-            *granted = self.grants.get(id).copied().unwrap_or(0);
+        let grant_of = |id| self.grants.get(&id).copied().unwrap_or(0);
+        match &mut entry.command {
+            ModelCommand::Expire { id, granted: granted @ 0, .. } => *granted = grant_of(*id),
+            ModelCommand::Checkpoint { items, .. } => {
+                for item in items.iter_mut().filter(|item| item.granted.0 == 0) {
+                    item.granted.0 = grant_of(item.id);
+                }
+            }
+            _ => {}
         }
         if !entry.is_from_etcd() {
             let is_beside_etcd = !self.is_committed && env.plan.all_members().any(|member| member.runs_etcd);

@@ -41,6 +41,11 @@ impl Admin {
         }
     }
 
+    /// Forgets the requests that have added members, so that none is repeated for a machine that no longer exists.
+    pub fn forget_requests(&mut self) {
+        self.add_requests.clear();
+    }
+
     /// Records that a machine takes over the address of another one.
     pub fn set_successor(&mut self, former: usize, successor: usize) {
         self.successors.insert(former, successor);

@@ -1,8 +1,7 @@
 //! The greedy client: it sends bursts of expensive requests without waiting for any response.
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::request::{Credentials, Request};
-use holdfast_scenarios::StepRequest;
+use holdfast_core::request::Request;
 
 use super::Clients;
 use super::streams::accepts_streams;
@@ -44,14 +43,24 @@ impl Clients {
         let m = self.pick_greedy_member(machines);
         self.greedy.renewed_at = m;
         let fill = greedy::fill(&plan, &mut self.greedy.rng);
-        self.send_greedily(env, machines, m, fill.into_iter().chain((0..plan.leases).map(greedy::grant)));
+        self.send_without_waiting(
+            env,
+            machines,
+            m,
+            fill.into_iter().chain((0..plan.leases).map(greedy::grant)),
+        );
         env.clock.schedule_after(RENEWAL_NS, Event::GreedyRenewals);
         env.clock.schedule_after(SECOND, Event::Greed);
     }
 
     pub fn renew_greedily(&mut self, env: &mut Environment, machines: &mut Machines) {
         let Some(plan) = greed(env) else { return };
-        self.send_greedily(env, machines, self.greedy.renewed_at, (0..plan.leases).map(greedy::renewal));
+        self.send_without_waiting(
+            env,
+            machines,
+            self.greedy.renewed_at,
+            (0..plan.leases).map(greedy::renewal),
+        );
         env.clock.schedule_after(RENEWAL_NS, Event::GreedyRenewals);
     }
 
@@ -71,37 +80,13 @@ impl Clients {
                 Vec::new()
             }
         };
-        self.send_greedily(env, machines, m, requests);
+        self.send_without_waiting(env, machines, m, requests);
         env.clock.schedule_after(pause_ns, Event::Greed);
     }
 
     fn pick_greedy_member(&mut self, machines: &Machines) -> usize {
         let serving = machines.serving();
         *self.greedy.rng.pick(&serving)
-    }
-
-    fn send_greedily(
-        &mut self,
-        env: &mut Environment,
-        machines: &mut Machines,
-        m: usize,
-        requests: impl IntoIterator<Item = Request>,
-    ) {
-        if machines.serving_run(m).is_none() {
-            return;
-        }
-        let timeout_ns = env.plan.clients.timeout_ns;
-        for request in requests {
-            self.record_call(
-                env,
-                m,
-                StepRequest { timeout_ns, ..StepRequest::new(request.clone()) },
-                &Credentials::None,
-            );
-            let client = self.add_scripted_client();
-            let op = self.send_request(env, machines, client, m, (request, Credentials::None));
-            env.clock.schedule_after(timeout_ns, Event::RequestTimeout { op });
-        }
     }
 
     /// Opens a stream with watchers that start at the oldest revision.
@@ -122,8 +107,9 @@ impl Clients {
         let mut create = || StreamOp::Create(greedy::watch(oldest, &mut self.greedy.rng));
         let first = create();
         let others = (1..count).map(|_| create()).collect::<Vec<_>>();
+        let credentials = self.own_credentials();
         let slot = self
-            .open_scripted(env, machines, None, m, (Credentials::None, first), reads)
+            .open_scripted(env, machines, None, m, (credentials, first), reads)
             .expect("the member is running");
         others.into_iter().for_each(|op| self.perform_stream_op(env, machines, slot, op));
     }

@@ -7,7 +7,6 @@ use holdfast_core::status::Status;
 
 use super::Clients;
 use crate::marks::Mark;
-use crate::plan::Profile;
 use crate::rng::Rng;
 use crate::world::checks::Checks;
 use crate::world::environment::Environment;
@@ -36,10 +35,10 @@ impl Clients {
         checks: &Checks,
         client: u32,
     ) -> Option<(usize, Request)> {
-        if env.plan.profile == Profile::FromEtcd && self.maintenance.rng.chance(0.01) {
+        if env.plan.settings.begins_with_etcd && self.maintenance.rng.chance(0.01) {
             return Some((self.choose_member(env, machines, checks, client), Request::HandOver));
         }
-        if env.plan.profile != Profile::Maintenance {
+        if !env.plan.operators.maintains {
             return None;
         }
         // A downgrade takes seconds, so it is seldom canceled.

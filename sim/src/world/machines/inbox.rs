@@ -142,7 +142,7 @@ impl Machines {
         process.inbox.spare = inputs;
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
-        let work_ns = units * env.plan.timing.work_unit_ns;
+        let work_ns = units * env.plan.timing.work_unit_ns * env.plan.member(m).slowness;
         process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
         timeline.after_turn(&mut process.node, &effects.list, work_ns);
         if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {

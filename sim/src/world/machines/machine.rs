@@ -28,6 +28,8 @@ pub struct Machine {
     pub is_known: bool,
     /// The machine is switched off permanently.
     pub is_off: bool,
+    /// A disaster has destroyed the machine, so not even an operator can start it.
+    pub is_destroyed: bool,
     /// It stays down until a script starts it, or until the recovery phase.
     pub stays_down: bool,
     /// How often each event happened after which a process can crash, in the order of `CrashTrigger`.
@@ -65,6 +67,7 @@ impl Machine {
             has_started: true,
             is_known: true,
             is_off: false,
+            is_destroyed: false,
             stays_down: false,
             event_counters: [OccurrenceCounter::default(); 5],
             pending_crashes: Vec::new(),

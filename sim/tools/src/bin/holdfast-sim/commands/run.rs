@@ -56,6 +56,7 @@ impl Many {
         println!("{:?}\n{:?} replayed={}", results.counts, results.checked, results.replayed);
         println!("marks: {}", results.marks.table());
         println!("requests and commands not reached: {:?}", results.coverage.missing());
+        println!("features that met in fewer than 15 runs: {:?}", results.pairs.rare(15));
         corpus::add_results(&results);
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
         code

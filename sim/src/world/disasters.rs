@@ -1,0 +1,152 @@
+//! Disasters: the whole cluster stops, and an operator founds a new one from a backup or from a single member.
+//!
+//! The checks know one history, so the backup or the member has every entry that was applied anywhere. The new cluster
+//! must then keep all guarantees, as if the old one had continued.
+
+use holdfast_core::backup::{Backup, HistoryRequest, Restore, history_chunk};
+use holdfast_core::base::{LogIndex, Term};
+use holdfast_core::conf::ConfCommand;
+use holdfast_core::request::Member;
+use holdfast_core::state::State;
+use holdfast_core::wal::{EntryKind, HardState};
+use holdfast_scenarios::{Action, MemberRef};
+
+use super::World;
+use super::boot::config;
+use super::checks::commands::change;
+use super::environment::Phase;
+use super::event::Event;
+use crate::marks::Mark;
+use crate::record::Class;
+
+impl World {
+    pub(super) fn on_restore_due(&mut self) {
+        let members = self.members_that(World::has_whole_backup);
+        if !members.is_empty() {
+            let source = *self.env.random.faults.pick(&members);
+            self.restore(source).expect("its backup has every entry");
+        }
+        self.env.schedule_fault(self.env.plan.operators.restore_every_ns, Event::Restore);
+    }
+
+    pub(super) fn on_forced_start_due(&mut self) {
+        let members = self.members_that(World::has_whole_log);
+        if !members.is_empty() {
+            let learner = members.iter().find(|m| !self.checks.configs.voters().contains(m));
+            let survivor = *learner.unwrap_or_else(|| self.env.random.faults.pick(&members));
+            self.force_new_cluster(survivor).expect("its log has every entry");
+        }
+        self.env.schedule_fault(self.env.plan.operators.force_every_ns, Event::ForcedStart);
+    }
+
+    /// The members from which a new cluster can be founded. After the fault phase there are none.
+    fn members_that(&self, suits: fn(&World, usize) -> bool) -> Vec<usize> {
+        let is_possible = self.env.phase == Phase::Faults;
+        self.checks.healthy(&self.machines).filter(|m| is_possible && suits(self, *m)).collect()
+    }
+
+    fn has_whole_backup(&self, m: usize) -> bool {
+        let committed = self.env.history.log.len();
+        let has_initial_members = committed >= self.env.plan.members.len();
+        has_initial_members && self.checks.statuses[m].applied == committed as u64
+    }
+
+    /// Whether the member can continue alone without a loss. Its log must not end with a change of the member itself.
+    fn has_whole_log(&self, m: usize) -> bool {
+        let Some(last) = self.env.history.log.last() else { return false };
+        let committed = self.env.history.log.len() as u64;
+        let log = &self.checks.logs[m];
+        let mut later_changes = (committed + 1..=log.last())
+            .filter_map(|index| log.at(index).filter(|record| record.kind == EntryKind::Conf))
+            .filter_map(|record| ConfCommand::decode(record.data.clone()).ok());
+        log.keeps(committed, last.term)
+            && log.last_durable() == log.last()
+            && later_changes.all(|command| change(command.change).id() != self.machines[m].id)
+            && self.machines[m].disk.counts.damaged == 0
+            && !self.env.plan.member(m).runs_etcd
+    }
+
+    /// Replaces the directories of all members by a backup of member `source`. Their ids stay, as they do with the same
+    /// URLs and token. Errors: the backup would lack entries.
+    pub(super) fn restore(&mut self, source: usize) -> Result<(), String> {
+        if !self.has_whole_backup(source) {
+            return Err(format!("m{source} has not applied all committed entries, so its backup lacks some"));
+        }
+        self.env.record_action(None, Action::Restore(MemberRef::Number(source)));
+        self.env.marks.hit(Mark::Restored);
+        self.env.log(None, Class::Disk, || format!("all members are restored from a backup of m{source}"));
+        let as_new =
+            |member: Member| Member { id: member.id, peer_urls: member.peer_urls, ..Member::default() };
+        let members: Vec<Member> =
+            self.checks.configs.member_table().list().into_iter().map(as_new).collect();
+        let process = self.machines[source].process.as_ref().expect("it has applied entries");
+        let state = restored(process.node.state(), members.clone());
+        self.checks.on_restore(&mut self.env, &self.machines, source, members.clone());
+        for m in 0..self.machines.announced_count {
+            self.destroy(m, "for a restore");
+        }
+        self.clients.admin.forget_requests();
+        let hard = HardState { term: state.applied_term, commit: state.applied, ..HardState::default() };
+        for Member { id, .. } in members {
+            let m = self.machines.number_of(id).expect("each member has a machine");
+            self.write_directory(m, config(&self.env.plan, m, id).identity, &state, hard, Vec::new());
+            self.env.plan.member_mut(m).runs_etcd = false;
+            let machine = &mut self.machines[m];
+            machine.etcd.until_ns = None;
+            (machine.is_destroyed, machine.is_off, machine.has_started) = (false, false, false);
+            // Like a new member, it serves clients only after it has published its name.
+            (machine.joins, machine.is_known) = (true, false);
+            let pause_ns = self.machines.draw_restart(&self.env, m);
+            self.machines.schedule_first_start(&mut self.env, m, pause_ns);
+        }
+        Ok(())
+    }
+
+    /// Destroys all machines but one, and restarts that with `--force-new-cluster`. Errors: entries would be lost.
+    pub(super) fn force_new_cluster(&mut self, survivor: usize) -> Result<(), String> {
+        if !self.has_whole_log(survivor) {
+            return Err(format!("m{survivor} cannot continue alone with all committed entries"));
+        }
+        self.env.record_action(None, Action::ForceNewCluster(MemberRef::Number(survivor)));
+        self.env.marks.hit(Mark::ClusterForced);
+        self.env.marks.hit_if(Mark::LearnerForced, !self.checks.configs.voters().contains(&survivor));
+        for m in (0..self.machines.announced_count).filter(|m| *m != survivor) {
+            self.destroy(m, "and never returns");
+        }
+        self.clients.admin.forget_requests();
+        self.checks.begin_forced_start(survivor);
+        self.end_run(survivor, false, "to found a new cluster");
+        Ok(())
+    }
+
+    /// Destroys a machine with its disk, and with all messages that are in flight.
+    fn destroy(&mut self, m: usize, why: &str) {
+        self.switch_off(m, why);
+        self.machines[m].is_destroyed = true;
+        self.checks.logs[m] = Default::default();
+        self.network.end_messages();
+    }
+}
+
+/// The state of a cluster that is restored from a backup of `state`. The restore counts as an entry of the history, so
+/// the index is one higher than in a real one.
+pub fn restored(state: &State, members: Vec<Member>) -> State {
+    let backup = Backup { index: LogIndex(state.applied.0 + 1), ..Backup::of(state) };
+    let restored = with_history(Restore::begin(backup, members).expect("the state is valid"), state);
+    assert_eq!(restored.applied_term, Term(state.applied_term.0 + 1), "a restore begins a new term");
+    restored
+}
+
+/// Finishes a restore with the history of `state`, which is read in chunks as a client does.
+pub(super) fn with_history(mut restore: Restore, state: &State) -> State {
+    let revision = state.kv.revision();
+    let compact_revision = state.kv.compact_revision();
+    let mut next = Some((0, 0));
+    while let Some(from) = next {
+        let chunk = history_chunk(&state.kv, &HistoryRequest { revision, compact_revision, from });
+        let chunk = chunk.expect("the state does not change");
+        next = chunk.next;
+        chunk.records.into_iter().try_for_each(|record| restore.record(record)).expect("the state is valid");
+    }
+    restore.finish()
+}
