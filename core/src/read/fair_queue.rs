@@ -44,6 +44,10 @@ impl<T> FairQueue<T> {
 
     /// Takes the oldest item that is wanted, of the next client that has one.
     pub fn pop_where(&mut self, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
+        // Each turn asks several queues, which are mostly empty.
+        if self.is_empty() {
+            return None;
+        }
         let mut clients =
             self.by_client.range(self.next_client..).chain(self.by_client.range(..self.next_client));
         let (client, position) =
