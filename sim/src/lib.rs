@@ -26,6 +26,8 @@ pub mod workspace;
 
 // Ring 2 has a build of its own, which leaves out ring 1.
 #[cfg(not(madsim))]
+mod allocator;
+#[cfg(not(madsim))]
 pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;
@@ -43,8 +45,3 @@ pub mod trace;
 pub mod world;
 
 pub use holdfast_scenarios::rng;
-
-/// For all programs and tests that run seeds. Ring 2 cannot use it, because madsim replaces the clock that it reads.
-#[cfg(not(madsim))]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

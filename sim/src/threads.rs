@@ -52,6 +52,8 @@ pub fn map<T, R: Send>(
 
 /// Runs `work` on each of `jobs` threads, and waits until all have finished.
 pub fn on_threads(jobs: usize, work: &(dyn Fn() + Sync)) {
+    #[cfg(not(madsim))]
+    crate::allocator::keep_freed_memory();
     std::thread::scope(|scope| {
         for job in 0..jobs {
             let builder = std::thread::Builder::new().name(format!("sim-{job}")).stack_size(STACK_BYTES);
