@@ -18,6 +18,10 @@ pub fn checkpoint_file(index: LogIndex) -> String {
     format!("{DIR}/{:016x}.ckpt", index.0)
 }
 
+fn temporary_file(index: LogIndex) -> String {
+    format!("{DIR}/{:016x}.tmp", index.0)
+}
+
 /// The kind of a file in the directory, by its name (without the directory).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
@@ -108,7 +112,7 @@ impl Checkpoints {
     pub fn plan(&mut self, step: CheckpointStep) -> Vec<DiskOp> {
         match step {
             CheckpointStep::Begin { index, bytes } => {
-                let temporary = format!("{DIR}/{:016x}.tmp", index.0);
+                let temporary = temporary_file(index);
                 let len = bytes.len() as u64;
                 let file = temporary.clone();
                 self.ended = None;
@@ -144,11 +148,10 @@ impl Checkpoints {
             }
             CheckpointStep::Abort => {
                 // Its last operations may have failed, so it does not count as one of the two that are kept.
-                if let Some(index) = self.ended.take() {
-                    self.indexes.retain(|kept| *kept != index);
-                }
-                let removal = self.writing.take().map(|writing| DiskOp::Remove { file: writing.temporary });
-                removal.into_iter().collect()
+                let ended = self.ended.take();
+                self.indexes.retain(|kept| Some(*kept) != ended);
+                let index = self.writing.take().map(|writing| writing.index).or(ended);
+                Vec::from_iter(index.map(|index| DiskOp::Remove { file: temporary_file(index) }))
             }
         }
     }

@@ -90,7 +90,8 @@ fn failed_checkpoint_does_not_count_as_kept() {
     for write in step(3) {
         checkpoints.plan(write);
     }
-    checkpoints.plan(CheckpointStep::Abort);
+    let file = "ckpt/0000000000000003.tmp".to_owned();
+    assert_eq!(checkpoints.plan(CheckpointStep::Abort), [DiskOp::Remove { file }]);
     let [_, end] = step(4).map(|step| checkpoints.plan(step));
     assert!(!end.iter().any(|op| matches!(op, DiskOp::Remove { .. })), "2 and 4 are the newest two: {end:?}");
     let [_, end] = step(5).map(|step| checkpoints.plan(step));

@@ -2,7 +2,6 @@
 
 use holdfast_core::boundary::CheckpointStep;
 use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::disk::DiskOp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -73,7 +72,7 @@ impl<D: Disk> CheckpointWriter<D> {
         for op in &ops {
             if let Err(error) = self.disk.perform(op).await {
                 tracing::warn!(%error, "cannot write a snapshot: {}", describe(op));
-                self.remove_incomplete_file(&ops).await;
+                self.remove_incomplete_file().await;
                 return false;
             }
         }
@@ -81,12 +80,8 @@ impl<D: Disk> CheckpointWriter<D> {
     }
 
     /// Removes the file that a failed step was writing.
-    async fn remove_incomplete_file(&mut self, failed: &[DiskOp]) {
-        let mut ops = self.checkpoints.plan(CheckpointStep::Abort);
-        if let Some(DiskOp::Create { file, .. } | DiskOp::Write { file, .. }) = failed.first() {
-            ops.push(DiskOp::Remove { file: file.clone() });
-        }
-        for op in ops {
+    async fn remove_incomplete_file(&mut self) {
+        for op in self.checkpoints.plan(CheckpointStep::Abort) {
             // A file that remains is removed at the next start.
             self.disk.perform(&op).await.ok();
         }
