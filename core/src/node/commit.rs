@@ -108,6 +108,10 @@ impl Node {
         if self.machine.state.follows_etcd() {
             self.requests.proposals.forbid_repeats();
         }
+        let known = &self.machine.state.members;
+        for member in state.members.removed().filter(|id| !known.is_removed(*id) && *id != self.config.id()) {
+            self.cluster.on_removed(member);
+        }
         self.machine.replace_state(*state);
         self.consensus.on_applied(index, term, self.config.keep());
         self.requests.reads.on_state_replaced();
