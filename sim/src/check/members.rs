@@ -109,6 +109,7 @@ fn entries_of<'a>(
     let is_promotion = matches!(request.change, Change::Promote(_));
     history.log.iter().enumerate().filter_map(move |(i, entry)| {
         let is_candidate = entry.command == ModelCommand::Member(request.change.clone())
+            && entry.id.is_some()
             && entry.seen.seq >= arrived
             && (is_promotion || (entry.run == request.op.run && !owned[i]));
         (is_candidate && !applied_log.repeats[i]).then_some(i)

@@ -17,6 +17,7 @@ use super::{AppliedLog, Checked, Violation, auth};
 use crate::describe;
 use crate::history::{History, Op, RecordedResponse, StreamMessage};
 use crate::oracle::auth::EntryUser;
+use crate::oracle::hash::hash_of;
 use crate::oracle::model::{Model, View, needs_space};
 use crate::oracle::refuse::static_refusal;
 
@@ -486,6 +487,7 @@ fn expected_response(view: &View<'_>, op: &Op) -> String {
 }
 
 /// HashKV returns the same number for one revision, compact revision and formula, from every member at any time.
+/// With the formula of etcd, the model predicts that number.
 fn check_hash(
     op: &Op,
     response: &RecordedResponse,
@@ -501,11 +503,16 @@ fn check_hash(
         && model.now().was_compacted_at(*hash_revision)
         && !model.has_keys_at(*hash_revision);
     let formula = if changes { Formula::Either(op.call) } else { formula };
-    let known = *hashes.entry((*hash_revision, *compact_revision, formula)).or_insert(*hash);
+    // A member keeps the hash of a compaction, which it may have computed with the earlier formula.
+    let is_predicted = formula == Formula::Etcd && !model.now().was_compacted_at(*hash_revision);
+    let predicted = || is_predicted.then(|| hash_of(&model.store, *hash_revision, *compact_revision))?;
+    let known = *hashes
+        .entry((*hash_revision, *compact_revision, formula))
+        .or_insert_with(|| predicted().unwrap_or(*hash));
     if known == *hash {
         return Ok(());
     }
     let what =
-        format!("the response to {:?} is {:?}, but the hash was {known} before", op.request, response.result);
+        format!("the response to {:?} is {:?}, but the hash must be {known}", op.request, response.result);
     Err(Violation { check: "hash_kv", what, at: response.at })
 }

@@ -19,6 +19,7 @@ mod quotas;
 mod raft;
 mod refusals;
 mod releases;
+mod rest;
 mod stalls;
 pub mod takeover;
 mod work;

@@ -166,6 +166,7 @@ impl World {
         self.checks.check_leader(&mut self.env);
         self.checks.check_alarms(&mut self.env, &self.machines);
         self.checks.check_repaired(&mut self.env, &self.machines);
+        self.checks.check_at_rest(&mut self.env, &self.machines);
         self.checks.check_cluster_version(&mut self.env, &self.machines);
         self.checks.check_converged(&mut self.env, &self.machines);
         self.env.phase = Phase::FinalRestart;

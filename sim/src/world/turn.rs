@@ -219,8 +219,8 @@ impl World {
             Effect::CheckPassword { job, password, hash } => {
                 self.machines.check_password(&mut self.env, m, job, &password, &hash)
             }
-            Effect::Connect { member, .. } => process.disconnected.retain(|(known, _)| *known != member),
-            Effect::Disconnect { member } => process.disconnected.push((member, self.env.clock.now_ns)),
+            Effect::Connect { member, peer_urls } => process.connect(member, peer_urls),
+            Effect::Disconnect { member } => process.disconnect(member, self.env.clock.now_ns),
             Effect::Note(note) => self.on_note(m, &note),
             Effect::Halt { why } => self.on_halt(m, &why),
         }

@@ -1,5 +1,7 @@
 //! A process on a machine, and its clock.
 
+use std::collections::BTreeMap;
+
 use holdfast_core::base::{Instant, MemberId};
 use holdfast_core::boundary::{Effects, Input};
 use holdfast_core::cluster_version::ClusterVersion;
@@ -21,6 +23,8 @@ pub struct Process {
     pub renewals: RenewalStream,
     /// Password hashes and checks, in progress or finished.
     pub passwords: Vec<Option<Input>>,
+    /// The members that the node has announced, with their peer URLs.
+    pub connected: BTreeMap<MemberId, Vec<String>>,
     /// Members to which it must not keep a connection, and since when.
     pub disconnected: Vec<(MemberId, u64)>,
     /// It has applied its own removal while it was leader.
@@ -45,10 +49,21 @@ impl Process {
             storage,
             renewals: RenewalStream::default(),
             passwords: Vec::new(),
+            connected: BTreeMap::new(),
             disconnected: Vec::new(),
             is_leaving: false,
             effects: Effects::default(),
         }
+    }
+
+    pub fn connect(&mut self, member: MemberId, peer_urls: Vec<String>) {
+        self.connected.insert(member, peer_urls);
+        self.disconnected.retain(|(known, _)| *known != member);
+    }
+
+    pub fn disconnect(&mut self, member: MemberId, now_ns: u64) {
+        self.connected.remove(&member);
+        self.disconnected.push((member, now_ns));
     }
 
     /// Whether it has closed its connection to a member.

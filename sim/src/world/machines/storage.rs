@@ -29,6 +29,10 @@ pub struct Storage {
     spare_queue: DiskQueue,
     /// File and offset of the last planned append.
     pub append_at: (String, u64),
+    /// The segments to which it has stopped appending, each with a frame that is in a later one.
+    full_segments: Vec<(String, Lsn)>,
+    /// The segments of which the node needs no frame.
+    pub reclaimed: Vec<String>,
     /// The watermark of the last durable append.
     pub watermark: Option<Watermark>,
 }
@@ -45,6 +49,8 @@ impl Storage {
             scrubbing: Scrubbing::default(),
             spare_queue: DiskQueue::default(),
             append_at: (String::new(), 0),
+            full_segments: Vec::new(),
+            reclaimed: Vec::new(),
             watermark: None,
         }
     }
@@ -57,13 +63,18 @@ impl Storage {
         match self.log_work.pop_front() {
             None => {}
             Some(LogWork::Reclaim { through }) => {
+                let needless = self.full_segments.extract_if(.., |(_, later)| *later <= through);
+                self.reclaimed.extend(needless.map(|(file, _)| file));
                 let ops = self.layout.reclaim(through);
                 self.log_queue.start(ops, Done::Nothing);
             }
             Some(LogWork::Append { frames, through }) => {
                 let ops = self.layout.append(&frames, through);
                 if let [.., DiskOp::Write { file, offset, .. }, DiskOp::Sync { .. }] = &ops[..] {
-                    self.append_at = (file.clone(), *offset);
+                    let (before, _) = std::mem::replace(&mut self.append_at, (file.clone(), *offset));
+                    if before != *file {
+                        self.full_segments.push((before, through));
+                    }
                 }
                 self.log_queue.start(ops, Done::Appended { through });
             }

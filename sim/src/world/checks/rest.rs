@@ -1,0 +1,76 @@
+//! At the end of the recovery phase, a member has the files, the history and the connections that it needs, and no
+//! others.
+
+use std::collections::BTreeSet;
+
+use holdfast_core::checkpoint::files::{DIR as CHECKPOINTS, FileKind, file_kind};
+use holdfast_core::state::State;
+
+use super::Checks;
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+use crate::world::machines::machine::Machine;
+use crate::world::machines::process::Process;
+
+impl Checks {
+    pub fn check_at_rest(&self, env: &mut Environment, machines: &Machines) {
+        for m in self.healthy(machines) {
+            let machine = &machines[m];
+            let Some(process) = &machine.process else { continue };
+            if let Some(file) = needless_file(env, machine, process) {
+                env.fail("leftover", format!("m{m} keeps the file {file}"));
+            }
+            if let Some(revision) = compacted_record(process.node.state()) {
+                env.fail("leftover", format!("m{m} keeps a compacted record of revision {revision}"));
+            }
+            let others = process.node.state().members.iter().filter(|member| member.id != machine.id);
+            if !others.map(|member| (&member.id, &member.peer_urls)).eq(&process.connected) {
+                env.fail(
+                    "members",
+                    format!("m{m} is connected to {:?}, not to its members", process.connected),
+                );
+            }
+        }
+    }
+}
+
+/// A reclaimed segment, a temporary file, or a checkpoint that the process has forgotten, unless it is still working
+/// on such files.
+fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Option<String> {
+    let storage = &process.storage;
+    let mut needless = Vec::new();
+    if storage.log_queue.is_idle() {
+        needless.extend(storage.reclaimed.iter().filter(|file| machine.disk.length(file).is_some()).cloned());
+    }
+    // A damaged checkpoint stays until another one has been written.
+    if storage.checkpoint_queue.is_idle()
+        && !storage.checkpoints.is_writing()
+        && machine.disk.counts.damaged == 0
+    {
+        let kind = |path: &String| file_kind(path.rsplit('/').next().unwrap_or(path));
+        let files = machine.disk.list(CHECKPOINTS);
+        needless.extend(files.iter().filter(|path| kind(path) == FileKind::Temporary).cloned());
+        // A checkpoint whose last operations have failed stays until the next start.
+        let is_known = |index| {
+            env.counts.checkpoints_failed > 0 || storage.checkpoints.indexes().any(|known| known == index)
+        };
+        needless.extend(
+            files
+                .iter()
+                .filter(|path| matches!(kind(path), FileKind::Checkpoint { index } if !is_known(index)))
+                .cloned(),
+        );
+    }
+    needless.pop()
+}
+
+/// The revision of a record that no read can return, although its compaction has ended.
+fn compacted_record(state: &State) -> Option<i64> {
+    let compact_revision = state.kv.compact_revision();
+    if state.kv.is_compacting() {
+        return None;
+    }
+    let mut keys = BTreeSet::new();
+    let mut older = state.kv.history(0, 0).take_while(|record| record.main < compact_revision);
+    older.find(|record| record.is_tombstone() || !keys.insert(record.key.to_vec())).map(|record| record.main)
+}
