@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message, MessageType};
-use raft::{GetEntriesContext, ProgressState, RawNode, SnapshotStatus, StateRole, Storage};
+use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
 pub use self::{RaftOutput as Outcome, check::MessageError, check::MessageError as Refused};
@@ -555,14 +555,6 @@ impl Consensus {
     /// Whether this leader is transferring its leadership. Until that ends, raft-rs drops proposals.
     pub fn is_transferring(&self) -> bool {
         self.is_leader() && self.raw.raft.lead_transferee.is_some()
-    }
-
-    /// Committed entries from `low` on that are in memory, for tests.
-    pub fn entries_from(&self, low: LogIndex) -> Vec<wal::Entry> {
-        let high = self.raw.raft.raft_log.committed + 1;
-        let store = self.raw.store();
-        let entries = store.entries(low.0, high, None, GetEntriesContext::empty(false));
-        entries.unwrap_or_default().iter().map(to_wal_entry).collect()
     }
 
     /// Whether this member alone is a quorum, by the configuration applied so far.
