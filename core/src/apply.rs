@@ -473,7 +473,8 @@ fn apply_conf(state: &mut State, index: LogIndex, term: Term, command: ConfComma
     let id = command.header.id;
     let applied = |result, change| Applied { index, term, id, result, change };
     if !command.is_bootstrap() && !state.seen.admit(id) {
-        return applied(None, Change::None);
+        // Without an id, its caller goes on waiting, and gets a timeout.
+        return Applied { id: RequestId::default(), ..applied(None, Change::None) };
     }
     let permitted = permit::check_named_admin(&state.auth, &command.header.user);
     if let Err(status) = permitted.and_then(|()| command.check(&state.members)) {

@@ -140,8 +140,11 @@ impl Requests {
                 let keys = keys.clone();
                 Ok(Response::LeaseTimeToLive { header, id: *id, ttl, granted_ttl, keys })
             }
-            // The leader waits for a shorter time than the client.
-            (PeerResponse::Refused(status), _) if *status != Status::Timeout => Err(*status),
+            // The leader waits for a shorter time than the client, and may have stepped down meanwhile.
+            (PeerResponse::Refused(Status::Timeout | Status::NoLeader), _) => {
+                return self.reads.refuse([read]);
+            }
+            (PeerResponse::Refused(status), _) => Err(*status),
             _ => return self.reads.refuse([read]),
         };
         turn.reply(read.caller, result);
