@@ -153,6 +153,10 @@ impl Leases {
         self.hidden = range;
     }
 
+    pub(crate) fn has_hidden_keys(&self) -> bool {
+        self.hidden.is_some()
+    }
+
     /// The keys of a lease, ascending. A revocation deletes them in this order on every member.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Key> {
         std::iter::successors(self.first_key(id), move |key| self.key_after(id, Some(key)))

@@ -97,6 +97,8 @@ pub mod entry_report;
 #[doc(hidden)]
 pub mod etcd_peer;
 #[doc(hidden)]
+pub mod holdings;
+#[doc(hidden)]
 pub mod lease;
 #[doc(hidden)]
 pub mod members;

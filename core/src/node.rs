@@ -38,6 +38,7 @@ mod commit;
 mod etcd_move;
 mod figures;
 mod further;
+mod holdings;
 mod incoming;
 mod integrity;
 mod lead;

@@ -23,6 +23,7 @@ use std::collections::VecDeque;
 use crate::backup::HistoryRequest;
 use crate::base::{Instant, LeaseId, LogIndex, WaiterId};
 use crate::cluster_version::ClusterVersion;
+use crate::holdings::Holdings;
 use crate::lease::Deadlines;
 use crate::mvcc::CompactionHashes;
 use crate::peer::{Caller, PeerRequest};
@@ -320,6 +321,16 @@ impl Reads {
                 caller @ Caller::Peer { .. } => results.push((caller, ReadResult::NotLeader)),
             },
         });
+    }
+
+    pub(crate) fn add_holdings(&self, held: &mut Holdings) {
+        let Reads { queued, questions, refused, confirmed, jobs, delayed } = self;
+        held.count("reads that wait for a round", queued.len());
+        held.count("reads that wait for a leader", refused.len());
+        held.count("confirmed rounds", confirmed.len());
+        held.count("delayed renewals", delayed.len());
+        questions.add_holdings(held);
+        jobs.add_holdings(held);
     }
 }
 

@@ -16,6 +16,7 @@
 mod create;
 mod groups;
 mod interval;
+mod invariants;
 mod lagging;
 mod memory;
 mod progress;
@@ -373,23 +374,6 @@ impl WatchHub {
                 }
             }
         }
-    }
-
-    pub(crate) fn assert_invariants(&self, store: &Mvcc) {
-        assert!(self.position.0 <= store.current().next(), "the hub is not ahead of the store");
-        let count = |is_counted: fn(&WatcherState) -> bool| {
-            self.watchers.values().filter(|watcher| is_counted(&watcher.state)).count()
-        };
-        let synced_count = count(|state| matches!(state, WatcherState::Synced));
-        assert_eq!(self.groups.watchers().count(), synced_count, "the groups have the synced watchers");
-        let future_count = count(|state| matches!(state, WatcherState::Future(_)));
-        assert_eq!(self.future.len(), future_count, "each future watcher waits for its revision");
-        let lagging_count = count(|state| matches!(state, WatcherState::Lagging(_)));
-        assert_eq!(self.lagging, lagging_count as u64, "each lagging watcher is counted");
-        let id_count: usize = self.streams.values().map(|stream| stream.ids.len()).sum();
-        assert_eq!(id_count, self.watchers.len(), "each watcher belongs to one stream");
-        let unread_bytes: u64 = self.streams.values().map(|stream| stream.unread_bytes).sum();
-        assert_eq!(self.memory_use().held_bytes, unread_bytes, "the budget counts all unread events");
     }
 }
 

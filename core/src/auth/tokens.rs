@@ -70,6 +70,11 @@ impl Tokens {
     pub fn expire(&mut self, now: Instant) {
         self.by_token.retain(|_, token| token.until > now);
     }
+
+    /// The number of tokens that `expire` would remove.
+    pub(crate) fn expired_count(&self, now: Instant) -> usize {
+        self.by_token.values().filter(|token| token.until <= now).count()
+    }
 }
 
 /// The start of a token, made from secret random bits. It contains about 91 bits of them.

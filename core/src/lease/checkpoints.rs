@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::NS_PER_S;
 use super::deadlines::Deadline;
 use crate::base::{Instant, LeaseId};
+use crate::holdings::Holdings;
 
 /// A command that is not applied after this time is proposed again, since Raft may have dropped it.
 const RETRY_NS: u64 = NS_PER_S;
@@ -153,6 +154,18 @@ impl LeaseCheckpoints {
         if let Some(at) = self.queued_at.remove(&id) {
             self.queue.remove(&(at, id));
         }
+    }
+
+    pub(super) fn assert_invariants(&self, lease_count: usize) {
+        assert_eq!(self.queue.len(), self.queued_at.len(), "each lease is queued at most once");
+        assert!(self.queue.len() <= lease_count, "only existing leases are queued");
+        assert!(self.in_flight.len() <= lease_count, "only existing leases are being recorded");
+    }
+
+    pub(super) fn add_holdings(&self, held: &mut Holdings) {
+        let LeaseCheckpoints { in_flight, unproposed_resets, interval_ns: _, queue: _, queued_at: _ } = self;
+        held.count("lease checkpoints in flight", in_flight.len());
+        held.count("resets of lease checkpoints", unproposed_resets.len());
     }
 }
 

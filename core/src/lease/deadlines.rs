@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::checkpoints::LeaseCheckpoints;
 use super::{LeaseCheckpoint, LeaseRecord, Leases, NS_PER_S};
 use crate::base::{Instant, LeaseId};
+use crate::holdings::Holdings;
 use crate::sizes::Sizes;
 
 /// The time in which `Sizes::window_revokes_max` expired leases are revoked.
@@ -228,6 +229,16 @@ impl Deadlines {
         self.leadership.as_ref().map_or(0, |leadership| leadership.leases.len())
     }
 
+    /// When a lease expires, if it has a deadline.
+    pub(crate) fn deadline(&self, id: LeaseId) -> Option<Instant> {
+        Some(self.leadership.as_ref()?.leases.get(&id)?.expires)
+    }
+
+    /// Whether the leader has assigned the deadlines of all leases.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.leadership.as_ref().is_some_and(|leadership| leadership.promotion.is_none())
+    }
+
     /// When the next lease expires, or the next revocation is proposed again; `None` on a follower. Leases without a
     /// deadline yet are not considered.
     pub fn earliest(&self) -> Option<Instant> {
@@ -315,6 +326,26 @@ impl Deadlines {
             assert_eq!(leadership.leases[id].due, *due, "the queue is ordered by the current deadlines");
         }
         assert!(leadership.in_flight.len() <= leadership.leases.len(), "only known leases are being revoked");
+        leadership.checkpoints.assert_invariants(leadership.leases.len());
+    }
+
+    pub(crate) fn add_holdings(&self, held: &mut Holdings) {
+        held.flag("unassigned deadlines", !self.is_complete());
+        // Deadlines last as long as their leases.
+        let Some(Leadership {
+            in_flight,
+            checkpoints,
+            promotion: _,
+            leases: _,
+            queue: _,
+            window_start: _,
+            window_count: _,
+        }) = &self.leadership
+        else {
+            return;
+        };
+        held.count("revocations in flight", in_flight.len());
+        checkpoints.add_holdings(held);
     }
 }
 

@@ -9,6 +9,7 @@ use crate::auth::{Auth, AuthEvent, Tokens, token_index, token_prefix};
 use crate::base::{Instant, LogIndex, StreamId, WaiterId};
 use crate::boundary::{Effect, Input, StreamOp, WatchCreate};
 use crate::command::{Action, AuthChange};
+use crate::holdings::Holdings;
 use crate::peer::Caller;
 use crate::permit;
 use crate::read::{Read, ReadResult};
@@ -291,6 +292,14 @@ impl Authentication {
     /// On each tick: removes tokens that have not been used for their time to live.
     pub fn expire_tokens(&mut self, now: Instant) {
         self.tokens.expire(now);
+    }
+
+    pub fn add_holdings(&self, now: Instant, held: &mut Holdings) {
+        let Authentication { tokens, streams, read_tokens, jobs, tokens_from: _, next_job: _ } = self;
+        held.count("expired tokens", tokens.expired_count(now));
+        held.count("credentials of streams", streams.len());
+        held.count("tokens of reads", read_tokens.len());
+        held.count("logins and passwords in progress", jobs.len());
     }
 }
 

@@ -7,6 +7,7 @@ use super::incoming::SnapshotReceiver;
 use super::{Config, Turn};
 use crate::base::{Instant, LogIndex, Lsn};
 use crate::boundary::{CheckpointStep, Effect, Note};
+use crate::holdings::Holdings;
 use crate::raft::Consensus;
 use crate::snapshot::StateEncoder;
 use crate::state::State;
@@ -238,5 +239,18 @@ impl Checkpointing {
             }
             Writing::Aborting { .. } | Writing::Incoming(_) => {}
         }
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Checkpointing {
+            writing,
+            is_step_pending,
+            newest: _,
+            log_bytes: _,
+            state_bytes: _,
+            retry_at: _,
+            damaged: _,
+        } = self;
+        held.flag("unfinished checkpoint", *is_step_pending || !matches!(writing, Writing::Nothing));
     }
 }

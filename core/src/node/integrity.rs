@@ -15,6 +15,7 @@ use super::{ClusterView, Requests, Turn, View};
 use crate::admit::raise_alarm;
 use crate::base::{Instant, MemberId, Revision};
 use crate::boundary::{IntegrityCheck, Note};
+use crate::holdings::Holdings;
 use crate::mvcc::CompactionHash;
 use crate::peer::{Caller, DataHash, PeerMessage, PeerRequest};
 use crate::read::{Query, Question, Read, ReadResult};
@@ -124,6 +125,9 @@ impl Integrity {
                 }
                 (HashResult::Peer { .. }, None) => {}
             }
+        }
+        if self.round.is_none() {
+            requests.reads.questions.take_if(is_hash_request);
         }
         if !view.consensus.is_booted() || view.consensus.removed_at().is_some() {
             return;
@@ -274,6 +278,18 @@ impl Integrity {
         assert!(!is_initial || self.is_unchecked, "clients wait for the comparison at the start");
         let compacted = state.kv.compacted().max(Revision(0));
         assert!(self.agreed_revision <= compacted, "members agree only on past compactions");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Integrity {
+            is_unchecked,
+            round,
+            periodic_due: _,
+            compaction_due: _,
+            rounds: _,
+            agreed_revision: _,
+        } = self;
+        held.flag("comparison of the data", *is_unchecked || round.is_some());
     }
 }
 

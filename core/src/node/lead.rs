@@ -36,6 +36,9 @@ impl Leadership {
     pub fn assert_invariants(&self, state: &State) {
         assert!(state.leases.len() >= self.deadlines.count(), "only existing leases have deadlines");
         self.deadlines.assert_invariants();
+        if self.deadlines.is_complete() {
+            assert_eq!(self.deadlines.count(), state.leases.len(), "each lease has a deadline");
+        }
     }
 }
 

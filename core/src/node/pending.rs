@@ -10,6 +10,7 @@ use crate::state::State;
 use crate::status::Status;
 
 use super::Turn;
+use crate::holdings::Holdings;
 
 /// Inputs and callers, in the order in which they began to wait.
 #[derive(Default)]
@@ -158,6 +159,13 @@ impl Pending {
     pub fn assert_invariants(&self, is_booted: bool) {
         let waits_for_boot = self.inputs.iter().any(|pending| pending.until == Until::Booted);
         assert!(!(is_booted && waits_for_boot), "inputs are resumed when the boot record is durable");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Pending { inputs, callers, promotions } = self;
+        held.count("delayed inputs", inputs.len());
+        held.count("callers that wait for an event", callers.len());
+        held.count("promotions of learners", promotions.len());
     }
 }
 

@@ -17,6 +17,7 @@ use crate::auth::Auth;
 use crate::base::{Instant, MemberId, Term, WaiterId};
 use crate::command::{Action, Command, CommandHeader, RequestId};
 use crate::conf::{ConfChangeKind, ConfCommand};
+use crate::holdings::Holdings;
 use crate::members::Members;
 use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::{Consensus, Dropped};
@@ -316,6 +317,7 @@ impl Proposals {
 
     /// Forwards queued proposals to the leader. Without one they stay queued until their deadline.
     pub fn forward(&mut self, turn: &mut Turn<'_>, leader: Option<MemberId>) {
+        self.forwarded_change = None;
         self.queued.retain(|queued| queued.leader_of.is_none());
         let Some(leader) = leader.filter(|_| !self.queued.is_empty()) else { return };
         let queued = std::mem::take(&mut self.queued);
@@ -358,6 +360,23 @@ impl Proposals {
         assert!(counters().all(|counter| !self.in_flight.contains_key(&counter)), "each is in one place");
         let newest = counters().next_back().max(self.in_flight.keys().next_back().copied());
         assert!(newest.is_none_or(|newest| newest <= self.counter), "the next counter is unused");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Proposals {
+            queued,
+            in_flight,
+            forwarded_change,
+            member: _,
+            epoch: _,
+            counter: _,
+            awaits_takeover: _,
+            unrepeatable: _,
+            imitates_etcd: _,
+        } = self;
+        held.count("queued proposals", queued.len());
+        held.count("proposals in flight", in_flight.len());
+        held.flag("forwarded membership change", forwarded_change.is_some());
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{Proposals, Turn};
 use crate::admit::raise_alarm;
 use crate::base::{Instant, MemberId};
+use crate::holdings::Holdings;
 use crate::request::Alarm;
 use crate::state::State;
 
@@ -58,6 +59,11 @@ impl Quota {
             self.due = Some(DueAlarm { proposed_at: Some(turn.now), ..due });
             proposals.propose_own(turn, raise_alarm(member, Alarm::NoSpace));
         }
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Quota { due, size_bytes: _ } = self;
+        held.flag("due alarm", due.is_some());
     }
 }
 

@@ -10,9 +10,10 @@ use super::quota::is_full;
 use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, is_linearizable_read, raise_alarm};
-use crate::base::{LeaseId, LogIndex, MemberId, WaiterId};
+use crate::base::{Instant, LeaseId, LogIndex, MemberId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::command::Action;
+use crate::holdings::Holdings;
 use crate::lease::Deadlines;
 use crate::peer::{Caller, DataHash};
 use crate::raft::Consensus;
@@ -287,6 +288,16 @@ impl Requests {
         self.proposals.assert_invariants();
         self.pending.assert_invariants(consensus.is_booted());
         self.reads.jobs.assert_invariants();
+    }
+
+    pub fn add_holdings(&self, now: Instant, held: &mut Holdings) {
+        let Requests { proposals, reads, pending, authentication, hash_results, renewals, rng: _ } = self;
+        held.count("results of comparisons", hash_results.len());
+        held.count("arrived renewals", renewals.len());
+        proposals.add_holdings(held);
+        reads.add_holdings(held);
+        pending.add_holdings(held);
+        authentication.add_holdings(now, held);
     }
 }
 

@@ -9,6 +9,7 @@ use crate::apply::{Applied, Applier, Change, Unreadable};
 use crate::base::{Instant, Revision};
 use crate::boundary::{EndedLease, Note};
 use crate::entry_report::EntryReport;
+use crate::holdings::Holdings;
 use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
@@ -170,5 +171,15 @@ impl StateMachine {
             !self.replay.is_done() || self.db_size_bytes() >= kv.bytes(),
             "the database contains the data"
         );
+        assert_eq!(self.state.leases.has_hidden_keys(), kv.is_deleting(), "leases hide a deleted range");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let StateMachine { state, applier, hashes, replay, quota } = self;
+        held.flag("partly applied entry", applier.is_busy());
+        held.flag("unfinished deletion", state.kv.is_deleting());
+        held.flag("unfinished compaction", state.kv.is_compacting() || hashes.is_running());
+        held.flag("unfinished replay", !replay.is_done());
+        quota.add_holdings(held);
     }
 }

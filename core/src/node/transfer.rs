@@ -16,6 +16,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::{Turn, View};
 use crate::base::{LogIndex, MemberId, Term};
 use crate::boundary::{CheckpointStep, Effect, Note};
+use crate::holdings::Holdings;
 use crate::peer::{PeerMessage, SnapshotChunk};
 use crate::raft::Consensus;
 use crate::sizes::Sizes;
@@ -179,6 +180,11 @@ impl SnapshotSenders {
         }
         let canceled = self.by_member.extract_if(.., |_, transfer| transfer.silent_ticks >= CANCEL_TICKS);
         canceled.for_each(|(member, _)| consensus.report_snapshot(member, false));
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let SnapshotSenders { by_member } = self;
+        held.count("transfers of snapshots", by_member.len());
     }
 }
 

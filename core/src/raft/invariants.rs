@@ -1,6 +1,7 @@
-//! What must hold for Raft between two turns.
+//! What must hold for Raft between two turns, and what it holds.
 
-use super::Consensus;
+use super::{Consensus, RaftOutput};
+use crate::holdings::Holdings;
 
 impl Consensus {
     pub(crate) fn assert_invariants(&self) {
@@ -10,5 +11,22 @@ impl Consensus {
         assert!(self.conf_committed <= self.committed(), "the commit index never decreases");
         self.raw.store().assert_invariants();
         self.durability.assert_invariants();
+    }
+
+    pub(crate) fn add_holdings(&self, held: &mut Holdings) {
+        let RaftOutput { committed, reads, needing_snapshot } = &self.output;
+        held.count("entries that wait to be applied", committed.len());
+        held.count("requests for snapshots", needing_snapshot.len());
+        held.count("read rounds", reads.len() + self.raw.raft.pending_read_count());
+        held.add("uncommitted entries", self.last_index().0 - self.committed().0);
+        held.count("messages that wait for the disk", self.held_messages());
+        held.flag("snapshot that is being installed", self.is_installing());
+        held.flag("refusal of further entries", self.is_full);
+        held.flag("stalled disk", self.is_stalled());
+        if self.is_leader() {
+            held.count("bytes of uncommitted entries", self.raw.raft.uncommitted_size());
+            held.flag("open membership change", self.has_open_change());
+            held.flag("transfer of leadership", self.is_transferring());
+        }
     }
 }

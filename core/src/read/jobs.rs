@@ -9,6 +9,7 @@ use super::job::{Job, Progress};
 use super::memory::{Hold, Memory, MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use super::{Query, Read, ReadContext, ReadReply, ReadResult};
 use crate::base::{Instant, Revision, WaiterId};
+use crate::holdings::Holdings;
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
@@ -213,6 +214,19 @@ impl Jobs {
     pub fn assert_invariants(&self) {
         if let Some(memory) = &self.memory {
             memory.assert_invariants();
+            let running_count = self.count() - self.waiting.len();
+            assert!(memory.unfinished_count() <= running_count, "memory is freed with its read");
+            let is_holder = |waiting: &Waiting| memory.is_holder(waiting.waiter);
+            assert!(!self.waiting.iter().any(is_holder), "a read waits without any memory");
+        }
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Jobs { queues, memory, waiting, sizes: _, work_done: _, patience_ns: _, advanced_at: _ } = self;
+        held.count("queues of running reads", queues.iter().filter(|queue| !queue.is_empty()).count());
+        held.flag("queue of reads that wait for memory", !waiting.is_empty());
+        if let Some(memory) = memory {
+            memory.add_holdings(held);
         }
     }
 }

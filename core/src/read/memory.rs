@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::WaiterId;
+use crate::holdings::Holdings;
 use crate::status::Status;
 
 /// The error for a read that has not received the memory for its response. No other cause gives a read this error.
@@ -116,5 +117,23 @@ impl Memory {
         assert_eq!(self.held_bytes, sum, "the total counts each hold once");
         assert!(self.held_bytes <= self.budget_bytes, "the holds fit into the budget");
         assert!(self.exempt.is_none_or(|(waiter, _)| !self.holds.contains_key(&waiter)), "one is exempt");
+    }
+
+    /// Whether this waiter holds memory or the exemption.
+    pub fn is_holder(&self, waiter: WaiterId) -> bool {
+        self.is_exempt(waiter) || self.holds.contains_key(&waiter)
+    }
+
+    /// The number of holders whose responses are still being read.
+    pub fn unfinished_count(&self) -> usize {
+        let exempt = self.exempt.iter().map(|(_, hold)| hold);
+        self.holds.values().chain(exempt).filter(|hold| !hold.is_returned).count()
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let Memory { holds, held_bytes, exempt, budget_bytes: _ } = self;
+        held.count("large responses", holds.len());
+        held.add("bytes of responses", *held_bytes);
+        held.flag("exemption of a response", exempt.is_some());
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Read;
 use crate::base::{Instant, MemberId};
+use crate::holdings::Holdings;
 use crate::peer::{Caller, PeerRequest};
 use crate::request::Identity;
 
@@ -173,5 +174,12 @@ impl Questions {
         self.overdue_reads.retain(|number| self.open.contains_key(number));
         of_rounds.extend(others);
         of_rounds
+    }
+
+    pub(super) fn add_holdings(&self, held: &mut Holdings) {
+        // A round counts only while it is open.
+        let Questions { open, overdue_reads, current_round: _, overdue_round: _, last: _, ticks: _ } = self;
+        held.count("questions to other members", open.len());
+        held.count("overdue questions", overdue_reads.len());
     }
 }

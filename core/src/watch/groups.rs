@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::interval::Intervals;
 use crate::base::{KeyRange, KeyValue, Revision};
 use crate::boundary::{Event, EventKind};
+use crate::holdings::Holdings;
 use crate::mvcc::{Mvcc, RecordRef};
 use crate::work::spend_bytes;
 
@@ -230,6 +231,29 @@ impl Groups {
         let Batch { events, credit_bytes, revision_events_max, .. } = self.remove_batch(id)?;
         let watchers = self.groups[&id].watchers.iter().copied().collect();
         Some(Delivery { watchers, events: Arc::new(events), credit_bytes, revision_events_max })
+    }
+
+    pub fn watcher_count(&self) -> usize {
+        self.groups.values().map(|group| group.watchers.len()).sum()
+    }
+
+    pub fn assert_invariants(&self) {
+        assert_eq!(self.ids.len(), self.groups.len(), "each group has one key");
+        let events: usize = self.batches.values().map(|batch| batch.events.len()).sum();
+        assert_eq!(self.size.events, events as u64, "the total counts the events of all batches");
+        let credit_bytes: u64 = self.batches.values().map(|batch| batch.credit_bytes).sum();
+        assert_eq!(self.size.credit_bytes, credit_bytes, "the total counts the bytes of all batches");
+        assert!(self.exempt.is_none_or(|id| self.batches.contains_key(&id)), "the exempt group has a batch");
+        assert!(self.full.iter().all(|id| self.batches.contains_key(id)), "only existing batches are full");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        // The invariants tie the fields that are left out to the groups and their batches.
+        let Groups { groups, intervals, batches, hits, ids: _, size: _, exempt: _, full: _, last_id: _ } =
+            self;
+        held.count("groups of watchers", groups.len() + hits.len());
+        held.count("watched ranges", intervals.count());
+        held.count("batches of events", batches.len());
     }
 }
 

@@ -89,6 +89,11 @@ impl Intervals {
         self.root = self.merge(before, after);
     }
 
+    /// The number of single keys and of ranges that take memory.
+    pub fn count(&self) -> usize {
+        self.single.len() + self.nodes.len() - self.free.len()
+    }
+
     /// Adds the ids of all ranges that contain `key` to `hits`.
     pub fn find_containing(&self, key: &[u8], hits: &mut Vec<u64>) {
         if let Some(ids) = self.single.get(key) {

@@ -4,11 +4,12 @@
 //! each stream may have only one short batch unread, but that one always. A revision cannot be split. If it has many
 //! events, its watcher waits until they fit, or until no other stream exceeds the budget.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::groups::Delivery;
 use super::{Stream, WatchHub};
 use crate::base::StreamId;
+use crate::holdings::Holdings;
 use crate::read::MemoryUse;
 
 /// The unread events of all streams.
@@ -54,6 +55,20 @@ impl EventMemory {
         self.held_bytes += delivery.credit_bytes;
         stream.unread_bytes += delivery.credit_bytes;
         true
+    }
+
+    pub fn assert_invariants(&self, streams: &BTreeMap<StreamId, Stream>) {
+        let unread_bytes: u64 = streams.values().map(|stream| stream.unread_bytes).sum();
+        assert_eq!(self.held_bytes, unread_bytes, "the budget counts all unread events");
+        let has_unread = |id| streams.get(&id).is_some_and(|stream| stream.unread_bytes > 0);
+        assert!(self.exempt.is_none_or(has_unread), "only a stream with unread events is exempt");
+    }
+
+    pub fn add_holdings(&self, held: &mut Holdings) {
+        let EventMemory { held_bytes, exempt, waiting, budget_bytes: _ } = self;
+        held.add("bytes of unread events", *held_bytes);
+        held.flag("exemption of a stream", exempt.is_some());
+        held.count("watchers that wait for memory", waiting.len());
     }
 }
 
