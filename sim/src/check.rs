@@ -16,6 +16,7 @@ pub mod matching;
 pub mod members;
 pub mod order;
 mod progress;
+mod reports;
 mod tokens;
 pub mod watch;
 
@@ -30,7 +31,7 @@ use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};
 
 /// The names of all checks of ring 1, both here and in `world`.
-pub const NAMES: [&str; 49] = [
+pub const NAMES: [&str; 55] = [
     "append",
     "assert",
     "auto_compaction",
@@ -51,9 +52,11 @@ pub const NAMES: [&str; 49] = [
     "identity",
     "learner",
     "lease_checkpoint",
+    "lease_deadline",
     "lease_early",
     "lease_late",
     "lease_remaining",
+    "leftover",
     "log_matching",
     "members",
     "memory",
@@ -67,6 +70,8 @@ pub const NAMES: [&str; 49] = [
     "refusal",
     "replay",
     "reply",
+    "report",
+    "retry",
     "script",
     "scrub",
     "send",
@@ -75,6 +80,8 @@ pub const NAMES: [&str; 49] = [
     "state_machine",
     "strict",
     "takeover",
+    "timeline",
+    "timeout",
     "version",
     "watch",
     "wiped",
@@ -177,6 +184,7 @@ pub fn check(history: &History) -> Result<Checked, Violation> {
     lease::check(history, &applied_log, &matched, &floors.all, &mut checked)?;
     watch::check(history, &applied_log, &mut checked)?;
     calm::check(history, &applied_log, &matched.expiries, &mut checked)?;
+    reports::check(history, &applied_log)?;
     Ok(checked)
 }
 

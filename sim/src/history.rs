@@ -3,11 +3,13 @@
 //! The checks read nothing else. `Moment::seq` orders all events of the simulated world, so "before" never depends on
 //! two equal times.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use holdfast_core::base::MemberId;
-use holdfast_core::boundary::{StreamOp, WatchResponse};
+use holdfast_core::boundary::{EndedLease, StreamOp, WatchResponse};
 use holdfast_core::command::{Command, RequestId};
+use holdfast_core::entry_report::EntryReport;
 use holdfast_core::raft::Payload;
 use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
@@ -133,6 +135,40 @@ pub struct Digest {
     pub hash: u64,
 }
 
+/// A moment at which the node of a stream had no work left and could have sent it events, since it had read all others.
+#[derive(Clone, Copy, Debug)]
+pub struct Lull {
+    pub at: Moment,
+    /// The last entry that the node had applied.
+    pub applied: u64,
+}
+
+/// From `at` on, a process run lacks the tokens of the entries up to `through`. It has found these entries at its
+/// start, or has received a snapshot instead.
+#[derive(Clone, Copy, Debug)]
+pub struct SkippedEntries {
+    pub run: usize,
+    pub at: Moment,
+    pub through: u64,
+}
+
+/// What a member has reported about an entry.
+#[derive(Clone, Debug)]
+pub struct Reported {
+    pub entry: Box<EntryReport>,
+    pub ended: Option<Box<EndedLease>>,
+}
+
+/// The figures behind metrics that depend only on the applied entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Figures {
+    pub keys: u64,
+    pub revision: i64,
+    pub compact_revision: i64,
+    pub auth_revision: u64,
+    pub leases: u64,
+}
+
 /// Bounds that the run keeps, as far as the checks depend on them.
 #[derive(Clone, Copy, Debug)]
 pub struct RunBounds {
@@ -187,7 +223,13 @@ pub struct History {
     /// The committed log: at each index, the entry of the first member that applied it.
     pub log: Vec<LogEntry>,
     pub streams: Vec<Stream>,
+    /// By the index of the stream, in order.
+    pub lulls: BTreeMap<usize, Vec<Lull>>,
     pub digests: Vec<Digest>,
+    pub skipped: Vec<SkippedEntries>,
+    /// By log index: the first report of the entry, and the first figures of the state after it.
+    pub reports: BTreeMap<u64, Reported>,
+    pub figures: BTreeMap<u64, Figures>,
     pub leaderships: Vec<Leadership>,
     /// The spans of true time in which the clock of a machine stood still, in ns.
     pub suspensions: Vec<Range<u64>>,
@@ -223,7 +265,11 @@ impl History {
             ops: Vec::new(),
             log: Vec::new(),
             streams: Vec::new(),
+            lulls: BTreeMap::new(),
             digests: Vec::new(),
+            skipped: Vec::new(),
+            reports: BTreeMap::new(),
+            figures: BTreeMap::new(),
             leaderships: Vec::new(),
             suspensions: Vec::new(),
             ids: Vec::new(),

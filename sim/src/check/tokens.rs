@@ -1,13 +1,18 @@
-//! Compares simple tokens with the true time: a member refuses a token whose TTL has passed since its last use there.
+//! Compares simple tokens with the true time: a member refuses a token whose TTL has passed since its last use there,
+//! and accepts one that it must still have.
 
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::request::{Credentials, Secret};
+use holdfast_core::status::Status;
 
 use super::{AppliedLog, Violation};
 use crate::history::{History, Moment, Op, StreamMessage};
 use crate::oracle::auth::EntryUser;
 
 const SECOND_NS: f64 = 1e9;
+
+/// A member waits at least so long for the entry of a token, by its own clock.
+const PATIENCE_NS: f64 = 5e9;
 
 pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) -> Result<(), Violation> {
     for (op, own_floor) in history.ops.iter().zip(own_floors) {
@@ -16,6 +21,10 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
         else {
             continue;
         };
+        if response.result == Err(Status::InvalidAuthToken) {
+            let refusal = Refusal { run: op.run, arrived, at: response.at, applied: response.applied };
+            check_refusal(history, applied_log, token, refusal)?;
+        }
         let end = applied_log.model.position().min(response.applied as usize);
         if response.result.is_err() || !needs_user(applied_log, op, *own_floor, end) {
             continue;
@@ -35,6 +44,57 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
         }
     }
     Ok(())
+}
+
+/// A process run refuses a token.
+#[derive(Clone, Copy)]
+pub(super) struct Refusal {
+    pub run: usize,
+    pub arrived: Moment,
+    pub at: Moment,
+    /// The last entry that it had applied by then.
+    pub applied: u64,
+}
+
+/// Checks that a refused token was never issued, was revoked, may have expired, or is one that the process has missed.
+pub(super) fn check_refusal(
+    history: &History,
+    applied_log: &AppliedLog,
+    token: &Secret,
+    Refusal { run, arrived, at, applied }: Refusal,
+) -> Result<(), Violation> {
+    let Some(period) = applied_log.model.token(token) else { return Ok(()) };
+    let rate = 1.0 + history.bounds.drift;
+    let skipped = history.skipped.iter().filter(|skipped| skipped.run == run && skipped.at < at);
+    let is_missed =
+        skipped.map(|skipped| skipped.through).max().is_none_or(|last| last >= period.from as u64);
+    let has_waited = (at.at_ns - arrived.at_ns) as f64 * rate >= PATIENCE_NS;
+    if is_missed || has_waited || period.until as u64 <= applied {
+        return Ok(());
+    }
+    // The token lasts from its entry on, and from each request that has certainly found it valid.
+    let ttl_ns = (history.bounds.token_ttl_ns as f64 / rate) as u64;
+    let mut valid_until_ns = history.log[period.from - 1].seen.at_ns + ttl_ns;
+    let credentials = Credentials::Token(token.clone());
+    for op in history.ops.iter().filter(|op| op.run == run && op.credentials == credentials) {
+        if let (Some(used), Some(response)) = (op.arrived, &op.response)
+            && response.result.is_ok()
+            && response.at.at_ns < valid_until_ns.min(arrived.at_ns)
+        {
+            valid_until_ns = valid_until_ns.max(used.at_ns + ttl_ns);
+        }
+    }
+    // Clocks round their times.
+    if at.at_ns + 1_000 >= valid_until_ns {
+        return Ok(());
+    }
+    let what = format!(
+        "m{} refuses the token of entry {}, which is valid there for another {:.3} s",
+        history.runs[run].member,
+        period.from,
+        (valid_until_ns - at.at_ns) as f64 / SECOND_NS
+    );
+    Err(Violation { check: "permission", what, at })
 }
 
 /// Whether a request without credentials is refused at every position that its member can have had.

@@ -1,5 +1,5 @@
 //! Compares watches with the events of the log: ordered, unique, without gaps, whole revisions, and correct progress
-//! notifications.
+//! notifications. A member that has no work left has delivered all events to the streams that are read.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,8 +10,9 @@ use holdfast_core::request::{Credentials, RangeRequest, Request};
 use holdfast_core::status::Status;
 
 use super::progress::RunProgress;
+use super::tokens::{Refusal, check_refusal};
 use super::{AppliedLog, Checked, Violation, auth};
-use crate::history::{History, Moment, Stream, StreamMessage};
+use crate::history::{History, Lull, Moment, Stream, StreamMessage};
 use crate::oracle::model::View;
 use crate::oracle::store::{Change, Store};
 
@@ -37,6 +38,8 @@ struct Watcher {
     next: i64,
     /// Cancelled by a compaction, and not by the client.
     is_compacted: bool,
+    /// It lacks no event before this revision, although its client may not know that.
+    complete_before: i64,
     /// When the last message for this watcher arrived, in ns.
     received_ns: u64,
 }
@@ -49,6 +52,7 @@ enum Control {
 
 /// The state of a stream while its messages are checked in order.
 struct StreamChecker<'a> {
+    history: &'a History,
     applied_log: &'a AppliedLog,
     credentials: Credentials,
     watchers: BTreeMap<i64, Watcher>,
@@ -56,13 +60,18 @@ struct StreamChecker<'a> {
     next_auto_id: i64,
     /// Progress requests without a response so far. They need not get one.
     progress_requested: u64,
+    /// Whether a watch was refused for its token. Later operations on the stream may still wait for the token's entry.
+    has_invalid_token: bool,
     checked: &'a mut Checked,
 }
 
 pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked) -> Result<(), Violation> {
     let progress = RunProgress::of(history);
-    for stream in &history.streams {
+    for (number, stream) in history.streams.iter().enumerate() {
+        let mut lulls = history.lulls.get(&number).into_iter().flatten().peekable();
         let mut checker = StreamChecker {
+            history,
+            has_invalid_token: false,
             applied_log,
             credentials: Credentials::None,
             watchers: BTreeMap::new(),
@@ -72,6 +81,9 @@ pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked)
             checked,
         };
         for (at, message) in &stream.messages {
+            while let Some(lull) = lulls.next_if(|lull| lull.at < *at) {
+                checker.on_lull(lull)?;
+            }
             let step = match message {
                 StreamMessage::Op(op) => {
                     checker.on_op(op, *at);
@@ -81,12 +93,13 @@ pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked)
                     let position = (*applied as usize).min(applied_log.model.position());
                     let view = applied_log.model.at(position);
                     let run = stream.run;
-                    let context = DeliveryContext { view, at_ns: at.at_ns, run, progress: &progress };
+                    let context = DeliveryContext { view, at: *at, run, progress: &progress };
                     checker.on_delivery(response, &context)
                 }
             };
             step.map_err(|what| Violation { check: "watch", what, at: *at })?;
         }
+        lulls.try_for_each(|lull| checker.on_lull(lull))?;
         // A member that was removed, but has not learned of it, cannot send news.
         let end = applied_log.model.at(applied_log.model.position());
         if history.ids.get(stream.member).is_none_or(|id| end.member_table().get(*id).is_some()) {
@@ -131,7 +144,7 @@ impl UndisturbedPeriod {
 struct DeliveryContext<'a> {
     /// The latest state that the member can have had.
     view: View<'a>,
-    at_ns: u64,
+    at: Moment,
     run: usize,
     progress: &'a RunProgress,
 }
@@ -152,6 +165,30 @@ impl StreamChecker<'_> {
             StreamOp::Open { credentials } => self.credentials = credentials.clone(),
             StreamOp::Credit { .. } | StreamOp::Close => {}
         }
+    }
+
+    /// Checks that each watcher has all events that its idle member has applied.
+    fn on_lull(&mut self, lull: &Lull) -> Result<(), Violation> {
+        // The credit of the client may wait behind a request whose token is not known yet.
+        if self.has_invalid_token
+            || self.controls.iter().any(|control| matches!(control, Control::Create(..)))
+        {
+            return Ok(());
+        }
+        let model = &self.applied_log.model;
+        let view = model.at(model.position().min(lull.applied as usize));
+        for (id, watcher) in self.watchers.iter_mut().filter(|(_, watcher)| !watcher.is_compacted) {
+            let revisions = watcher.next.max(watcher.complete_before)..=view.revision();
+            let mut changes = revisions.flat_map(|revision| model.store.changes(revision));
+            let is_due =
+                |change: &&Change| watcher.covers(change) && !may_be_missing(&model.store, change, &view);
+            if let Some(change) = changes.find(is_due) {
+                let what = format!("watch {id} is read and its member is idle, but it lacks {change:?}");
+                return Err(Violation { check: "watch", what, at: lull.at });
+            }
+            watcher.complete_before = view.revision() + 1;
+        }
+        Ok(())
     }
 
     fn on_delivery(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
@@ -235,8 +272,17 @@ impl StreamChecker<'_> {
             ));
         }
         let next = if create.start_revision > 0 { create.start_revision } else { response.revision + 1 };
-        self.watchers
-            .insert(id, Watcher { range, create, next, is_compacted: false, received_ns: context.at_ns });
+        self.watchers.insert(
+            id,
+            Watcher {
+                range,
+                create,
+                next,
+                complete_before: next,
+                is_compacted: false,
+                received_ns: context.at.at_ns,
+            },
+        );
         Ok(())
     }
 
@@ -261,6 +307,13 @@ impl StreamChecker<'_> {
         let is_right = match reason {
             Some((Status::InvalidAuthToken, _)) => {
                 let is_token = matches!(self.credentials, Credentials::Token(_));
+                self.has_invalid_token = true;
+                if let Credentials::Token(token) = &self.credentials {
+                    let applied = context.view.position as u64;
+                    let refusal = Refusal { run: context.run, arrived: at, at: context.at, applied };
+                    check_refusal(self.history, self.applied_log, token, refusal)
+                        .map_err(|wrong| wrong.what)?;
+                }
                 is_token && span.any(|position| model.accounts_at(position).is_enabled)
             }
             Some((status, _)) => span.any(|position| refusal(position) == Some(*status)),
@@ -382,7 +435,7 @@ impl StreamChecker<'_> {
         }
         match self.watchers.get_mut(&response.watch_id.0) {
             Some(watcher) if watcher.create.progress_notify && !watcher.is_compacted => {
-                watcher.received_ns = context.at_ns;
+                watcher.received_ns = context.at.at_ns;
                 watcher.on_progress(&self.applied_log.model.store, response, context)
             }
             _ => Err(format!("{response:?} is for a watch without progress_notify")),
@@ -397,7 +450,7 @@ impl StreamChecker<'_> {
             return Err(format!("{response:?} has a wrong revision or fragment flag"));
         }
         let store = &self.applied_log.model.store;
-        watcher.received_ns = context.at_ns;
+        watcher.received_ns = context.at.at_ns;
         watcher.take(store, &response.events, last, context)?;
         self.checked.events += response.events.len() as u64;
         Ok(())
@@ -452,7 +505,7 @@ impl Watcher {
             let is_same = actual.peek().is_some_and(|e| e.kind == change.kind && e.kv == change.kv);
             if is_same {
                 self.check_prev(store, actual.next().expect("there is a next event"), context)?;
-            } else if !may_be_missing(store, change, context) {
+            } else if !may_be_missing(store, change, &context.view) {
                 return Err(format!(
                     "expected {change:?}, received {:?}; the watch is at {}",
                     actual.peek(),
@@ -497,8 +550,9 @@ impl Watcher {
         if response.revision + 1 < self.next {
             return Err(format!("{response:?} is too old: the watch is at {}", self.next));
         }
-        let missing =
-            self.expected(store, response.revision).find(|change| !may_be_missing(store, change, context));
+        let missing = self
+            .expected(store, response.revision)
+            .find(|change| !may_be_missing(store, change, &context.view));
         if let Some(change) = missing {
             return Err(format!("{response:?} confirms {change:?}, which was not delivered"));
         }
@@ -508,10 +562,10 @@ impl Watcher {
 }
 
 /// Whether a later change of the same revision replaced this one, and compaction may have removed it since.
-fn may_be_missing(store: &Store, change: &Change, context: &DeliveryContext<'_>) -> bool {
+fn may_be_missing(store: &Store, change: &Change, view: &View<'_>) -> bool {
     let revision = change.kv.mod_revision;
     let is_later = |other: &&Change| other.sub > change.sub;
-    context.view.was_compacted_at(revision)
+    view.was_compacted_at(revision)
         && store.changes(revision).iter().filter(is_later).any(|other| other.kv.key == change.kv.key)
 }
 

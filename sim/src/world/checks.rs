@@ -4,23 +4,31 @@ pub mod commands;
 mod compactions;
 mod connections;
 pub mod damage;
+mod deadlines;
 mod disasters;
 mod divergence;
 pub mod downgrades;
 mod forgeries;
+pub mod leftovers;
 pub mod liveness;
 pub mod load;
 mod member_log;
 pub mod members;
 mod memory;
+mod notes;
 pub mod past;
 mod quorum;
 mod quotas;
 mod raft;
 mod refusals;
 mod releases;
+mod reports;
 mod stalls;
 pub mod takeover;
+pub mod timeline;
+mod timeouts;
+mod turn;
+pub mod waits;
 mod work;
 
 use std::collections::BTreeMap;
@@ -40,15 +48,23 @@ use crate::plan::Plan;
 use crate::record::{Class, MemberState};
 use compactions::Compactions;
 use connections::Connections;
+use deadlines::Deadlines;
 use downgrades::VersionHistory;
 use forgeries::Forged;
+use leftovers::Leftovers;
 use load::Load;
 use member_log::MemberLog;
 use members::Configs;
 use memory::Sending;
+use notes::Noted;
 use quotas::QuotaUse;
 use raft::{Elections, FirstSeen};
+use reports::{Replayed, Reportable};
 use takeover::{Takeover, check_inputs_of_etcd};
+use timeline::Witness;
+use timeouts::{Pace, Troubles};
+pub use turn::Turn;
+use waits::Waits;
 use work::LastTurn;
 
 /// What the checks have observed in all members, over the whole run.
@@ -72,6 +88,9 @@ pub struct Checks {
     pub load: Load,
     pub takeover: Takeover,
     forced_start: Option<disasters::ForcedStart>,
+    pub troubles: Troubles,
+    reportable: Reportable,
+    leftovers: Leftovers,
     /// The member to which a planted fault has sent another value.
     pub divergent: Option<MemberId>,
 }
@@ -99,6 +118,21 @@ pub struct MemberStatus {
 #[derive(Debug, Default)]
 pub struct RunObservations {
     pub last_turn: LastTurn,
+    pub has_taken_turn: bool,
+    /// Whether the current turn has a tick, and whether the node was still replaying before it.
+    pub has_tick: bool,
+    was_replaying: bool,
+    /// Whether the node had no work left after its last turn.
+    is_idle: bool,
+    /// Whether the current turn has no reason to do any work.
+    pub is_needless: bool,
+    pub waits: Waits,
+    pace: Pace,
+    pub deadlines: Deadlines,
+    pub replayed: Replayed,
+    noted: Noted,
+    /// `None`: it keeps no timeline.
+    pub witness: Option<Witness>,
     connections: Connections,
     sending: Sending,
     pub quota: QuotaUse,
@@ -123,6 +157,8 @@ pub struct MemberObservations {
     pub has_run_older_release: bool,
     /// Whether a request may have exceeded its quota.
     pub may_have_been_full: bool,
+    /// The last entry that any of its processes has applied.
+    applied_max: u64,
     /// Largest size that its state has had.
     state_bytes_max: u64,
     /// The revisions of its state, with the true time at which it reached each. A process may receive them when it
@@ -174,6 +210,7 @@ impl Checks {
     ) {
         self.begin_run(m, applied.0);
         self.note_first_revision(env, machines, m);
+        self.note_replayed(env, machines, m);
         env.marks.hit_if(Mark::AppliedDuringRecovery, applied > checkpoint_index);
         for index in checkpoint_index.0 + 1..=applied.0 {
             self.observe_applied(env, machines, m, index);
@@ -194,6 +231,7 @@ impl Checks {
         self.count_forged(env, machines, m, inputs);
         self.note_puts(env, machines, m, inputs);
         self.judge_membership_requests(env, machines, m, inputs);
+        self.follow_inputs(env, machines, m, inputs);
     }
 
     /// Records and checks the state of a member after a turn.

@@ -1,7 +1,8 @@
 //! The recovery phase: all faults stop, and the cluster must make progress again.
 //!
-//! This phase is long enough for every lease to expire. Then all members lose power once more and restart. Each must
-//! answer a lease grant, a write, a linearizable read and a watch, and return all data.
+//! This phase is long enough for every lease to expire. Then the clients close their streams, and nothing may be left
+//! over in any member. Then all members lose power once more and restart. Each must answer a lease grant, a write, a
+//! linearizable read and a watch, and return all data.
 
 use holdfast_incident::Incident;
 use holdfast_scenarios::Action;
@@ -155,8 +156,18 @@ impl World {
         is_postponed
     }
 
+    /// Closes the streams. Returns true when the members have freed all that they held.
+    fn have_clients_gone(&mut self) -> bool {
+        self.clients.close_served_streams(&mut self.env, &mut self.machines);
+        // A cluster without a leader is reported as such.
+        self.checks.leader().is_none() || self.checks.is_nothing_left(&mut self.env, &self.machines)
+    }
+
     /// All members lose power once more. Then the final reads begin.
     pub(super) fn begin_final_power_loss(&mut self) {
+        if !self.env.expects_divergence() && !self.have_clients_gone() {
+            return self.env.clock.schedule_after(PROBE_NS, Event::FinalPowerLoss);
+        }
         if self.postpone_end(Event::FinalPowerLoss) {
             return;
         }

@@ -62,6 +62,9 @@ impl World {
     /// One turn of a member's node, and everything that follows from it.
     fn take_turn(&mut self, m: usize) {
         // 1. The node takes its inputs.
+        if !self.checks.runs[m].has_taken_turn {
+            self.machines[m].begin_reports(&self.env, m);
+        }
         let inputs = self.machines.take_inputs(&self.env, m);
         self.checks.observe_inputs(&mut self.env, &self.machines, m, &inputs);
         let mut effects = self.machines.step_node(&mut self.env, m, inputs);
@@ -71,7 +74,10 @@ impl World {
         }
         self.record_appends(m, &effects.list);
         self.checks.observe_turn(&mut self.env, &self.machines, m);
+        self.checks.observe_results(&mut self.env, &self.machines, m, &effects);
         self.follow_member_changes();
+        let is_idle = effects.wake_at.is_none();
+        let has_delivered = effects.list.iter().any(|effect| matches!(effect, Effect::Deliver { .. }));
         // 3. The effects are performed. The process may end after any of them.
         self.perform_all(m, &mut effects.list);
         effects.list.clear();
@@ -81,6 +87,10 @@ impl World {
         let Some(process) = &mut self.machines[m].process else { return };
         process.effects = effects;
         self.checks.check_forged(&mut self.env, m);
+        if is_idle {
+            let has_only_ticked = self.checks.runs[m].has_tick && !has_delivered;
+            self.clients.note_lulls(&mut self.env, &self.machines, m, has_only_ticked);
+        }
         // 4. The next turn is scheduled, unless the process crashes first.
         self.machines.schedule_next_turn(&mut self.env, m);
         if self.env.counts.turns.is_multiple_of(self.env.plan.digest_turns) {

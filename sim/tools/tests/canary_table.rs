@@ -31,7 +31,7 @@ enum Canary {
 }
 
 /// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and each has an example.
-const TABLE: [(&str, Canary); 49] = [
+const TABLE: [(&str, Canary); 55] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
     ("auto_compaction", Canary::Fault(PlantedFault::EarlyCompaction)),
@@ -55,9 +55,11 @@ const TABLE: [(&str, Canary); 49] = [
     ("identity", Canary::Example),
     ("learner", Canary::Fault(PlantedFault::LearnersRefusal)),
     ("lease_checkpoint", Canary::Example),
+    ("lease_deadline", Canary::Example),
     ("lease_early", Canary::Example),
     ("lease_late", Canary::Example),
     ("lease_remaining", Canary::Example),
+    ("leftover", Canary::Example),
     (
         "log_matching",
         Canary::Unit("world/checks/member_log.rs", "logs_that_diverge_and_converge_do_not_match"),
@@ -74,6 +76,8 @@ const TABLE: [(&str, Canary); 49] = [
     ("refusal", Canary::Example),
     ("replay", Canary::ThisFile),
     ("reply", Canary::Fault(PlantedFault::RepeatedResponse)),
+    ("report", Canary::Example),
+    ("retry", Canary::Example),
     ("script", Canary::Script),
     ("scrub", Canary::Example),
     ("send", Canary::Fault(PlantedFault::WrongReceiver)),
@@ -85,6 +89,8 @@ const TABLE: [(&str, Canary); 49] = [
     ("state_machine", Canary::Fault(PlantedFault::DivergentEntry)),
     ("strict", Canary::Example),
     ("takeover", Canary::Example),
+    ("timeline", Canary::Example),
+    ("timeout", Canary::Example),
     ("version", Canary::Fault(PlantedFault::FalseVersion)),
     ("watch", Canary::Example),
     ("wiped", Canary::Fault(PlantedFault::IgnoresDataLoss)),

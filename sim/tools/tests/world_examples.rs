@@ -7,7 +7,9 @@ mod logs;
 mod members;
 mod raft;
 mod reasons;
+mod reports;
 mod service;
+mod turns;
 
 use std::panic::AssertUnwindSafe;
 
@@ -37,8 +39,16 @@ fn refused(check: &'static str, name: &'static str, play: fn(&mut World)) -> Wor
 impl WorldExample {
     /// Returns all examples.
     pub fn all() -> Vec<WorldExample> {
-        [logs::examples(), raft::examples(), members::examples(), reasons::examples(), service::examples()]
-            .concat()
+        [
+            logs::examples(),
+            raft::examples(),
+            members::examples(),
+            reasons::examples(),
+            service::examples(),
+            turns::examples(),
+            reports::examples(),
+        ]
+        .concat()
     }
 
     /// The check that notices the change, and its message. A panic counts as a check, too.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::{KeyValue, WaiterId};
 use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
-use holdfast_core::request::{Request, Response, ResponseOp};
+use holdfast_core::request::{Request, RequestOp, Response, ResponseOp, TxnRequest};
 use holdfast_core::status::Status;
 
 use super::Checks;
@@ -25,8 +25,8 @@ const SMALL_BYTES_MAX: u64 = 16 << 10;
 pub struct Sending(BTreeMap<WaiterId, u64>);
 
 impl Checks {
-    /// Checks that a request is refused for lack of memory only after it has waited, unless it is a txn,
-    /// whose ranges may together exceed any budget.
+    /// Checks that a request is refused for lack of memory only after it has waited behind a slow member, since
+    /// clients read their responses quickly. But several lists in a txn may together exceed any budget.
     pub fn check_memory(
         &mut self,
         env: &mut Environment,
@@ -41,9 +41,13 @@ impl Checks {
         }
         let op = &env.history.ops[op_of(waiter)];
         let refusal = if goes_through_log(&op.request) { WRITE_WITHOUT_MEMORY } else { READ_WITHOUT_MEMORY };
+        let is_too_large = matches!(&op.request, Request::Txn(txn) if list_count(txn) > 1);
         let has_waited =
-            matches!(op.request, Request::Txn(_)) || env.clock.now_ns - op.call.at_ns >= PATIENCE_NS_MIN;
-        if *result == Err(refusal) && may_wait_for_memory(&op.request) && !(has_budget && has_waited) {
+            env.clock.now_ns - op.call.at_ns >= PATIENCE_NS_MIN && self.troubles.slow_ns >= op.call.at_ns;
+        if *result == Err(refusal)
+            && may_wait_for_memory(&op.request)
+            && !(has_budget && (is_too_large || has_waited))
+        {
             env.fail("refusal", format!("m{m} claims to have no memory for {:?}", op.request));
         }
     }
@@ -80,6 +84,16 @@ impl Checks {
             );
         }
     }
+}
+
+/// The largest number of operations that a txn may execute, and whose responses list keys.
+fn list_count(txn: &TxnRequest) -> usize {
+    let of_op = |op: &RequestOp| match op {
+        RequestOp::Txn(txn) => list_count(txn),
+        RequestOp::Put(_) => 0,
+        _ => 1,
+    };
+    usize::max(txn.success.iter().map(of_op).sum(), txn.failure.iter().map(of_op).sum())
 }
 
 /// Whether the size of the response depends on the data.

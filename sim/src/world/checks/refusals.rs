@@ -34,6 +34,14 @@ impl Checks {
             }
             Err(Status::NoSpace) => self.members.iter().any(|member| member.may_have_been_full),
             Err(Status::TooManyRequests) => self.may_be_overloaded(env, m, request),
+            Err(Status::ProposalDropped) if !matches!(request, Request::MemberPromote { .. }) => {
+                self.runs[m].pace.may_hand_over
+            }
+            Err(Status::Unhealthy) => is_about_members(request) || *request == Request::HandOver,
+            // `check_memory` checks the rest.
+            Err(Status::Canceled) => may_wait_for_memory(request) && goes_through_log(request),
+            // No node has a reason for these, although clients must expect them.
+            Err(Status::Stopped | Status::LeaderChanged | Status::TimeoutWaitAppliedIndex) => false,
             _ => true,
         };
         if !has_reason {
@@ -46,7 +54,7 @@ impl Checks {
     }
 
     /// Whether the disk of a member had not responded for an election timeout at some moment of its last turn.
-    fn is_stalled(&self, env: &Environment, m: usize) -> bool {
+    pub(super) fn is_stalled(&self, env: &Environment, m: usize) -> bool {
         let run = &self.runs[m];
         let ticks = run.last_turn.stalled_ticks.max(run.append_ticks.unwrap_or(0));
         ticks >= env.plan.settings.election_ticks.into()

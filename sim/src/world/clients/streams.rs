@@ -6,9 +6,9 @@ use holdfast_core::request::Credentials;
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::{Clients, RECONNECT_NS};
-use crate::history::{Stream, StreamMessage};
+use crate::history::{Lull, Stream, StreamMessage};
 use crate::marks::Mark;
-use crate::plan::{PlantedFault, Routing};
+use crate::plan::{PlantedFault, Routing, SECOND};
 use crate::rng::Rng;
 use crate::workload::{AuthWorkload, Workload};
 use crate::world::checks::Checks;
@@ -46,6 +46,10 @@ pub struct Slot {
     pub is_exempt: bool,
     /// Credit that the open stream has left, at least: credit in flight counts as arrived.
     pub credit_bytes: i64,
+    /// When it last received events.
+    served_ns: u64,
+    /// At its last lull: the revision of its member, and the number of messages on the stream.
+    lull: (i64, usize),
 }
 
 impl Slot {
@@ -290,6 +294,7 @@ impl Clients {
             watches_all: is_watch_of_all_keys(&op),
             unacknowledged_bytes: 0,
             is_exempt: false,
+            lull: (0, 0),
             credit_bytes: env.plan.member(member).limits.watch_credit_bytes as i64,
             ..*state
         };
@@ -310,6 +315,50 @@ impl Clients {
         for slot in self.used_slots() {
             if std::mem::take(&mut self.slots[slot as usize].never_reads) {
                 env.clock.schedule_at(env.clock.now_ns, Event::Credit { slot });
+            }
+        }
+    }
+
+    /// After a turn that leaves a node without work: records the lulls of its streams. `has_only_ticked`: the turn had
+    /// a tick, and has delivered nothing.
+    pub fn note_lulls(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        m: usize,
+        has_only_ticked: bool,
+    ) {
+        let Some(process) = machines[m].process.as_ref().filter(|it| it.inbox.inputs.is_empty()) else {
+            return;
+        };
+        let memory = process.node.event_memory();
+        // A watcher may wait for the memory that a stream holds, and then for the next tick.
+        if memory.waiting_count > 0 && (memory.held_bytes > 0 || !has_only_ticked) {
+            return;
+        }
+        let state = process.node.state();
+        for slot in
+            self.slots.iter_mut().filter(|slot| slot.member == Some(m) && slot.unacknowledged_bytes == 0)
+        {
+            let Some(number) = slot.open else { continue };
+            let lull = (state.kv.revision(), env.history.streams[number].messages.len());
+            if std::mem::replace(&mut slot.lull, lull) != lull {
+                let at = env.moment();
+                env.history.lulls.entry(number).or_default().push(Lull { at, applied: state.applied.0 });
+            }
+        }
+    }
+
+    /// Closes all streams, except for those of a member whose watchers lag and receive nothing. If that lasts, its
+    /// streams are reported as left over.
+    pub fn close_served_streams(&mut self, env: &mut Environment, machines: &mut Machines) {
+        for slot in self.used_slots() {
+            let Slot { open: Some(_), member: Some(m), .. } = self.slots[slot as usize] else { continue };
+            let lags = machines[m].process.as_ref().is_some_and(|process| process.node.watch_counts().2 > 0);
+            let is_served =
+                |slot: &Slot| slot.member == Some(m) && env.clock.now_ns - slot.served_ns < SECOND;
+            if !lags || self.slots.iter().any(is_served) {
+                self.send_op(env, machines, slot, StreamOp::Close);
             }
         }
     }
@@ -379,6 +428,9 @@ impl Clients {
             } else if let Some(event) = response.events.last() {
                 state.resume_at = event.kv.mod_revision + 1;
             }
+        }
+        if !response.events.is_empty() {
+            state.served_ns = env.clock.now_ns;
         }
         let is_first = state.unacknowledged_bytes == 0;
         state.unacknowledged_bytes += response.credit_bytes();

@@ -1,15 +1,18 @@
 //! The timelines of members, which the same observer writes as in the server.
 
 use holdfast_core::base::Instant;
-use holdfast_core::{Config, Effect, FurtherInput, Input, Node};
-use holdfast_incident::event::Run;
+use holdfast_core::{Config, Effect, FurtherInput, FurtherOutput, Input, Node};
+use holdfast_incident::event::{Entry, Run};
 use holdfast_incident::{Incident, Missing, Observer};
 
 use super::Machines;
 use super::machine::Machine;
 use crate::plan::{MS, SECOND};
-use crate::world::boot::name;
+use crate::world::boot::{config, name};
 use crate::world::environment::Environment;
+
+/// One of so many runs has timelines even if nobody reads them, so that they are checked.
+const RUNS_PER_TIMELINE: u64 = 4;
 
 /// The timeline on a machine.
 #[derive(Debug, Default)]
@@ -19,6 +22,11 @@ pub struct Timeline {
     /// How long that process has worked.
     busy_ns: u64,
     lines: String,
+    /// The clocks when it began: the one of the process, and the wall clock.
+    pub began: Option<(Instant, i64)>,
+    /// The further outputs and the entries of the last turn.
+    pub outputs: Vec<FurtherOutput>,
+    pub entries: Vec<Entry>,
     /// When that process sends its next probes, and those whose responses have not arrived.
     probe_at_ns: u64,
     probes: Vec<Probe>,
@@ -54,13 +62,14 @@ impl Timeline {
 
     /// `work_ns`: the time that the turn takes.
     pub fn after_turn(&mut self, node: &mut Node, effects: &[Effect], work_ns: u64) {
+        self.outputs.clear();
+        self.outputs.extend(std::iter::from_fn(|| node.next_output()));
         let Some(observer) = &mut self.observer else { return };
         self.busy_ns += work_ns;
         observer.after_turn(node, effects, |_| None);
-        while let Some(output) = node.next_output() {
-            observer.on_output(&output);
-        }
-        self.lines.extend(observer.take_entries().iter().map(|entry| entry.to_line() + "\n"));
+        self.outputs.iter().for_each(|output| observer.on_output(output));
+        self.entries = observer.take_entries();
+        self.lines.extend(self.entries.iter().map(|entry| entry.to_line() + "\n"));
     }
 }
 
@@ -79,11 +88,21 @@ impl Machine {
     pub fn begin_timeline(&mut self, env: &Environment, config: &Config) {
         let wall_ms = self.wall_ms(env);
         let process = self.process.as_mut().expect("it has just started");
-        process.node.pass(FurtherInput::ReportEndedLeases);
         let now = process.clock.at(env.clock.now_ns);
         self.timeline.observer = Some(Observer::new(Run::of(config), now, wall_ms));
+        self.timeline.began = Some((now, wall_ms));
         self.timeline.busy_ns = 0;
         self.timeline.probes.clear();
+    }
+
+    /// Before the first turn of the process of member `m`: asks for everything that the server reports.
+    pub fn begin_reports(&mut self, env: &Environment, m: usize) {
+        let node = &mut self.process.as_mut().expect("it has just started").node;
+        node.pass(FurtherInput::ReportEndedLeases);
+        node.pass(FurtherInput::ReportAppliedEntries);
+        if !env.has_timelines && env.plan.seed.is_multiple_of(RUNS_PER_TIMELINE) {
+            self.begin_timeline(env, &config(&env.plan, m, self.id));
+        }
     }
 }
 

@@ -2,13 +2,14 @@
 
 use holdfast_core::request::Credentials;
 use holdfast_core::status::Status;
+use holdfast_sim::history::SkippedEntries;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
 use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
-    play(Checker::Log, ModelCluster::with_users, [used_alone(), used_elsewhere()])
+    play(Checker::Log, ModelCluster::with_users, [used_alone(), used_elsewhere(), refusals()])
 }
 
 /// Longer than a token lasts.
@@ -113,6 +114,43 @@ fn used_elsewhere() -> Vec<Steps> {
             c.wait(200.0);
             c.run = 0;
             c.call(range("a"));
+        }),
+    ]
+}
+
+/// The member lacks the tokens of all entries so far.
+fn skip_entries(c: &mut ModelCluster) {
+    let skipped = SkippedEntries { run: c.run, at: c.moment(), through: c.history.log.len() as u64 };
+    c.history.skipped.push(skipped);
+}
+
+/// The member has applied a login itself, and refuses its token after these steps.
+fn refuse_after(c: &mut ModelCluster, steps: fn(&mut ModelCluster)) {
+    skip_entries(c);
+    log_in(c);
+    steps(c);
+    c.answer(range("a"), Err(Status::InvalidAuthToken));
+}
+
+fn refusals() -> Vec<Steps> {
+    vec![
+        refused("permission", "a new token is refused", |c| refuse_after(c, |c| c.wait(1.0))),
+        valid("an old token is refused", |c| refuse_after(c, |c| c.wait(LONG_S))),
+        valid("a token is refused after a snapshot", |c| refuse_after(c, skip_entries)),
+        refused("permission", "an old token is refused although it was used", |c| {
+            refuse_after(c, |c| {
+                c.wait(200.0);
+                c.call(range("a"));
+                c.wait(200.0);
+            });
+        }),
+        valid("a token is refused after a change of the password", |c| {
+            refuse_after(c, |c| {
+                let token =
+                    std::mem::replace(&mut c.credentials, Credentials::Certificate("root".to_owned()));
+                c.call(change_password("ann", "new"));
+                c.credentials = token;
+            });
         }),
     ]
 }

@@ -2,6 +2,7 @@
 
 use holdfast_core::base::{MemberId, WatchId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
+use holdfast_sim::history::Lull;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
@@ -12,7 +13,7 @@ pub fn examples() -> Vec<Example> {
     play(
         Checker::Log,
         || ModelCluster::new(1),
-        [compactions(), replaced_changes(), progress(), silence(), excused_silence(), ends()],
+        [compactions(), replaced_changes(), progress(), silence(), excused_silence(), ends(), lulls()],
     )
 }
 
@@ -286,5 +287,20 @@ fn ends() -> Vec<Steps> {
             let stream = compacted(c);
             c.history.streams[stream].stays_open = true;
         }),
+    ]
+}
+
+/// A watch of `a` has received nothing when its member is idle after a put of this key.
+fn rest_after_put(c: &mut ModelCluster, key: &'static str) {
+    let stream = c.watch(watch("a", ""));
+    c.call(put(key, "1"));
+    let lull = Lull { at: c.moment(), applied: c.history.log.len() as u64 };
+    c.history.lulls.insert(stream, vec![lull]);
+}
+
+fn lulls() -> Vec<Steps> {
+    vec![
+        valid("a member is idle, and has no event for a watch", |c| rest_after_put(c, "b")),
+        refused("watch", "a member is idle, but has not delivered an event", |c| rest_after_put(c, "a")),
     ]
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::base::KeyValue;
+use holdfast_core::base::WaiterId;
 use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::command::Command;
@@ -11,6 +12,7 @@ use holdfast_core::status::Status;
 use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
 use holdfast_sim::check::AppliedLog;
+use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 use holdfast_sim::world::checks::damage::check_scrub;
 use holdfast_sim::world::faults::damage::damage_file;
@@ -71,6 +73,17 @@ fn refuse(w: &mut World, status: Status) {
     w.checks.check_reason(&mut w.env, 0, 0, &Err(status));
 }
 
+fn wait_for_memory(w: &mut World, is_slow: bool) {
+    request(w, Request::LeaseLeases);
+    w.env.plan.members[0].client_memory_bytes = Some(1);
+    w.env.history.ops[0].call.at_ns = w.env.clock.now_ns + 1;
+    w.env.clock.now_ns += 10 * SECOND;
+    if is_slow {
+        w.checks.troubles.slow_ns = w.env.clock.now_ns;
+    }
+    w.checks.check_memory(&mut w.env, &w.machines, 0, WaiterId(0), &Err(Status::TooManyRequests));
+}
+
 fn refusals() -> Vec<WorldExample> {
     vec![
         refused("refusal", "a member claims that its disk is stalled", |w| refuse(w, Status::DiskStalled)),
@@ -82,6 +95,18 @@ fn refusals() -> Vec<WorldExample> {
             refuse(w, Status::RequestTooLarge);
         }),
         refused("refusal", "an idle member claims to be overloaded", |w| refuse(w, Status::TooManyRequests)),
+        refused("refusal", "a member drops a proposal, but has not handed over", |w| {
+            refuse(w, Status::ProposalDropped)
+        }),
+        refused("refusal", "a member calls the cluster unhealthy for a put", |w| {
+            refuse(w, Status::Unhealthy)
+        }),
+        refused("refusal", "a member cancels a put", |w| refuse(w, Status::Canceled)),
+        refused("refusal", "a running member claims to have stopped", |w| refuse(w, Status::Stopped)),
+        valid("a list waits for memory in vain on a slow member", |w| wait_for_memory(w, true)),
+        refused("refusal", "a list waits for memory in vain on a quick member", |w| {
+            wait_for_memory(w, false)
+        }),
         refused("refusal", "a member without a quota has no space", |w| refuse(w, Status::NoSpace)),
         refused("refusal", "a member without a quota raises NOSPACE", |w| {
             w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id)

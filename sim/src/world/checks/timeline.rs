@@ -1,0 +1,254 @@
+//! The timeline of a process contains what has happened to it, once, in order, and with the true durations.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use holdfast_core::Node;
+use holdfast_core::base::Instant;
+use holdfast_core::boundary::{Effect, EndedLease, FurtherOutput, Input, Note};
+use holdfast_core::peer::PeerMessage;
+use holdfast_core::request::Response;
+use holdfast_incident::event::{Entry, Event, HandOverReason, LeaseEnd, shortened};
+use raft::eraftpb::{Message, MessageType};
+
+use super::{Checks, Turn};
+use crate::plan::MS;
+use crate::world::environment::Environment;
+
+/// What the timeline of a process must contain. All times are in milliseconds by its monotonic clock.
+#[derive(Debug, Default)]
+pub struct Witness {
+    /// The events that have not appeared yet, without the details that `outline` removes.
+    due: VecDeque<Event>,
+    now_ms: i64,
+    ticked_ms: i64,
+    /// How far the wall clock was ahead at the last tick.
+    offset_ms: i64,
+    /// The wait for the next message of each member, and for the disk.
+    links: BTreeMap<u64, Wait>,
+    append: Option<Wait>,
+    voted_term: u64,
+    handed_over_term: u64,
+    /// The members at the last tick, and in the timeline: id, name, and whether it is a learner.
+    members: Vec<(u64, String, bool)>,
+    listed_members: Vec<(u64, String, bool)>,
+    /// When the process has confirmed a grant or a renewal of each lease.
+    confirmed_ms: BTreeMap<i64, Vec<i64>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    since_ms: i64,
+    /// Ticks until it is long enough for an event. Afterwards, its end has one too.
+    ticks_left: i64,
+}
+
+impl Wait {
+    /// Counts a tick. Returns the duration if the wait has just become long.
+    fn tick(&mut self, now_ms: i64) -> Option<i64> {
+        self.ticks_left -= 1;
+        (self.ticks_left == 0).then_some(now_ms - self.since_ms)
+    }
+
+    /// The duration of a wait that ends, if it was long.
+    fn end(self, now_ms: i64) -> Option<i64> {
+        (self.ticks_left <= 0).then_some(now_ms - self.since_ms)
+    }
+}
+
+fn ms(now: Instant) -> i64 {
+    (now.0 / MS).cast_signed()
+}
+
+impl Witness {
+    pub fn new(now: Instant, wall_ms: i64) -> Witness {
+        Witness { ticked_ms: ms(now), offset_ms: wall_ms - ms(now), ..Witness::default() }
+    }
+
+    pub fn before_turn(
+        &mut self,
+        env: &Environment,
+        node: &Node,
+        (now, wall_ms): (Instant, i64),
+        inputs: &[Input],
+    ) {
+        self.now_ms = ms(now);
+        if matches!(inputs.last(), Some(Input::Tick)) {
+            self.offset_ms = wall_ms - self.now_ms;
+            self.on_tick(env, node);
+        }
+        for input in inputs {
+            match input {
+                Input::Peer { from, .. } => {
+                    let next = self.wait_for_message(env);
+                    let wait = self.links.get_mut(&from.0).map(|wait| std::mem::replace(wait, next));
+                    let silence = wait.and_then(|wait| wait.end(self.now_ms));
+                    self.due.extend(silence.map(|ms| Event::Heard { member: from.0, ms }));
+                }
+                Input::Persisted { .. } => {
+                    let stall = self.append.take().and_then(|wait| wait.end(self.now_ms));
+                    self.due.extend(stall.map(|ms| Event::DiskRecovered { ms }));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn wait_for_message(&self, env: &Environment) -> Wait {
+        Wait { since_ms: self.now_ms, ticks_left: (i64::from(env.plan.settings.election_ticks) - 2).max(5) }
+    }
+
+    fn on_tick(&mut self, env: &Environment, node: &Node) {
+        let heartbeat_ms = (env.plan.settings.heartbeat_ns / MS).cast_signed();
+        let late_ms = self.now_ms - std::mem::replace(&mut self.ticked_ms, self.now_ms) - heartbeat_ms;
+        if late_ms >= heartbeat_ms * i64::from(env.plan.settings.election_ticks) / 2 {
+            self.due.push_back(Event::Paused { ms: late_ms });
+        }
+        if !node.is_replaying() {
+            let members = node.state().members.iter();
+            self.members =
+                members.map(|member| (member.id.0, member.name.clone(), member.is_learner)).collect();
+        }
+        for (member, wait) in &mut self.links {
+            self.due.extend(wait.tick(self.now_ms).map(|ms| Event::Silent { member: *member, ms }));
+        }
+        let stall = self.append.as_mut().and_then(|wait| wait.tick(self.now_ms));
+        self.due.extend(stall.map(|ms| Event::DiskStalled { ms }));
+    }
+
+    fn on_effect(&mut self, env: &Environment, effect: &Effect) {
+        match effect {
+            Effect::Reply {
+                result: Ok(Response::LeaseGrant { id, .. } | Response::LeaseKeepAlive { id, ttl: 1.., .. }),
+                ..
+            } => self.confirmed_ms.entry(id.0).or_default().push(self.now_ms),
+            Effect::Append { .. } => {
+                let ticks_left = (i64::from(env.plan.settings.election_ticks) / 2).max(2);
+                self.append = Some(Wait { since_ms: self.now_ms, ticks_left });
+            }
+            Effect::Connect { member, .. } => {
+                let wait = self.wait_for_message(env);
+                self.links.entry(member.0).or_insert(wait);
+            }
+            Effect::Disconnect { member } => drop(self.links.remove(&member.0)),
+            Effect::Send { message: PeerMessage::Raft(message), .. } => self.on_sent(message),
+            Effect::Note(note) => self.due.extend(event_of(note)),
+            _ => {}
+        }
+    }
+
+    fn on_sent(&mut self, message: &Message) {
+        let Message { term, to, reject, .. } = *message;
+        match message.get_msg_type() {
+            MessageType::MsgRequestVoteResponse if !reject && term > self.voted_term => {
+                self.voted_term = term;
+                self.due.push_back(Event::Voted { term, candidate: to });
+            }
+            MessageType::MsgTimeoutNow if term > self.handed_over_term => {
+                self.handed_over_term = term;
+                self.due.push_back(Event::HandedOver { term, to, reason: HandOverReason::Request });
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether an entry of the timeline is true, and is the next one.
+    fn take(&mut self, turn: &Turn<'_>, entry: &Entry) -> bool {
+        match &entry.event {
+            Event::Members { members } => {
+                let members =
+                    members.iter().map(|peer| (peer.id, peer.name.clone(), peer.is_learner)).collect();
+                std::mem::replace(&mut self.listed_members, members) != self.listed_members
+            }
+            Event::Campaign { term, .. } => turn.effects.iter().any(|effect| {
+                let Effect::Send { message: PeerMessage::Raft(message), .. } = effect else { return false };
+                let kinds = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
+                kinds.contains(&message.get_msg_type()) && message.term == *term
+            }),
+            Event::Renewals(renewals) => renewals.confirmed_ago_ms.is_none_or(|ago_ms| {
+                let at_ms = entry.at_ms - self.offset_ms;
+                let times = self.confirmed_ms.get(&renewals.lease).map_or(&[][..], Vec::as_slice);
+                let is_last = !times.iter().any(|later_ms| (at_ms - ago_ms + 1..at_ms).contains(later_ms));
+                times.contains(&(at_ms - ago_ms)) && is_last
+            }),
+            event => outline(event).is_none_or(|event| self.due.pop_front_if(|due| *due == event).is_some()),
+        }
+    }
+}
+
+impl Checks {
+    pub fn check_timeline(&mut self, env: &mut Environment, turn: &Turn<'_>) {
+        let m = turn.member;
+        let Some(witness) = &mut self.runs[m].witness else { return };
+        turn.effects.iter().for_each(|effect| witness.on_effect(env, effect));
+        for output in turn.outputs {
+            if let FurtherOutput::LeaseEnded(lease) = output {
+                witness.due.extend(end_of(lease));
+            }
+        }
+        for entry in turn.entries {
+            let has_voted = |term: u64, voter: &u64| {
+                let mut votes = self.elections.votes.range((term, 0)..(term + 1, 0));
+                *voter != turn.node.id().0 && votes.any(|(_, candidate)| *candidate == turn.node.id().0)
+            };
+            let has_votes = match &entry.event {
+                Event::Elected { term, votes } => votes.iter().all(|voter| has_voted(*term, voter)),
+                _ => true,
+            };
+            if !witness.take(turn, entry) || !has_votes {
+                let what = format!("the timeline of m{m} has {:?}, and lacks {:?}", entry.event, witness.due);
+                return env.fail("timeline", what);
+            }
+        }
+        if turn.has_tick && (!witness.due.is_empty() || witness.members != witness.listed_members) {
+            let what =
+                format!("the timeline of m{m} lacks {:?} or the members {:?}", witness.due, witness.members);
+            env.fail("timeline", what);
+        }
+    }
+}
+
+fn event_of(note: &Note) -> Option<Event> {
+    Some(match *note {
+        Note::LeaderChanged { leader, term, .. } => Event::Leader { term, leader: leader.map(|id| id.0) },
+        Note::BecameLeader { term } => Event::Elected { term, votes: Vec::new() },
+        Note::SnapshotSending { to, index } => Event::SnapshotSent { to: to.0, index: index.0 },
+        Note::SnapshotInstalled { index } => Event::SnapshotInstalled { index: index.0 },
+        Note::Alarm { member, alarm, is_raised } => {
+            Event::Alarm { member: member.0, alarm: alarm.name().to_owned(), is_raised }
+        }
+        Note::Removed => Event::Removed,
+        _ => return None,
+    })
+}
+
+/// The event for the end of a lease. A revocation that deletes no key has none.
+fn end_of(lease: &EndedLease) -> Option<Event> {
+    let mut end = LeaseEnd::default();
+    end.lease = lease.id.0;
+    end.ttl_s = lease.ttl_s;
+    end.has_expired = lease.has_expired;
+    end.index = lease.index.0;
+    end.revision = lease.revision.map_or(0, |revision| revision.0);
+    end.keys = lease.keys.iter().map(|key| shortened(key)).collect();
+    end.key_count = lease.key_count;
+    (lease.has_expired || lease.key_count > 0).then_some(Event::LeaseEnded(end))
+}
+
+/// An event without the details that the witness does not know. `None`: it knows nothing of this kind.
+fn outline(event: &Event) -> Option<Event> {
+    let mut event = event.clone();
+    match &mut event {
+        Event::Started(_)
+        | Event::ClockStepped { .. }
+        | Event::SlowLink { .. }
+        | Event::SlowLinkEnded { .. } => {
+            return None;
+        }
+        Event::Busy { ms } => return Some(Event::Paused { ms: *ms }),
+        Event::Elected { votes, .. } => votes.clear(),
+        Event::HandedOver { reason, .. } => *reason = HandOverReason::Request,
+        Event::LeaseEnded(end) => end.forwarded = None,
+        _ => {}
+    }
+    Some(event)
+}

@@ -1,0 +1,239 @@
+//! A request times out only when its time is over, and only for a reason that the run shows.
+//!
+//! The reasons are observed, not derived from the faults of the plan. So the rule holds in every run, as soon as its
+//! cluster has worked well for a few seconds.
+
+use holdfast_core::boundary::{Effect, Input, Note};
+use holdfast_core::peer::{PeerMessage, Proposal};
+use holdfast_core::request::{AuthRequest, Request};
+use holdfast_core::status::Status;
+use holdfast_scenarios::{Action, FilterAction};
+
+use super::{Checks, Turn};
+use crate::check::matching::goes_through_log;
+use crate::check::members::is_about_members;
+use crate::describe;
+use crate::history::Op;
+use crate::plan::{MS, SECOND};
+use crate::world::environment::{Environment, op_of};
+use crate::world::machines::Machines;
+
+/// A member is slow if one step takes longer: a tick, a flush, a series of turns, or catching up with the leader.
+const STEP_NS_MAX: u64 = 500 * MS;
+
+/// A request waits for this time and two election timeouts.
+const REQUEST_NS: u64 = 5 * SECOND;
+
+/// A leader proposes a dropped revocation again after this time, and renewals of the lease wait for that.
+const REVOCATION_RETRY_NS: u64 = 7 * SECOND;
+
+/// When the cluster last gave requests a reason to time out.
+#[derive(Debug, Default)]
+pub struct Troubles {
+    /// A member was slow, or its leader changed.
+    pub slow_ns: u64,
+    /// A leader may have dropped proposals: it was overloaded, had to hand over, or was an etcd.
+    dropped_ns: u64,
+    /// The number of lost messages, and the times of the last two.
+    lost_count: u64,
+    lost_ns: [u64; 2],
+}
+
+/// How promptly a process works.
+#[derive(Debug, Default)]
+pub struct Pace {
+    /// When it last took a tick, had no work left, and waited for no flush.
+    ticked_ns: u64,
+    idle_ns: u64,
+    flushed_ns: u64,
+    /// The last entry of the leader's log at this time. It is replaced when the member has applied it.
+    target: u64,
+    target_ns: u64,
+    /// When it last knew no leader that it could reach.
+    alone_ns: u64,
+    /// When it last installed a snapshot, which may hide the result of a write.
+    snapshot_ns: Option<u64>,
+    /// What it has forwarded to its current leader and that has not arrived, with the time.
+    forwards: Vec<(Vec<Proposal>, u64)>,
+    /// Whether it has had a reason to transfer its leadership.
+    pub may_hand_over: bool,
+}
+
+impl Checks {
+    pub(super) fn note_trouble_of_input(
+        &mut self,
+        env: &Environment,
+        machines: &Machines,
+        m: usize,
+        input: &Input,
+    ) {
+        let now_ns = env.clock.now_ns;
+        match input {
+            Input::Client { request: Request::MoveLeader { .. } | Request::HandOver, .. } => {
+                self.runs[m].pace.may_hand_over = true;
+                self.troubles.dropped_ns = now_ns;
+            }
+            Input::Unreachable { member } => {
+                let process = machines[m].process.as_ref().expect("it takes a turn");
+                if process.node.election_status().leader == Some(*member) {
+                    self.runs[m].pace.alone_ns = now_ns;
+                }
+            }
+            Input::Peer { from, message: PeerMessage::Forward { commands } } if self.statuses[m].leads => {
+                let Some(sender) = machines.number_of(*from) else { return };
+                let forwards = &mut self.runs[sender].pace.forwards;
+                if let Some(position) = forwards.iter().rposition(|(sent, _)| sent == commands)
+                    && now_ns - forwards.remove(position).1 > STEP_NS_MAX
+                {
+                    self.troubles.slow_ns = now_ns;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_trouble_of_effect(&mut self, now_ns: u64, m: usize, effect: &Effect) {
+        let pace = &mut self.runs[m].pace;
+        match effect {
+            Effect::Note(Note::LeaderChanged { leader, .. }) => {
+                self.troubles.slow_ns = now_ns;
+                // The next leader must receive everything again.
+                pace.forwards.retain(|_| leader.is_none());
+            }
+            Effect::Note(Note::SnapshotInstalled { .. }) => pace.snapshot_ns = Some(now_ns),
+            Effect::Send { message: PeerMessage::Forward { commands }, .. } => {
+                pace.forwards.push((commands.clone(), now_ns));
+            }
+            _ => {}
+        }
+    }
+
+    /// Records after a turn whether the member is slow, or may drop proposals.
+    pub(super) fn note_troubles(&mut self, env: &Environment, machines: &Machines, turn: &Turn<'_>) {
+        let m = turn.member;
+        let now_ns = env.clock.now_ns;
+        turn.effects.iter().for_each(|effect| self.note_trouble_of_effect(now_ns, m, effect));
+        if self.is_slow(m, now_ns) {
+            self.troubles.slow_ns = now_ns;
+        }
+        let status = self.statuses[m];
+        let limits = &env.plan.member(m).limits;
+        let is_stalled = self.is_stalled(env, m);
+        let is_overloaded = turn.gauges.last_index - status.applied_before >= limits.committed_max as u64 / 2
+            || self.load.requested_bytes >= limits.proposals_bytes_max / 2;
+        let may_drop = (status.leads || status.led) && (is_stalled || is_overloaded);
+        if may_drop || turn.node.state().follows_etcd() {
+            self.troubles.dropped_ns = now_ns;
+        }
+        for _ in self.troubles.lost_count..env.counts.messages_lost {
+            self.troubles.lost_ns = [self.troubles.lost_ns[1], now_ns];
+        }
+        self.troubles.lost_count = env.counts.messages_lost;
+        if !status.has_leader || (turn.has_tick && status.applied >= self.runs[m].pace.target) {
+            let leader = self.leader().and_then(|leader| machines[leader].process.as_ref());
+            let pace = &mut self.runs[m].pace;
+            pace.target = leader.map_or(0, |leader| leader.node.gauges().last_index);
+            pace.target_ns = now_ns;
+        }
+        let run = &mut self.runs[m];
+        run.pace.may_hand_over |= is_stalled;
+        let times = [
+            (turn.has_tick, &mut run.pace.ticked_ns),
+            (turn.is_idle, &mut run.pace.idle_ns),
+            (run.append_ticks.is_none(), &mut run.pace.flushed_ns),
+            (!status.has_leader, &mut run.pace.alone_ns),
+        ];
+        times.into_iter().filter(|(is_now, _)| *is_now).for_each(|(_, at_ns)| *at_ns = now_ns);
+    }
+
+    fn is_slow(&self, m: usize, now_ns: u64) -> bool {
+        let Pace { ticked_ns, idle_ns, flushed_ns, target_ns, .. } = self.runs[m].pace;
+        now_ns - ticked_ns.min(idle_ns).min(flushed_ns).min(target_ns) > STEP_NS_MAX
+    }
+
+    /// Checks the responses of a turn that are timeouts.
+    pub fn check_timeouts(&self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
+        let m = turn.member;
+        for effect in turn.effects {
+            let Effect::Reply { waiter, result: Err(status) } = effect else { continue };
+            let number = op_of(*waiter);
+            let Some(arrived) = self.runs[m].waits.arrival(number).filter(|_| is_timeout(*status)) else {
+                continue;
+            };
+            let op = &env.history.ops[number];
+            let has_new_state = self.runs[m].pace.snapshot_ns >= Some(op.call.at_ns);
+            // The leader measures the time of a promotion.
+            if (has_new_state && goes_through_log(&op.request))
+                || matches!(op.request, Request::MemberPromote { .. })
+            {
+                continue;
+            }
+            let why = if turn.now.since_ns(arrived) < REQUEST_NS + 2 * env.history.bounds.election_ns {
+                "before its time is over"
+            } else if !self.may_time_out(env, machines, op) {
+                "although the cluster works well"
+            } else {
+                continue;
+            };
+            let request = describe::request(&op.request);
+            env.fail("timeout", format!("m{m} answers {request} with {status:?}, {why}"));
+        }
+    }
+
+    fn may_time_out(&self, env: &Environment, machines: &Machines, op: &Op) -> bool {
+        let now_ns = env.clock.now_ns;
+        let pace = &self.runs[op.member].pace;
+        let since_ns = now_ns.saturating_sub(serving_ns(env));
+        let is_slow = |m: usize| machines[m].process.is_some() && self.is_slow(m, now_ns);
+        let is_lost = |(_, sent_ns): &(_, u64)| *sent_ns >= op.call.at_ns && now_ns - sent_ns > STEP_NS_MAX;
+        let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
+        let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
+        let has_own_reason = match &op.request {
+            // A leader drops a change while it commits another one, and a transfer may fail.
+            Request::MoveLeader { .. } | Request::HandOver => true,
+            request if is_about_members(request) => true,
+            Request::LeaseKeepAlive { .. } => {
+                env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns
+            }
+            // Only a change of leader repeats a forwarded proposal.
+            _ => pace.forwards.iter().any(is_lost),
+        };
+        has_own_reason
+            || ((is_login || !goes_through_log(&op.request)) && self.troubles.lost_ns[0] >= since_ns)
+            || self.troubles.slow_ns.max(pace.alone_ns) >= since_ns
+            || self.troubles.dropped_ns + serving_ns(env) >= op.call.at_ns
+            || (0..machines.len()).any(is_slow)
+            || delays_messages(env, since_ns)
+    }
+}
+
+/// The time in which a cluster without slow members serves any request: members notice a change of leader within two
+/// election timeouts, and the rest are four steps and a few messages. Their delays are exponentially distributed.
+fn serving_ns(env: &Environment) -> u64 {
+    let network = &env.plan.network;
+    let messages_ns = network.base_ns.1 as f64 * (10.0 + 30.0 * network.tail);
+    let steps_ns = (4 * STEP_NS_MAX) as f64 / (1.0 - env.plan.drift);
+    2 * env.plan.election_ns() + (steps_ns + messages_ns) as u64
+}
+
+/// Whether messages may have been held back after `since_ns`.
+fn delays_messages(env: &Environment, since_ns: u64) -> bool {
+    !env.plan.network.slow_links.is_empty()
+        || env.performed.done.iter().any(|performed| match performed.action {
+            Action::Clog { lasts_ns, .. } => performed.at.at_ns + lasts_ns >= since_ns,
+            Action::Filter { action, .. } => action == FilterAction::Hold,
+            _ => false,
+        })
+}
+
+fn is_timeout(status: Status) -> bool {
+    matches!(
+        status,
+        Status::Timeout
+            | Status::TimeoutDueToLeaderFail
+            | Status::TimeoutDueToConnectionLost
+            | Status::TimeoutLeaderTransfer
+            | Status::ContextDeadlineExceeded
+            | Status::NoLeader
+    )
+}

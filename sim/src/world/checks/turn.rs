@@ -1,0 +1,119 @@
+//! Passes the inputs and the results of each turn to the checks that follow a process from turn to turn.
+
+use holdfast_core::Node;
+use holdfast_core::base::Instant;
+use holdfast_core::boundary::{Effect, Effects, FurtherOutput, Input};
+use holdfast_core::node::Gauges;
+use holdfast_incident::event::Entry;
+
+use super::{Checks, Witness};
+use crate::world::environment::Environment;
+use crate::world::machines::Machines;
+
+/// A turn that a node has just taken. None of its effects has been performed.
+#[derive(Clone, Copy)]
+pub struct Turn<'a> {
+    pub member: usize,
+    pub run: usize,
+    pub node: &'a Node,
+    pub gauges: Gauges,
+    /// The time by the clock of the process.
+    pub now: Instant,
+    pub has_tick: bool,
+    pub was_replaying: bool,
+    /// Whether the node has no work left.
+    pub is_idle: bool,
+    pub effects: &'a [Effect],
+    pub outputs: &'a [FurtherOutput],
+    /// What it has added to the timeline.
+    pub entries: &'a [Entry],
+}
+
+impl Checks {
+    pub fn follow_inputs(&mut self, env: &Environment, machines: &Machines, m: usize, inputs: &[Input]) {
+        let machine = &machines[m];
+        let process = machine.process.as_ref().expect("it takes a turn");
+        let now = process.clock.at(env.clock.now_ns);
+        let run = &mut self.runs[m];
+        if !std::mem::replace(&mut run.has_taken_turn, true) {
+            run.witness = machine.timeline.began.map(|(began, wall_ms)| Witness::new(began, wall_ms));
+        }
+        run.has_tick = matches!(inputs.last(), Some(Input::Tick));
+        run.was_replaying = process.node.is_replaying();
+        run.is_needless = run.is_idle && inputs.is_empty() && !has_timed_work(&process.node, now);
+        if let Some(witness) = &mut run.witness {
+            witness.before_turn(env, &process.node, (now, machine.wall_ms(env)), inputs);
+        }
+        for input in inputs {
+            self.runs[m].waits.on_input(now, input);
+            self.runs[m].deadlines.on_input(&process.node, now, input);
+            self.note_trouble_of_input(env, machines, m, input);
+        }
+    }
+
+    /// The turn that a member has just taken.
+    pub fn turn<'a>(
+        &self,
+        env: &Environment,
+        machines: &'a Machines,
+        m: usize,
+        effects: &'a Effects,
+    ) -> Turn<'a> {
+        let machine = &machines[m];
+        let process = machine.process.as_ref().expect("it has just taken a turn");
+        Turn {
+            member: m,
+            run: process.run,
+            node: &process.node,
+            gauges: process.node.gauges(),
+            now: process.clock.at(env.clock.now_ns),
+            has_tick: self.runs[m].has_tick,
+            was_replaying: self.runs[m].was_replaying,
+            is_idle: effects.wake_at.is_none(),
+            effects: &effects.list,
+            outputs: &machine.timeline.outputs,
+            entries: &machine.timeline.entries,
+        }
+    }
+
+    pub fn observe_results(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        m: usize,
+        effects: &Effects,
+    ) {
+        if env.failed.is_some() {
+            return;
+        }
+        let turn = &self.turn(env, machines, m, effects);
+        self.note_troubles(env, machines, turn);
+        self.check_timeouts(env, machines, turn);
+        self.check_waits(env, turn);
+        self.check_deadlines(env, turn);
+        self.check_reports(env, turn);
+        self.check_notes(env, turn);
+        self.check_timeline(env, turn);
+        self.check_wake_up(env, turn);
+        self.note_holdings(env, machines, m);
+    }
+
+    /// Checks that a node asks for a turn whenever it has work. Otherwise that work would advance only with ticks.
+    pub fn check_wake_up(&mut self, env: &mut Environment, turn: &Turn<'_>) {
+        let run = &mut self.runs[turn.member];
+        run.is_idle = turn.is_idle;
+        let work = run.last_turn.work;
+        if run.is_needless && work.total() > 0 {
+            env.fail(
+                "no_progress",
+                format!("m{} has not asked for a turn, but had {work:?} to do", turn.member),
+            );
+        }
+    }
+}
+
+/// Whether a node has work that depends on the time, or that it does only in turns that have another reason.
+fn has_timed_work(node: &Node, now: Instant) -> bool {
+    let names = ["delayed inputs", "unassigned deadlines", "unfinished checkpoint"];
+    node.holdings(now).0.iter().any(|(name, _)| names.contains(name))
+}
