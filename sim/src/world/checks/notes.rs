@@ -90,16 +90,10 @@ impl Checks {
         // The changes that a snapshot contains have no notes.
         let mut has_new_state = false;
         for effect in turn.effects {
-            match effect {
-                Effect::Halt { .. } => return,
-                Effect::Note(note) => {
-                    has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
-                    if !noted.take(turn, note, has_new_state) {
-                        return env
-                            .fail("report", format!("m{m} reports {note:?}, which has not happened now"));
-                    }
-                }
-                _ => {}
+            let Effect::Note(note) = effect else { continue };
+            has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
+            if !noted.take(turn, note, has_new_state) {
+                return env.fail("report", format!("m{m} reports {note:?}, which has not happened now"));
             }
         }
         if has_new_state {

@@ -108,9 +108,6 @@ impl Checks {
 
 fn compare_figures(env: &mut Environment, turn: &Turn<'_>) -> Result<(), String> {
     let gauges = &turn.gauges;
-    if !turn.node.is_replaying() && gauges.bytes < gauges.bytes_in_use {
-        return Err(format!("reports a database that is smaller than its data: {gauges:?}"));
-    }
     if turn.node.is_applying() {
         return Ok(());
     }

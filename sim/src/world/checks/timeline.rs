@@ -1,6 +1,6 @@
 //! The timeline of a process contains what has happened to it, once, in order, and with the true durations.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use holdfast_core::Node;
 use holdfast_core::base::Instant;
@@ -26,6 +26,8 @@ pub struct Witness {
     /// The wait for the next message of each member, and for the disk.
     links: BTreeMap<u64, Wait>,
     append: Option<Wait>,
+    /// The votes that it has received, by term and voter.
+    votes: BTreeSet<(u64, u64)>,
     voted_term: u64,
     handed_over_term: u64,
     /// The members at the last tick, and in the timeline: id, name, and whether it is a learner.
@@ -78,7 +80,12 @@ impl Witness {
         }
         for input in inputs {
             match input {
-                Input::Peer { from, .. } => {
+                Input::Peer { from, message } => {
+                    if let PeerMessage::Raft(message) = message
+                        && is_vote(message)
+                    {
+                        self.votes.insert((message.term, from.0));
+                    }
                     let next = self.wait_for_message(env);
                     let wait = self.links.get_mut(&from.0).map(|wait| std::mem::replace(wait, next));
                     let silence = wait.and_then(|wait| wait.end(self.now_ms));
@@ -137,9 +144,9 @@ impl Witness {
     }
 
     fn on_sent(&mut self, message: &Message) {
-        let Message { term, to, reject, .. } = *message;
+        let Message { term, to, .. } = *message;
         match message.get_msg_type() {
-            MessageType::MsgRequestVoteResponse if !reject && term > self.voted_term => {
+            _ if is_vote(message) && term > self.voted_term => {
                 self.voted_term = term;
                 self.due.push_back(Event::Voted { term, candidate: to });
             }
@@ -170,6 +177,9 @@ impl Witness {
                 let is_last = !times.iter().any(|later_ms| (at_ms - ago_ms + 1..at_ms).contains(later_ms));
                 times.contains(&(at_ms - ago_ms)) && is_last
             }),
+            Event::Elected { term, votes } if votes.iter().any(|id| !self.votes.contains(&(*term, *id))) => {
+                false
+            }
             event => outline(event).is_none_or(|event| self.due.pop_front_if(|due| *due == event).is_some()),
         }
     }
@@ -186,15 +196,7 @@ impl Checks {
             }
         }
         for entry in turn.entries {
-            let has_voted = |term: u64, voter: &u64| {
-                let mut votes = self.elections.votes.range((term, 0)..(term + 1, 0));
-                *voter != turn.node.id().0 && votes.any(|(_, candidate)| *candidate == turn.node.id().0)
-            };
-            let has_votes = match &entry.event {
-                Event::Elected { term, votes } => votes.iter().all(|voter| has_voted(*term, voter)),
-                _ => true,
-            };
-            if !witness.take(turn, entry) || !has_votes {
+            if !witness.take(turn, entry) {
                 let what = format!("the timeline of m{m} has {:?}, and lacks {:?}", entry.event, witness.due);
                 return env.fail("timeline", what);
             }
@@ -205,6 +207,10 @@ impl Checks {
             env.fail("timeline", what);
         }
     }
+}
+
+fn is_vote(message: &Message) -> bool {
+    message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject
 }
 
 fn event_of(note: &Note) -> Option<Event> {

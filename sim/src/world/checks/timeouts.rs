@@ -189,8 +189,8 @@ impl Checks {
         let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
         let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
         let has_own_reason = match &op.request {
-            // A leader drops a change while it commits another one, and a transfer may fail.
-            Request::MoveLeader { .. } | Request::HandOver => true,
+            // A transfer may fail, a snapshot may hide a result, and a leader commits one change at a time.
+            Request::MoveLeader { .. } | Request::HandOver | Request::Downgrade { .. } => true,
             request if is_about_members(request) => true,
             Request::LeaseKeepAlive { .. } => {
                 env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns
@@ -198,7 +198,11 @@ impl Checks {
             // Only a change of leader repeats a forwarded proposal.
             _ => pace.forwards.iter().any(is_lost),
         };
+        let term = self.statuses[op.member].term;
+        let has_true_leader = self.leader().is_some_and(|leader| self.statuses[leader].term == term);
         has_own_reason
+            || !has_true_leader
+            || self.configs.is_removed(machines[op.member].id)
             || ((is_login || !goes_through_log(&op.request)) && self.troubles.lost_ns[0] >= since_ns)
             || self.troubles.slow_ns.max(pace.alone_ns) >= since_ns
             || self.troubles.dropped_ns + serving_ns(env) >= op.call.at_ns

@@ -83,7 +83,8 @@ impl Checks {
         m: usize,
         effects: &Effects,
     ) {
-        if env.failed.is_some() {
+        // A node that halts does not finish its turn.
+        if env.failed.is_some() || effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
             return;
         }
         let turn = &self.turn(env, machines, m, effects);

@@ -2,7 +2,7 @@
 //!
 //! The time is counted in the ticks that the node takes, so the rule also holds during pauses and with wrong clocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::{Instant, LeaseId};
 use holdfast_core::boundary::{Effect, Input, Note};
@@ -23,6 +23,8 @@ pub const REPEAT_TICKS_MAX: u64 = 10;
 pub struct Waits {
     /// By the number of the request.
     open: BTreeMap<usize, Wait>,
+    /// A client may abandon a request before it arrives.
+    abandoned: BTreeSet<usize>,
     ticks: u64,
     /// The tick in which each question was last sent.
     asked: BTreeMap<Question, u64>,
@@ -82,13 +84,16 @@ impl Waits {
 
     pub fn on_input(&mut self, now: Instant, input: &Input) {
         match input {
-            Input::Client { waiter, credentials, request } => {
+            Input::Client { waiter, credentials, request } if !self.abandoned.contains(&op_of(*waiter)) => {
                 // A request with a token may first wait for the entry of its login.
                 let has_token = matches!(credentials, Credentials::Token(_));
                 let question = Question::for_request(request).filter(|_| !has_token);
                 self.open.insert(op_of(*waiter), Wait { arrived: now, tick: self.ticks, question });
             }
-            Input::Abandon { waiter } => drop(self.open.remove(&op_of(*waiter))),
+            Input::Abandon { waiter } => {
+                self.open.remove(&op_of(*waiter));
+                self.abandoned.insert(op_of(*waiter));
+            }
             Input::Peer {
                 message: PeerMessage::Response { response: PeerResponse::ReadIndex(_), .. },
                 ..

@@ -97,6 +97,7 @@ fn leftovers() -> Vec<WorldExample> {
 
 /// A renewal waits on a follower for a long time. The follower asks the leader every so many ticks.
 fn ask_every(w: &mut World, ticks: u64) {
+    leave(w);
     let (leader, m) = pair(w);
     arrive(w, m, Request::LeaseKeepAlive { id: LEASE });
     for tick in 1..=3 * REPEAT_TICKS_MAX {
