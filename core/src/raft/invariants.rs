@@ -21,7 +21,6 @@ impl Consensus {
         held.add("uncommitted entries", self.last_index().0 - self.committed().0);
         held.count("messages that wait for the disk", self.held_messages());
         held.flag("snapshot that is being installed", self.is_installing());
-        held.flag("refusal of further entries", self.is_full);
         held.flag("stalled disk", self.is_stalled());
         if self.is_leader() {
             held.count("bytes of uncommitted entries", self.raw.raft.uncommitted_size());
