@@ -46,6 +46,11 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
     Ok(())
 }
 
+/// Whether a member may have stopped waiting for the entry of a token by the moment `at`.
+pub(super) fn has_lost_patience(history: &History, arrived: Moment, at: Moment) -> bool {
+    (at.at_ns - arrived.at_ns) as f64 * (1.0 + history.bounds.drift) >= PATIENCE_NS
+}
+
 /// A process run refuses a token.
 #[derive(Clone, Copy)]
 pub(super) struct Refusal {
@@ -68,8 +73,7 @@ pub(super) fn check_refusal(
     let skipped = history.skipped.iter().filter(|skipped| skipped.run == run && skipped.at < at);
     let is_missed =
         skipped.map(|skipped| skipped.through).max().is_none_or(|last| last >= period.from as u64);
-    let has_waited = (at.at_ns - arrived.at_ns) as f64 * rate >= PATIENCE_NS;
-    if is_missed || has_waited || period.until as u64 <= applied {
+    if is_missed || has_lost_patience(history, arrived, at) || period.until as u64 <= applied {
         return Ok(());
     }
     // The token lasts from its entry on, and from each request that has certainly found it valid.

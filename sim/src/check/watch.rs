@@ -10,7 +10,7 @@ use holdfast_core::request::{Credentials, RangeRequest, Request};
 use holdfast_core::status::Status;
 
 use super::progress::RunProgress;
-use super::tokens::{Refusal, check_refusal};
+use super::tokens::{Refusal, check_refusal, has_lost_patience};
 use super::{AppliedLog, Checked, Violation, auth};
 use crate::history::{History, Lull, Moment, Stream, StreamMessage};
 use crate::oracle::model::View;
@@ -60,8 +60,8 @@ struct StreamChecker<'a> {
     next_auto_id: i64,
     /// Progress requests without a response so far. They need not get one.
     progress_requested: u64,
-    /// Whether a watch was refused for its token. Later operations on the stream may still wait for the token's entry.
-    has_invalid_token: bool,
+    /// Whether a watch may have waited in vain for the entry of its token. Later operations may still wait for it.
+    has_missed_entry: bool,
     checked: &'a mut Checked,
 }
 
@@ -71,7 +71,7 @@ pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked)
         let mut lulls = history.lulls.get(&number).into_iter().flatten().peekable();
         let mut checker = StreamChecker {
             history,
-            has_invalid_token: false,
+            has_missed_entry: false,
             applied_log,
             credentials: Credentials::None,
             watchers: BTreeMap::new(),
@@ -170,8 +170,7 @@ impl StreamChecker<'_> {
     /// Checks that each watcher has all events that its idle member has applied.
     fn on_lull(&mut self, lull: &Lull) -> Result<(), Violation> {
         // The credit of the client may wait behind a request whose token is not known yet.
-        if self.has_invalid_token
-            || self.controls.iter().any(|control| matches!(control, Control::Create(..)))
+        if self.has_missed_entry || self.controls.iter().any(|control| matches!(control, Control::Create(..)))
         {
             return Ok(());
         }
@@ -232,6 +231,8 @@ impl StreamChecker<'_> {
         if !response.events.is_empty() {
             return Err(format!("{response:?} must not contain events"));
         }
+        self.has_missed_entry |= matches!(self.credentials, Credentials::Token(_))
+            && has_lost_patience(self.history, at, context.at);
         let range = range_of(&create);
         let is_refused =
             create.start_revision >= 0 && self.check_permission(&create, at, response, context)?;
@@ -307,7 +308,6 @@ impl StreamChecker<'_> {
         let is_right = match reason {
             Some((Status::InvalidAuthToken, _)) => {
                 let is_token = matches!(self.credentials, Credentials::Token(_));
-                self.has_invalid_token = true;
                 if let Credentials::Token(token) = &self.credentials {
                     let applied = context.view.position as u64;
                     let refusal = Refusal { run: context.run, arrived: at, at: context.at, applied };
