@@ -337,13 +337,15 @@ impl Clients {
             return;
         }
         let state = process.node.state();
+        // All streams share one moment, because a recorded plan has their slots in another order.
+        let mut at = None;
         for slot in
             self.slots.iter_mut().filter(|slot| slot.member == Some(m) && slot.unacknowledged_bytes == 0)
         {
             let Some(number) = slot.open else { continue };
             let lull = (state.kv.revision(), env.history.streams[number].messages.len());
             if std::mem::replace(&mut slot.lull, lull) != lull {
-                let at = env.moment();
+                let at = *at.get_or_insert_with(|| env.moment());
                 env.history.lulls.entry(number).or_default().push(Lull { at, applied: state.applied.0 });
             }
         }
