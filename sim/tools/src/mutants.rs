@@ -9,6 +9,7 @@ mod patch;
 mod published;
 mod results;
 mod ring;
+mod sample;
 mod scenarios;
 mod tree;
 mod trial;
@@ -21,6 +22,7 @@ use holdfast_sim::workspace::Unreadable;
 pub use patch::Patch;
 use results::{Key, MutantResult, Results, Table};
 pub use ring::Ring;
+pub use sample::Sample;
 pub use scenarios::check_names;
 pub use tree::Tree;
 use trial::{Trial, Verdict};
@@ -73,6 +75,10 @@ pub enum MutationError {
     Git {
         output: String,
     },
+    /// cargo-mutants has not listed its changes.
+    List {
+        output: String,
+    },
     /// The tree fails without a mutant, so nothing can be learned from mutants.
     Control {
         check: String,
@@ -105,6 +111,12 @@ impl fmt::Display for MutationError {
             MutationError::File { path, what } => write!(f, "{}: {what}", path.display()),
             MutationError::Build { output } => write!(f, "the tree cannot be built:\n{output}"),
             MutationError::Git { output } => write!(f, "git: {output}"),
+            MutationError::List { output } => {
+                write!(
+                    f,
+                    "no changes were listed; `cargo install --locked cargo-mutants` may help:\n{output}"
+                )
+            }
             MutationError::Control { check, message } => {
                 write!(f, "the tree without any mutant fails: {check}  {message}")
             }

@@ -13,7 +13,7 @@ const MEMORY_KIB_MAX: u64 = 8 << 20;
 /// A process is also ended after this many times its processor time limit has passed on the wall clock, if the machine
 /// is very busy.
 const WALL_TIMES_MAX: u32 = 100;
-const POLL: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(5);
 /// Signals that other programs or the user send to end a process: SIGINT, SIGKILL and SIGTERM. A crash of a mutant
 /// causes others.
 const EXTERNAL_SIGNALS: [i32; 3] = [2, 9, 15];

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use holdfast_sim::rng::mix;
 
@@ -105,16 +105,45 @@ impl Tree {
 
     /// Builds the tool and returns its path. Errors: the compiler's output.
     pub fn build(&self) -> Result<PathBuf, MutationError> {
-        let mut cargo = holdfast_sim::workspace::cargo(&self.root);
-        cargo.args(["build", "--locked", "--quiet", "--target-dir"]).arg(&self.build);
-        self.ring.select_tool(&mut cargo);
-        cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "1");
-        let output = cargo.output().map_err(|error| MutationError::io(Path::new("cargo"), error))?;
+        let output = self.run_cargo("human")?;
         if output.status.success() {
             Ok(self.build.join(self.ring.tool()))
         } else {
             Err(MutationError::Build { output: String::from_utf8_lossy(&output.stderr).into_owned() })
         }
+    }
+
+    /// Builds the tool and returns its path, or the compiler's diagnostics as lines of JSON. Errors: cargo itself fails.
+    pub fn build_with_diagnostics(&self) -> Result<Result<PathBuf, String>, MutationError> {
+        let output = self.run_cargo("json")?;
+        let diagnostics = String::from_utf8_lossy(&output.stdout);
+        if output.status.success() {
+            Ok(Ok(self.build.join(self.ring.tool())))
+        } else if diagnostics.contains(r#""level":"error""#) {
+            Ok(Err(diagnostics.into_owned()))
+        } else {
+            Err(MutationError::Build { output: String::from_utf8_lossy(&output.stderr).into_owned() })
+        }
+    }
+
+    fn run_cargo(&self, message_format: &str) -> Result<Output, MutationError> {
+        let mut cargo = holdfast_sim::workspace::cargo(&self.root);
+        cargo.args(["build", "--locked", "--quiet", "--message-format", message_format]);
+        cargo.arg("--target-dir").arg(&self.build);
+        self.ring.select_tool(&mut cargo);
+        cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "1");
+        cargo.output().map_err(|error| MutationError::io(Path::new("cargo"), error))
+    }
+
+    /// The text of a file of the copy.
+    pub fn read(&self, file: &str) -> Result<String, MutationError> {
+        let path = self.root.join(file);
+        fs::read_to_string(&path).map_err(|error| MutationError::io(&path, error))
+    }
+
+    /// Changes a file of the copy until the next `refresh`.
+    pub fn write(&self, file: &str, text: &str) -> Result<(), MutationError> {
+        write(&self.root.join(file), text.as_bytes())
     }
 }
 

@@ -13,6 +13,7 @@ mod mutants;
 mod recording;
 mod replay;
 mod run;
+mod sample;
 mod scenarios;
 mod shrink;
 mod stats;
@@ -62,6 +63,11 @@ enum Command {
     Stats(stats::Stats),
     /// Plant known bugs one by one in a copy of the sources, and check that the simulator finds each.
     Mutants(mutants::Mutants),
+    /// Plant a random sample of the changes that cargo-mutants lists, and count those that random seeds find.
+    Sample(sample::SampleArgs),
+    /// The process in which `sample` runs a seed.
+    #[command(hide = true)]
+    Outcome(Seed),
     /// Only names its replacement.
     #[command(hide = true)]
     ForceClauses {
@@ -91,6 +97,8 @@ pub fn main() -> ExitCode {
         Command::Shrink(shrink) => shrink.run(),
         Command::Stats(stats) => stats.run(),
         Command::Mutants(mutants) => mutants.run(),
+        Command::Sample(sample) => sample.run(),
+        Command::Outcome(seed) => sample::print_outcome(&seed),
         Command::ForceClauses { .. } => refuse_clause_forcing("force-clauses"),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),

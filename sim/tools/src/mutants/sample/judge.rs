@@ -1,0 +1,191 @@
+//! Judges all changes of a sample by one seed, with few runs of it.
+//!
+//! A change runs alone with the first seeds that reach it, which find most bugs. Survivors then run in two groups: the
+//! *quiet* ones, which seldom alter a trace, and the *loud* ones. So a seed takes about two runs, however many survive.
+//!
+//! A change counts as found only if a seed fails with it alone, and passes without it. A loud change can hide the
+//! failure of another, so the measured share may be too low, but not too high.
+
+use std::collections::BTreeSet;
+
+use super::progress::Tally;
+use crate::mutants::MutationError;
+
+/// The number of seeds with which a change runs alone before it joins a group.
+const ALONE_SEEDS: u64 = 10;
+/// A change is loud if it alters more than one in this many of the runs that reach it.
+const LOUD_SHARE: u64 = 10;
+/// A loud change keeps running alone if at most one in this many seeds reaches it.
+const RARE_SHARE: u64 = 50;
+/// One in this many seeds also runs without changes, to see whether the quiet ones alter its trace.
+const COMPARED_SHARE: u64 = 16;
+
+/// One run of a seed.
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub outcome: Outcome,
+    /// The switches that it has asked for.
+    pub reached: BTreeSet<usize>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Passed { trace_hash: String },
+    Failed { check: String },
+}
+
+impl Outcome {
+    pub fn failed(check: &str) -> Outcome {
+        Outcome::Failed { check: check.to_owned() }
+    }
+}
+
+/// What a seed has shown. Changes are identified by the index of their tally.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    Reached(usize),
+    Compared { at: usize, is_changed: bool },
+    Found { at: usize, check: String },
+    Unexplained { check: String },
+    FailsWithoutChanges { check: String },
+}
+
+/// How a change that has not been found is run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Company {
+    Alone,
+    Quiet,
+    Loud,
+}
+
+impl Company {
+    fn of(tally: &Tally, seeds: u64) -> Company {
+        if tally.compared < ALONE_SEEDS {
+            Company::Alone
+        } else if tally.changed * LOUD_SHARE <= tally.compared {
+            Company::Quiet
+        } else if tally.reached * RARE_SHARE <= seeds {
+            Company::Alone
+        } else {
+            Company::Loud
+        }
+    }
+}
+
+/// Runs the seed with the given switches on.
+pub type Runner<'a> = dyn FnMut(&[usize]) -> Result<Run, MutationError> + 'a;
+
+/// Judges the changes by the seed with this number.
+pub fn judge(number: u64, tallies: &[Tally], run: &mut Runner) -> Result<Vec<Finding>, MutationError> {
+    let mut run = |changes: &[usize]| run(&Vec::from_iter(changes.iter().map(|at| tallies[*at].switch)));
+    let survivors = (0..tallies.len()).filter(|at| tallies[*at].found_by.is_none());
+    let is_in = |at: &usize, company| Company::of(&tallies[*at], number) == company;
+    let with_quiet = run(&Vec::from_iter(survivors.clone().filter(|at| is_in(at, Company::Quiet))))?;
+    let reached_by = |run: &Run, company| {
+        let reached = survivors.clone().filter(|at| run.reached.contains(&tallies[*at].switch));
+        Vec::from_iter(reached.filter(|at| is_in(at, company)))
+    };
+    let quiet = reached_by(&with_quiet, Company::Quiet);
+    let loud = reached_by(&with_quiet, Company::Loud);
+    let mut alone = reached_by(&with_quiet, Company::Alone);
+    let mut findings =
+        Vec::from_iter([&quiet, &loud, &alone].into_iter().flatten().copied().map(Finding::Reached));
+
+    let mut failure = failed_check(&with_quiet);
+    if let Some(check) = if loud.is_empty() { None } else { failed_check(&run(&loud)?) } {
+        failure = Some(check);
+        alone.extend(loud);
+    }
+    if alone.is_empty() && failure.is_none() && !number.is_multiple_of(COMPARED_SHARE) {
+        return Ok(findings);
+    }
+    let clean = if quiet.is_empty() { with_quiet.clone() } else { run(&[])? };
+    if let Some(check) = failed_check(&clean) {
+        return Ok(vec![Finding::FailsWithoutChanges { check }]);
+    }
+    if with_quiet.outcome == clean.outcome {
+        findings.extend(quiet.into_iter().map(|at| Finding::Compared { at, is_changed: false }));
+    } else {
+        alone.extend(quiet);
+    }
+    for at in alone {
+        findings.push(match run(&[at])?.outcome {
+            Outcome::Failed { check } => {
+                failure = None;
+                Finding::Found { at, check }
+            }
+            passed => Finding::Compared { at, is_changed: passed != clean.outcome },
+        });
+    }
+    findings.extend(failure.map(|check| Finding::Unexplained { check }));
+    Ok(findings)
+}
+
+fn failed_check(run: &Run) -> Option<String> {
+    match &run.outcome {
+        Outcome::Passed { .. } => None,
+        Outcome::Failed { check } => Some(check.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::progress::Progress;
+    use super::*;
+
+    const SEEDS: u64 = 1000;
+
+    /// Judges six changes by a made-up simulator, and counts its runs. No seed reaches change 0, the changes 1 and 2
+    /// alter no trace, and the others alter all traces.
+    fn judge_all(fails: &dyn Fn(u64, &[usize]) -> bool) -> (Progress, u64) {
+        let tallies = (0..6).map(|switch| Tally { switch, ..Tally::default() }).collect();
+        let mut progress = Progress { tallies, ..Progress::default() };
+        let mut runs = 0;
+        for number in 0..SEEDS {
+            let mut run = |on: &[usize]| {
+                runs += 1;
+                let trace_hash = format!("{:?}", Vec::from_iter(on.iter().filter(|switch| **switch > 2)));
+                let outcome =
+                    if fails(number, on) { Outcome::failed("read") } else { Outcome::Passed { trace_hash } };
+                Ok(Run { outcome, reached: (1..6).collect() })
+            };
+            let findings = judge(number, &progress.tallies, &mut run).expect("every run ends");
+            progress.add(number, number, findings, &mut |_| {});
+        }
+        (progress, runs)
+    }
+
+    fn found(progress: &Progress) -> Vec<usize> {
+        progress.tallies.iter().filter(|tally| tally.found_by.is_some()).map(|tally| tally.switch).collect()
+    }
+
+    #[test]
+    fn survivors_are_told_apart_with_about_two_runs_for_each_seed() {
+        let (progress, runs) = judge_all(&|_, _| false);
+        let facts = progress.tallies.iter().map(|tally| (tally.reached, tally.changed > 0));
+        let expected =
+            [(0, false), (SEEDS, false), (SEEDS, false), (SEEDS, true), (SEEDS, true), (SEEDS, true)];
+        assert_eq!(Vec::from_iter(facts), expected);
+        assert!(runs < SEEDS * 22 / 10, "{runs} runs");
+    }
+
+    #[test]
+    fn failure_of_a_single_late_seed_is_traced_to_its_change_in_either_group() {
+        let fails =
+            |number, on: &[usize]| number == 701 && on.contains(&2) || number == 903 && on.contains(&4);
+        let (progress, _) = judge_all(&fails);
+        assert_eq!((found(&progress), progress.unexplained), (vec![2, 4], 0));
+    }
+
+    #[test]
+    fn failure_that_needs_two_changes_finds_neither() {
+        let (progress, _) = judge_all(&|number, on| number == 701 && on.contains(&3) && on.contains(&4));
+        assert_eq!((found(&progress), progress.unexplained), (vec![], 1));
+    }
+
+    #[test]
+    fn seed_that_fails_without_changes_finds_nothing() {
+        let (progress, _) = judge_all(&|number, _| number == 3 || number == 701);
+        assert_eq!((found(&progress), progress.unexplained), (vec![], 0));
+    }
+}
