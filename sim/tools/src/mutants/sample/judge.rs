@@ -3,10 +3,13 @@
 //! A change runs alone with the first seeds that reach it, which find most bugs. Survivors then run in two groups: the
 //! *quiet* ones, which seldom alter a trace, and the *loud* ones. So a seed takes about two runs, however many survive.
 //!
-//! A change counts as found only if a seed fails with it alone, and passes without it. A loud change can hide the
-//! failure of another, so the measured share may be too low, but not too high.
+//! A loud change can hide the failure of another, or fail only together with it. So each seed takes a random half of
+//! the loud ones. A change counts as found only if a seed fails with it alone, and passes without it. The measured share
+//! may therefore be too low, but not too high.
 
 use std::collections::BTreeSet;
+
+use holdfast_sim::rng::derive;
 
 use super::progress::Tally;
 use crate::mutants::MutationError;
@@ -86,11 +89,12 @@ pub fn judge(number: u64, tallies: &[Tally], run: &mut Runner) -> Result<Vec<Fin
         Vec::from_iter(reached.filter(|at| is_in(at, company)))
     };
     let quiet = reached_by(&with_quiet, Company::Quiet);
-    let loud = reached_by(&with_quiet, Company::Loud);
+    let mut loud = reached_by(&with_quiet, Company::Loud);
     let mut alone = reached_by(&with_quiet, Company::Alone);
     let mut findings =
         Vec::from_iter([&quiet, &loud, &alone].into_iter().flatten().copied().map(Finding::Reached));
 
+    loud.retain(|at| derive(number, *at as u64).is_multiple_of(2));
     let mut failure = failed_check(&with_quiet);
     if let Some(check) = if loud.is_empty() { None } else { failed_check(&run(&loud)?) } {
         failure = Some(check);
@@ -170,17 +174,18 @@ mod tests {
     }
 
     #[test]
-    fn failure_of_a_single_late_seed_is_traced_to_its_change_in_either_group() {
+    fn failure_of_late_seeds_is_traced_to_its_change_in_either_group() {
         let fails =
-            |number, on: &[usize]| number == 701 && on.contains(&2) || number == 903 && on.contains(&4);
+            |number, on: &[usize]| number == 701 && on.contains(&2) || number > 990 && on.contains(&4);
         let (progress, _) = judge_all(&fails);
         assert_eq!((found(&progress), progress.unexplained), (vec![2, 4], 0));
     }
 
     #[test]
     fn failure_that_needs_two_changes_finds_neither() {
-        let (progress, _) = judge_all(&|number, on| number == 701 && on.contains(&3) && on.contains(&4));
-        assert_eq!((found(&progress), progress.unexplained), (vec![], 1));
+        let (progress, _) = judge_all(&|number, on| number > 900 && on.contains(&3) && on.contains(&4));
+        assert_eq!(found(&progress), [] as [usize; 0]);
+        assert!((10..50).contains(&progress.unexplained), "the two meet in about a fourth of the seeds");
     }
 
     #[test]

@@ -40,8 +40,8 @@ pub fn build(
     planting.read(ROOT_OF_CORE)?;
     let tool = loop {
         if planting.switches.len() < count {
-            // About a fourth of the changes do not compile. With spare ones, fewer builds are needed.
-            planting.fill(count * 3 / 2 + 5)?;
+            // About a tenth of the changes do not compile. With spare ones, fewer builds are needed.
+            planting.fill(count * 5 / 4 + 5)?;
         }
         print(&format!("building with {} changes", planting.switches.len()));
         let files = planting.write()?;
