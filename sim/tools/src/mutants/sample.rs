@@ -47,6 +47,8 @@ pub struct Sample {
     /// Base from which the seeds are derived.
     pub base: u64,
     pub seeds: u64,
+    /// The number of seeds with which a change runs alone before it joins other survivors.
+    pub alone_seeds: u64,
     pub jobs: usize,
 }
 
@@ -61,7 +63,7 @@ impl Sample {
         fs::create_dir_all(&folder).map_err(|error| MutationError::io(&folder, error))?;
         let tool = folder.join("holdfast-sim");
         let stored = folder.join("progress.tsv");
-        let sources = derive(tree.digest, self.base);
+        let sources = derive(derive(tree.digest, self.base), self.alone_seeds);
         let mut progress = match Progress::read(&stored).filter(|progress| progress.sources == sources) {
             Some(progress) => progress,
             None => {
@@ -98,7 +100,7 @@ impl Sample {
             let seed = derive(self.base, number);
             let tallies = progress.lock().expect(NO_PANIC).tallies.clone();
             let mut runs = SeedRuns { tool, seed, time_limit: None };
-            judge::judge(number, &tallies, &mut |switches| runs.run(switches))
+            judge::judge(number, &tallies, self.alone_seeds, &mut |switches| runs.run(switches))
                 .map(|findings| (number, seed, findings))
         };
         let mut result = Ok(());

@@ -12,7 +12,7 @@ use crate::mutants::MutationError;
 /// The state of a sample.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Digest of the sources and the base of the seeds.
+    /// Digest of the sources, and of the options that affect the results.
     pub sources: u64,
     /// The number of seeds that have run.
     pub seeds: u64,

@@ -20,6 +20,9 @@ pub struct SampleArgs {
     /// Number of seeds; the default is that of `cargo test`.
     #[arg(long, default_value_t = TEST_SEEDS)]
     seeds: u64,
+    /// Number of seeds with which a change runs alone. Then survivors run together, which is faster but can hide some.
+    #[arg(long, value_name = "SEEDS", default_value_t = 10)]
+    alone: u64,
     /// Number of seeds that run at once.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -28,9 +31,9 @@ pub struct SampleArgs {
 impl SampleArgs {
     /// Exit code 2: the sample could not be judged.
     pub fn run(&self) -> ExitCode {
-        let SampleArgs { count, draw, seeds, jobs } = *self;
-        let sample =
-            Sample { workspace: workspace(), count, draw, base: holdfast_sim::seeds::base(), seeds, jobs };
+        let SampleArgs { count, draw, seeds, alone: alone_seeds, jobs } = *self;
+        let base = holdfast_sim::seeds::base();
+        let sample = Sample { workspace: workspace(), count, draw, base, seeds, alone_seeds, jobs };
         match sample.run(&mut |line| println!("{line}")) {
             Ok(report) => {
                 println!("{report}");
