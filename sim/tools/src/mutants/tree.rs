@@ -113,7 +113,7 @@ impl Tree {
         }
     }
 
-    /// Builds the tool and returns its path, or the compiler's diagnostics as lines of JSON. Errors: cargo itself fails.
+    /// Builds the tool and returns its path, or the compiler's diagnostics as lines of JSON. Errors: cargo fails.
     pub fn build_with_diagnostics(&self) -> Result<Result<PathBuf, String>, MutationError> {
         let output = self.run_cargo("json")?;
         let diagnostics = String::from_utf8_lossy(&output.stdout);

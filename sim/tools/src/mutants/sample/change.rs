@@ -80,8 +80,8 @@ pub fn draw(mut changes: Vec<Change>, draw: u64) -> Vec<Change> {
 pub fn example(source: &str, genre: &str, old: &str, new: &str) -> Change {
     let start = source.find(old).expect("the source contains the old text");
     let place = |offset: usize| {
-        let lines = source[..offset].split('\n');
-        (lines.clone().count(), lines.last().unwrap_or_default().chars().count() + 1)
+        let mut lines = source[..offset].split('\n');
+        (lines.clone().count(), lines.next_back().unwrap_or_default().chars().count() + 1)
     };
     let name = format!("a.rs:1:1: replace {old} with {new}");
     let span = place(start)..place(start + old.len());

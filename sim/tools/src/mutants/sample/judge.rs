@@ -4,8 +4,8 @@
 //! *quiet* ones, which seldom alter a trace, and the *loud* ones. So a seed takes about two runs, however many survive.
 //!
 //! A loud change can hide the failure of another, or fail only together with it. So each seed takes a random half of
-//! the loud ones. A change counts as found only if a seed fails with it alone, and passes without it. The measured share
-//! may therefore be too low, but not too high.
+//! the loud ones. A change counts as found only if a seed fails with it alone, and passes without it. The measured
+//! share may therefore be too low, but not too high.
 
 use std::collections::BTreeSet;
 

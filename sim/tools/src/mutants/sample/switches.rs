@@ -131,8 +131,8 @@ impl Visit<'_> for Search<'_> {
     }
 }
 
-/// Whether a chain such as `a && b && c` has its operator at `place`. Another operator may bind differently, so a switch
-/// encloses the whole chain. Recursion is as deep as the chain is long.
+/// Whether a chain such as `a && b && c` has its operator at `place`. Another operator may bind differently, so a
+/// switch encloses the whole chain. Recursion is as deep as the chain is long.
 fn has_operator(binary: &ExprBinary, place: &Range<usize>) -> bool {
     let is_in = |operand: &Expr| match operand {
         Expr::Binary(operand) => is_chain(binary, operand) && has_operator(operand, place),
