@@ -14,23 +14,20 @@
 
 pub mod damage;
 mod names;
+mod page;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use bytes::Bytes;
 use holdfast_core::disk::is_zero;
 use holdfast_scenarios::{FlushFault, Occurrence, OccurrenceCounter};
 
 use crate::rng::Rng;
 use names::{NameChange, parent};
+use page::{PAGE, Page, edit, is_same, zero_page};
 
-/// Unit of the cache, in bytes.
-const PAGE: usize = 4096;
 /// Unit that a power loss keeps or loses, in bytes.
 const SECTOR: usize = 512;
-
-/// Shared by cache, medium and flushes that contain the same page.
-type Page = Arc<[u8; PAGE]>;
 
 /// Faults of a disk. All zero: a disk without faults.
 #[derive(Clone, Debug)]
@@ -209,14 +206,13 @@ impl SimDisk {
     /// The whole file as a reader sees it.
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
         let file = &self.files[self.names.get(name)?];
-        let mut bytes = vec![0; file.length as usize];
-        for (number, page) in &file.pages {
-            let start = *number as usize * PAGE;
-            if start < bytes.len() {
-                let end = bytes.len().min(start + PAGE);
-                bytes[start..end].copy_from_slice(&page[..end - start]);
-            }
+        let length = file.length as usize;
+        let mut bytes = Vec::with_capacity(length);
+        for (number, page) in file.pages.range(..length.div_ceil(PAGE) as u32) {
+            bytes.resize(*number as usize * PAGE, 0);
+            bytes.extend_from_slice(&page[..PAGE.min(length - bytes.len())]);
         }
+        bytes.resize(length, 0);
         Some(bytes)
     }
 
@@ -249,6 +245,11 @@ impl SimDisk {
     /// Writes at an offset; the file grows if necessary.
     /// Errors: `NotFound`; `NoSpace`, and nothing has changed.
     pub fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.write_shared(name, offset, &Bytes::copy_from_slice(bytes))
+    }
+
+    /// Like `write`, but whole pages are kept without a copy.
+    pub fn write_shared(&mut self, name: &str, offset: u64, bytes: &Bytes) -> Result<(), DiskError> {
         let id = *self.names.get(name).ok_or(DiskError::NotFound)?;
         let end = offset + bytes.len() as u64;
         let grows = end.saturating_sub(self.files[&id].allocated);
@@ -261,13 +262,12 @@ impl SimDisk {
         file.allocated += grows;
         file.length = file.length.max(end);
         let mut at = offset as usize;
-        let mut rest = bytes;
+        let mut rest = bytes.clone();
         while !rest.is_empty() {
             let (number, within) = ((at / PAGE) as u32, at % PAGE);
-            let (chunk, tail) = rest.split_at(rest.len().min(PAGE - within));
-            file.write_page(number, within, chunk);
+            let chunk = rest.split_to(rest.len().min(PAGE - within));
             at += chunk.len();
-            rest = tail;
+            file.write_page(number, within, chunk);
         }
         Ok(())
     }
@@ -337,7 +337,7 @@ impl SimDisk {
             return Ok(());
         }
         for (number, page) in sync.pages {
-            if file.pages.get(&number) == page.as_ref() {
+            if is_same(file.pages.get(&number), page.as_ref()) {
                 file.dirty.remove(&number);
             } else {
                 file.dirty.insert(number, page);
@@ -484,25 +484,20 @@ impl Loss {
 }
 
 impl File {
-    fn write_page(&mut self, number: u32, within: usize, bytes: &[u8]) {
+    fn write_page(&mut self, number: u32, within: usize, bytes: Bytes) {
         let before = self.pages.get(&number);
-        if before.is_none() && is_zero(bytes) {
+        if before.is_none() && is_zero(&bytes) {
             return;
         }
         let abandoned = self.abandoned.remove(&number);
         self.dirty.entry(number).or_insert_with(|| abandoned.unwrap_or_else(|| before.cloned()));
-        match <[u8; PAGE]>::try_from(bytes) {
-            Ok(whole) => {
-                if let Some(before) = self.pages.insert(number, Arc::new(whole))
-                    && *before != whole
-                {
-                    self.overwritten.insert(number, before);
-                }
-            }
-            Err(_) => {
-                let page = self.pages.entry(number).or_insert_with(zero_page);
-                Arc::make_mut(page)[within..within + bytes.len()].copy_from_slice(bytes);
-            }
+        if bytes.len() < PAGE {
+            let page = self.pages.entry(number).or_insert_with(zero_page);
+            edit(page, |page| page[within..within + bytes.len()].copy_from_slice(&bytes));
+        } else if let Some(before) = self.pages.insert(number, bytes.clone())
+            && before != bytes
+        {
+            self.overwritten.insert(number, before);
         }
     }
 
@@ -546,10 +541,10 @@ impl File {
                 if !matches!(loss, Loss::Nothing) && rng.chance(torn) {
                     counts.sectors_torn += 1;
                     let tear = start + rng.below(SECTOR as u64) as usize;
-                    Arc::make_mut(page)[tear..start + SECTOR].copy_from_slice(&old[tear..start + SECTOR]);
+                    edit(page, |page| page[tear..sector.end].copy_from_slice(&old[tear..sector.end]));
                 } else if !keeps {
                     counts.sectors_lost += 1;
-                    Arc::make_mut(page)[sector.clone()].copy_from_slice(&old[sector]);
+                    edit(page, |page| page[sector.clone()].copy_from_slice(&old[sector]));
                 }
             }
         }
@@ -564,13 +559,9 @@ impl File {
         let (last, within) = ((length / PAGE as u64) as u32, length as usize % PAGE);
         self.pages.retain(|number, _| *number <= last);
         if let Some(page) = self.pages.get_mut(&last) {
-            Arc::make_mut(page)[within..].fill(0);
+            edit(page, |page| page[within..].fill(0));
         }
     }
-}
-
-fn zero_page() -> Page {
-    Arc::new([0; PAGE])
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ impl SimDisk {
                 self.write(file, 0, head)?;
                 self.begin_sync(file).map(|sync| Some(flush(sync)))
             }
-            DiskOp::Write { file, offset, bytes } => self.write(file, *offset, bytes).map(|()| None),
+            DiskOp::Write { file, offset, bytes } => self.write_shared(file, *offset, bytes).map(|()| None),
             DiskOp::Sync { file } => self.begin_sync(file).map(|sync| Some(flush(sync))),
             DiskOp::Rename { from, to } => self.rename(from, to).map(|()| None),
             DiskOp::SyncDir { dir } => {

@@ -1,10 +1,8 @@
 //! Damage to stored bytes: bits that flip, and writes that the disk reported as done and then lost or misplaced.
 
-use std::sync::Arc;
-
 use holdfast_scenarios::Damage;
 
-use super::{File, PAGE, Page, SimDisk, zero_page};
+use super::{File, PAGE, Page, SimDisk, edit, zero_page};
 
 impl SimDisk {
     /// Damages both the medium and the cache at `offset`. False if that changes nothing: no byte is stored there, or
@@ -36,9 +34,9 @@ impl File {
     fn flip_bit(&mut self, offset: u64, bit: u8) {
         let (number, within) = (page_at(offset), offset as usize % PAGE);
         let page = self.pages.entry(number).or_insert_with(zero_page);
-        Arc::make_mut(page)[within] ^= 1 << bit;
+        edit(page, |page| page[within] ^= 1 << bit);
         if let Some(durable) = self.dirty.get_mut(&number).or_else(|| self.abandoned.get_mut(&number)) {
-            Arc::make_mut(durable.get_or_insert_with(zero_page))[within] ^= 1 << bit;
+            edit(durable.get_or_insert_with(zero_page), |page| page[within] ^= 1 << bit);
         }
     }
 
