@@ -4,10 +4,13 @@ use std::fmt;
 
 use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{CheckpointStep, Effect, Note, WatchResponse};
-use holdfast_core::peer::PeerMessage;
+use holdfast_core::peer::{PeerMessage, SnapshotChunk};
 use holdfast_core::request::{RangeResponse, Response, ResponseOp, TxnResponse};
 use holdfast_core::status::Status;
 use raft::eraftpb::Message;
+
+/// Long byte strings are hashed in so many independent parts, whose multiplications the processor overlaps.
+const LANES: usize = 4;
 
 /// Hashes the effects and events of one run.
 #[derive(Debug)]
@@ -38,18 +41,24 @@ impl Trace {
     }
 
     pub fn fold(&mut self, number: u64) {
-        self.hash = (self.hash.rotate_left(5) ^ number).wrapping_mul(0x517c_c1b7_2722_0a95);
+        self.hash = folded(self.hash, number);
     }
 
     pub fn fold_bytes(&mut self, bytes: &[u8]) {
         self.fold(bytes.len() as u64);
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            self.fold(u64::from_le_bytes(chunk.try_into().expect("a chunk has 8 bytes")));
+        let (words, last_bytes) = bytes.as_chunks::<8>();
+        let (rows, last_words) = words.as_chunks::<LANES>();
+        if !rows.is_empty() {
+            let mut lanes = [self.hash; LANES];
+            for row in rows {
+                for lane in 0..LANES {
+                    lanes[lane] = folded(lanes[lane], u64::from_le_bytes(row[lane]));
+                }
+            }
+            lanes.into_iter().for_each(|lane| self.fold(lane));
         }
-        for byte in chunks.remainder() {
-            self.fold(u64::from(*byte));
-        }
+        last_words.iter().for_each(|word| self.fold(u64::from_le_bytes(*word)));
+        self.fold(last_bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)));
     }
 
     /// Hashes the `Debug` text of a value.
@@ -115,6 +124,12 @@ impl Trace {
     fn message(&mut self, message: &PeerMessage) {
         match message {
             PeerMessage::Raft(raft_message) => self.raft_message(raft_message),
+            // Encoding would copy the bytes.
+            PeerMessage::SnapshotChunk(SnapshotChunk { transfer, number, index, bytes, last }) => {
+                [*transfer, *number, index.0].into_iter().for_each(|field| self.fold(field));
+                self.fold_bytes(bytes);
+                last.iter().for_each(|announcement| self.raft_message(announcement));
+            }
             other => self.fold_bytes(&other.encode()),
         }
     }
@@ -221,4 +236,8 @@ impl Trace {
         self.fold(kv.version as u64);
         self.fold(kv.lease.0 as u64);
     }
+}
+
+fn folded(hash: u64, number: u64) -> u64 {
+    (hash.rotate_left(5) ^ number).wrapping_mul(0x517c_c1b7_2722_0a95)
 }
