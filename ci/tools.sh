@@ -112,6 +112,14 @@ install_rust_for_macos() {
     fi
 }
 
+# install_llvm_tools: the programs that read coverage. Its format changes with LLVM, so they have rustc's major version.
+install_llvm_tools() {
+    local version
+    version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    conda llvm-tools "$version"
+    export PATH=$tools/llvm-tools-$version/bin:$PATH
+}
+
 # cargo_tool NAME VERSION [OPTION...]: builds a tool that neither Debian nor conda-forge has.
 cargo_tool() {
     # Such a tool runs once, so a quick build is worth more than a fast program.

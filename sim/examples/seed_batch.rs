@@ -1,0 +1,29 @@
+//! Runs one of several batches of the random seeds of `cargo test`, for `ci/coverage`.
+
+use std::process::ExitCode;
+
+use holdfast_sim::plan::Profile;
+use holdfast_sim::rng::derive;
+use holdfast_sim::run::{TEST_SEEDS, run_seed};
+use holdfast_sim::{seeds, threads};
+
+fn main() -> ExitCode {
+    let arguments: Result<Vec<u64>, _> = std::env::args().skip(1).map(|text| text.parse()).collect();
+    let (batch, batch_count, seed_count) = match arguments.as_deref() {
+        Ok(&[batch, batch_count]) => (batch, batch_count, TEST_SEEDS),
+        Ok(&[batch, batch_count, seed_count]) => (batch, batch_count, seed_count),
+        _ => {
+            eprintln!("usage: seed_batch BATCH BATCHES [SEEDS]");
+            return ExitCode::from(2);
+        }
+    };
+    let base = seeds::base();
+    let seeds = (batch..seed_count).step_by(batch_count as usize).map(|number| derive(base, number));
+    let failures = threads::map(1, seeds, |seed| run_seed(seed, Profile::of_seed(seed)).err());
+    let mut exit_code = ExitCode::SUCCESS;
+    for failure in failures.into_iter().flatten() {
+        eprintln!("{failure}");
+        exit_code = ExitCode::from(failure.exit_code());
+    }
+    exit_code
+}
