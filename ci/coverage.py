@@ -6,9 +6,10 @@ regions, such as an arm of a `match` or the failure of a `?`, and is shown only 
 The seeds run in {BATCHES} batches, and code is rare if fewer than {RARE_BELOW} batches reach it. So all code that
 fewer than {RARE_BELOW} seeds reach is shown, and a little more, because two seeds in one batch count once.
 
-{LIST} names the functions whose missed lines are accepted, with the reasons. The command prints the
-share of all lines that are reached, and the share without the accepted lines. It fails if the second share is too low,
-if a seed fails, or if the list names a function that does not exist.
+{LIST} names the functions whose missed lines are accepted, with the reasons. Lines with `unreachable!` or
+`panic!` are accepted too, since only a bug reaches them. The command prints the share of all lines that are reached,
+and the share without the accepted lines. It fails if the second share is too low, if a seed fails, or if the list
+names a function that does not exist.
 
 The build is in target/coverage. The seeds change with the sources, or with HOLDFAST_SIM_BASE.
 """
@@ -35,6 +36,7 @@ RARE_BELOW = 10
 PERCENT_MIN = 0.0
 
 FUNCTION = re.compile(r"(?:pub\S* )?(?:const )?fn (\w+)")
+PANIC = re.compile(r"\b(unreachable|panic)!")
 IMPL = re.compile(r"impl(?:<.*?>)? (?:.* for )?&?(?:\w+::)*(\w+)")
 
 
@@ -153,7 +155,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes; default: one for each processor")
     parser.add_argument("--fail-below", type=float, default=PERCENT_MIN, metavar="PERCENT", help="default: %(default)s")
     parser.add_argument("--lines-only", action="store_true", help="omit branches and rare code, which saves time")
-    parser.add_argument("--all", action="store_true", help="also show the code of the listed functions")
+    parser.add_argument("--all", action="store_true", help="also show the accepted code")
     return parser.parse_args()
 
 
@@ -166,14 +168,16 @@ def main() -> None:
     batches = arguments.jobs if arguments.lines_only else BATCHES
     counts = count_batches(program, batches, arguments.seeds, arguments.jobs)
 
-    def is_listed(place: Place) -> bool:
-        return (place.file, sources[place.file].functions[place.line - 1]) in listed
+    def is_accepted(place: Place) -> bool:
+        source = sources[place.file]
+        is_listed = (place.file, source.functions[place.line - 1]) in listed
+        return is_listed or PANIC.search(source.lines[place.line - 1]) is not None
 
     def is_below(place: Place, limit: int) -> bool:
         """A branch is left out if its whole line is below the limit."""
         return counts[place] < limit and not (place.column and counts[place._replace(column=0)] < limit)
 
-    shown = [place for place in counts if arguments.all or not is_listed(place)]
+    shown = [place for place in counts if arguments.all or not is_accepted(place)]
     missed = [place for place in shown if is_below(place, 1)]
     show("missed lines", [place for place in missed if not place.column], counts, sources)
     if not arguments.lines_only:
@@ -183,10 +187,10 @@ def main() -> None:
 
     lines = [place for place in counts if not place.column]
     reached = sum(counts[line] > 0 for line in lines)
-    accepted = sum(counts[line] == 0 and is_listed(line) for line in lines)
+    accepted = sum(counts[line] == 0 and is_accepted(line) for line in lines)
     percent = 100 * reached / (len(lines) - accepted)
     print(f"The seeds reach {reached} of {len(lines)} lines: {100 * reached / len(lines):.2f} %.")
-    print(f"Without the {accepted} missed lines that {LIST} accepts: {percent:.2f} %.")
+    print(f"Without the {accepted} missed lines that are accepted: {percent:.2f} %.")
     if percent < arguments.fail_below:
         sys.exit(f"ci/coverage: that is less than {arguments.fail_below} %. Reach, delete or list the missed lines.")
 
