@@ -8,8 +8,8 @@ fewer than {RARE_BELOW} seeds reach is shown, and a little more, because two see
 
 {LIST} names the functions whose missed lines are accepted, with the reasons. Lines with `unreachable!` or
 `panic!` are accepted too, since only a bug reaches them. The command prints the share of all lines that are reached,
-and the share without the accepted lines. It fails if the second share is too low, if a seed fails, or if the list
-names a function that does not exist.
+and the share without the accepted lines. It fails if the second share is too low, or if the list names a function
+that does not exist. A seed that fails is printed, and counts as far as it has run.
 
 The build is in target/coverage. The seeds change with the sources, or with HOLDFAST_SIM_BASE.
 """

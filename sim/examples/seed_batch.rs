@@ -1,4 +1,6 @@
 //! Runs one of several batches of the random seeds of `cargo test`, for `ci/coverage`.
+//!
+//! A failed seed is only printed. `cargo test` fails for it, and the coverage of the others is still of use.
 
 use std::process::ExitCode;
 
@@ -20,10 +22,6 @@ fn main() -> ExitCode {
     let base = seeds::base();
     let seeds = (batch..seed_count).step_by(batch_count as usize).map(|number| derive(base, number));
     let failures = threads::map(1, seeds, |seed| run_seed(seed, Profile::of_seed(seed)).err());
-    let mut exit_code = ExitCode::SUCCESS;
-    for failure in failures.into_iter().flatten() {
-        eprintln!("{failure}");
-        exit_code = ExitCode::from(failure.exit_code());
-    }
-    exit_code
+    failures.into_iter().flatten().for_each(|failure| eprintln!("{failure}"));
+    ExitCode::SUCCESS
 }
