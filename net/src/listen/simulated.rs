@@ -50,7 +50,7 @@ pub async fn listen_madsim(address: SocketAddr, core_handle: CoreHandle) -> Resu
 
 /// Serves members until the simulated node is killed. Errors: the address is not available.
 pub async fn listen_peers_madsim(address: SocketAddr, service: PeerService) -> Result<(), Error> {
-    Server::builder().add_service(PeerServer::new(service)).serve(address).await
+    Server::builder().add_service(PeerServer::new(InterruptiblePeer(service))).serve(address).await
 }
 
 /// Reports to other hosts why this one runs no member, until the future is dropped.
@@ -72,6 +72,27 @@ impl Peer for WaitingHost {
 
     async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
         Err(self.refusal.clone())
+    }
+}
+
+/// A peer service whose connections end when its transport is interrupted.
+struct InterruptiblePeer(PeerService);
+
+#[tonic::async_trait]
+impl Peer for InterruptiblePeer {
+    type CarryStream = ResponseFrames;
+
+    async fn carry(
+        &self,
+        request: Request<Streaming<PeerFrame>>,
+    ) -> Result<Response<ResponseFrames>, Status> {
+        let interruption = self.0.shared().transport.interruption();
+        let frames = self.0.carry(request).await?.into_inner();
+        Ok(Response::new(frames.take_until(interruption).boxed()))
+    }
+
+    async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
+        self.0.members(request).await
     }
 }
 

@@ -221,8 +221,10 @@ mod real {
 mod simulated {
     use std::collections::BTreeMap;
     use std::future::pending;
+    use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::{Arc, Mutex, MutexGuard};
 
+    use tokio::sync::oneshot;
     use tonic::transport::Endpoint;
 
     use super::{Channel, reason};
@@ -232,6 +234,9 @@ mod simulated {
     pub struct PeerTransport {
         /// Peer URLs to which no connection can be opened. Open ones stay open.
         firewall: Arc<Mutex<BTreeMap<String, Block>>>,
+        is_interrupted: Arc<AtomicBool>,
+        /// Each ends an accepted connection when it is dropped.
+        accepted: Arc<Mutex<Vec<oneshot::Sender<()>>>>,
     }
 
     /// How the firewall treats an attempt to connect.
@@ -255,6 +260,25 @@ mod simulated {
             };
         }
 
+        /// Ends all connections that this member has accepted. Until `resume`, it cannot open any.
+        #[doc(hidden)]
+        pub fn interrupt(&self) {
+            self.is_interrupted.store(true, Ordering::Relaxed);
+            self.accepted.lock().expect("no thread panics while it holds the lock").clear();
+        }
+
+        #[doc(hidden)]
+        pub fn resume(&self) {
+            self.is_interrupted.store(false, Ordering::Relaxed);
+        }
+
+        /// Completes at the next call of `interrupt`.
+        pub(crate) fn interruption(&self) -> oneshot::Receiver<()> {
+            let (sender, receiver) = oneshot::channel();
+            self.accepted.lock().expect("no thread panics while it holds the lock").push(sender);
+            receiver
+        }
+
         fn firewall(&self) -> MutexGuard<'_, BTreeMap<String, Block>> {
             self.firewall.lock().expect("no thread panics while it holds the lock")
         }
@@ -266,7 +290,7 @@ mod simulated {
         /// A channel to `target`. Errors: why there is none, for a log line.
         pub async fn connect(&self, target: &Target) -> Result<Channel, String> {
             let block = self.firewall().get(&target.0).copied();
-            match block {
+            match self.is_interrupted.load(Ordering::Relaxed).then_some(Block::Reject).or(block) {
                 Some(Block::Reject) => return Err("connection refused".to_owned()),
                 Some(Block::Drop) => return pending().await,
                 None => {}

@@ -20,6 +20,7 @@ mod requests;
 pub mod runner;
 pub mod scenario_run;
 mod scripted_watch;
+mod single_fault;
 mod stubs;
 pub mod support;
 
@@ -193,7 +194,7 @@ fn parts(seed: u64, rng: &mut Rng) -> Parts {
         sync_ns: (50_000, rng.log_between(100_000, 20_000_000)),
         stall: if rng.chance(0.3) { 0.02 } else { 0.0 },
         stall_ns: (10_000_000, 1_500_000_000),
-        sync_fails: if rng.chance(0.2) { 0.01 } else { 0.0 },
+        sync_fails: if rng.chance(0.4) { 0.02 } else { 0.0 },
         keeps_failed_pages: Rng::named(seed, "failed pages").chance(0.5),
         ..DiskFaults::default()
     };

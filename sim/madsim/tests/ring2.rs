@@ -143,9 +143,13 @@ fn black_box_checker_refuses_a_read_without_an_acknowledged_put() {
     assert!(with(Vec::new()).is_err(), "a read without the acknowledged put must be refused");
 }
 
+/// The base changes with the sources, so at least 15 of this many seeds should hit each mark. `marks_rarest` in the
+/// last line shows how many do.
+const SAMPLE_SEEDS: u64 = 400;
+
 #[test]
 fn three_members_are_linearizable_under_faults() {
-    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(400, 2_000));
+    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(SAMPLE_SEEDS, 2_000));
     let finished = AtomicU64::new(0);
     let results = runner(seeds).run(|seed| {
         let result = run_and_check_determinism(seed);
@@ -160,7 +164,7 @@ fn three_members_are_linearizable_under_faults() {
     }
     println!("{}", results.line());
     assert!(results.failed.is_empty(), "{} of {seeds} seeds failed", results.failed.len());
-    if seeds < 500 {
+    if seeds < SAMPLE_SEEDS {
         return;
     }
     let (missing, undecided) = (results.missing(), results.sum(|report| report.undecided));

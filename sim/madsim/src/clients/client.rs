@@ -1,5 +1,7 @@
 //! A client that makes one call at a time through the generated stubs and records each in the history.
 
+mod election;
+
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -118,8 +120,7 @@ impl Client {
     /// Makes calls while `continues` returns true.
     pub async fn run(mut self, continues: impl Fn() -> bool) {
         while continues() {
-            let (low, high) = self.shared.think_ns;
-            sleep(Duration::from_nanos(self.rng.between(low, high))).await;
+            self.think().await;
             let result = match self.rng.weighted(&[30, 8, 14, 22, 8, 6, 4, 5, 3]) {
                 0 => self.put().await,
                 1 => self.delete().await,
@@ -132,12 +133,22 @@ impl Client {
                 _ => self.revoke().await,
             };
             if result.is_none() {
-                if self.rng.chance(0.7) {
-                    self.current = (self.current + 1) % self.servers.len();
-                }
-                sleep(Duration::from_nanos(self.rng.between(1, PAUSE_NS))).await;
+                self.back_off().await;
             }
         }
+    }
+
+    async fn think(&mut self) {
+        let (low, high) = self.shared.think_ns;
+        sleep(Duration::from_nanos(self.rng.between(low, high))).await;
+    }
+
+    /// Pauses after a call without a response, and usually changes to the next server.
+    async fn back_off(&mut self) {
+        if self.rng.chance(0.7) {
+            self.current = (self.current + 1) % self.servers.len();
+        }
+        sleep(Duration::from_nanos(self.rng.between(1, PAUSE_NS))).await;
     }
 
     /// Turns off early cancellation of calls.
@@ -273,26 +284,34 @@ impl Client {
     }
 
     async fn grant(&mut self) -> CallResult<()> {
-        let message =
-            pb::LeaseGrantRequest { ttl: self.rng.between(1, self.shared.lease_s_max) as i64, id: 0 };
-        let mut client = self.lease();
-        let call = |request| async move { client.lease_grant(request).await };
-        let request = core::Request::LeaseGrant(core::LeaseGrantRequest { id: LeaseId(0), ttl: message.ttl });
-        let result = self
-            .call((ClientRequest::Renew { is_grant: true }, request), message, call, |response| {
-                let outcome = CallOutcome::Renewed { lease: response.id, ttl_s: response.ttl };
-                (header(response.header), outcome, response.id)
-            })
-            .await;
-        let (revision, lease) = result?;
+        let ttl = self.rng.between(1, self.shared.lease_s_max) as i64;
+        let (revision, lease) = self.grant_for(ttl).await?;
         self.leases.push(lease);
         self.put_leased().await;
         Some((revision, ()))
     }
 
+    /// Returns the id of the lease.
+    async fn grant_for(&mut self, ttl: i64) -> CallResult<i64> {
+        let message = pb::LeaseGrantRequest { ttl, id: 0 };
+        let mut client = self.lease();
+        let call = |request| async move { client.lease_grant(request).await };
+        let request = core::Request::LeaseGrant(core::LeaseGrantRequest { id: LeaseId(0), ttl: message.ttl });
+        self.call((ClientRequest::Renew { is_grant: true }, request), message, call, |response| {
+            let outcome = CallOutcome::Renewed { lease: response.id, ttl_s: response.ttl };
+            (header(response.header), outcome, response.id)
+        })
+        .await
+    }
+
     /// Puts a key that is attached to the newest lease.
     async fn put_leased(&mut self) -> CallResult<()> {
-        let lease = *self.leases.last()?;
+        let (revision, _) = self.put_new_key(*self.leases.last()?).await?;
+        Some((revision, ()))
+    }
+
+    /// Creates a key that is attached to a lease, and returns it.
+    async fn put_new_key(&mut self, lease: i64) -> CallResult<String> {
         let value = self.value();
         let key = format!("leased-{value}");
         let sets = BTreeMap::from([(key.clone(), Some(value.clone()))]);
@@ -302,7 +321,7 @@ impl Client {
         let request = core::Request::Put(put_request(message.clone()));
         let requests = (ClientRequest::Write { sets, has_compare: false }, request);
         self.call(requests, message, call, |response| {
-            (header(response.header), CallOutcome::Written { applied: true }, ())
+            (header(response.header), CallOutcome::Written { applied: true }, key)
         })
         .await
     }
@@ -335,6 +354,10 @@ impl Client {
 
     async fn revoke(&mut self) -> CallResult<()> {
         let id = self.leases.pop()?;
+        self.revoke_lease(id).await
+    }
+
+    async fn revoke_lease(&mut self, id: i64) -> CallResult<()> {
         let mut client = self.lease();
         let call = |request| async move { client.lease_revoke(request).await };
         let request = core::Request::LeaseRevoke { id: LeaseId(id) };
@@ -395,6 +418,9 @@ impl Client {
                 history.failed(id, now_ns, &format!("{:?} {}", status.code(), status.message()));
                 if matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) {
                     history.mark("deadlines");
+                }
+                if status.message().starts_with(holdfast_core::status::Status::Timeout.text()) {
+                    history.mark("server_timeouts");
                 }
                 None
             }

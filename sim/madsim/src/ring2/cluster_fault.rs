@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb::{self as pb, maintenance_client::MaintenanceClient};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::cluster::SimCluster;
 use super::random_run::lock;
@@ -14,9 +14,15 @@ use holdfast_sim::rng::Rng;
 /// Number of voters that faults can hit.
 const VOTERS: u64 = 3;
 
+/// Bounds of a fault that outlasts the timeouts of connections and requests.
+const OUTAGE_NS: (u64, u64) = (7_000_000_000, 10_000_000_000);
+
+/// An earlier outage would hit a cluster whose clients have not got going.
+const OUTAGES_AFTER: Duration = Duration::from_secs(4);
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ClusterFault {
+pub enum ClusterFault {
     Kill,
     PowerCut,
     /// All members lose power.
@@ -24,8 +30,11 @@ enum ClusterFault {
     /// One member cannot communicate with the others.
     Isolate,
     IsolateLeader,
-    /// One member receives nothing from another one.
+    /// One member receives nothing from another one, or from all others.
     OneWay,
+    /// The connections between some members end, and cannot be opened again. Unlike a partition, this loses the
+    /// messages in flight, and the members notice it at once.
+    BreakConnections,
     /// Responses of one member to its clients are delayed until the clients have timed out.
     LoseReplies,
     Pause,
@@ -38,12 +47,13 @@ enum ClusterFault {
 pub struct FaultMix {
     kinds: Vec<ClusterFault>,
     every_ns: u64,
+    /// Whether some faults are as long as `OUTAGE_NS`.
+    has_outages: bool,
 }
 
 impl FaultMix {
-    /// Draws whether to include each kind, so that no kind can hide another one in all seeds. `later_rng` is a separate
-    /// generator for kinds that were added later, so that the other random values of a seed stay the same.
-    pub fn draw(rng: &mut Rng, later_rng: &mut Rng) -> FaultMix {
+    /// Draws whether to include each kind, so that no kind can hide another one in all seeds.
+    pub fn draw(rng: &mut Rng, has_outages: bool) -> FaultMix {
         let all = [
             ClusterFault::Kill,
             ClusterFault::PowerCut,
@@ -51,6 +61,7 @@ impl FaultMix {
             ClusterFault::Isolate,
             ClusterFault::IsolateLeader,
             ClusterFault::OneWay,
+            ClusterFault::BreakConnections,
             ClusterFault::LoseReplies,
             ClusterFault::Pause,
             ClusterFault::MoveLeader,
@@ -59,12 +70,12 @@ impl FaultMix {
         let probability = |fault: &ClusterFault| if *fault == ClusterFault::Blackout { 0.2 } else { 0.5 };
         let mut kinds: Vec<ClusterFault> =
             all.into_iter().filter(|fault| rng.chance(probability(fault))).collect();
-        kinds.extend(later_rng.chance(0.3).then_some(ClusterFault::FillDisk));
-        FaultMix { kinds, every_ns: rng.log_between(500_000_000, 4_000_000_000) }
+        kinds.extend(rng.chance(0.3).then_some(ClusterFault::FillDisk));
+        FaultMix { kinds, every_ns: rng.log_between(500_000_000, 4_000_000_000), has_outages }
     }
 }
 
-/// Injects faults until `until`.
+/// Begins faults until `until`, and returns when the last one has ended.
 pub async fn inject_faults(
     mut rng: Rng,
     faults: FaultMix,
@@ -73,7 +84,7 @@ pub async fn inject_faults(
     until: Instant,
 ) {
     loop {
-        sleep(Duration::from_nanos(rng.between(1, faults.every_ns))).await;
+        sleep_until(until.min(Instant::now() + Duration::from_nanos(rng.between(1, faults.every_ns)))).await;
         if Instant::now() >= until {
             return;
         }
@@ -82,61 +93,98 @@ pub async fn inject_faults(
         if faults.kinds.is_empty() {
             continue;
         }
-        let fault = *rng.pick(&faults.kinds);
+        let mut fault = *rng.pick(&faults.kinds);
+        let duration_ns = if faults.has_outages && shared.began.elapsed() > OUTAGES_AFTER && rng.chance(0.7) {
+            shared.record(|history, _| history.mark("outages"));
+            // A member that can send but not receive lets requests time out that have taken effect.
+            if rng.chance(0.5) {
+                fault = ClusterFault::OneWay;
+            }
+            rng.between(OUTAGE_NS.0, OUTAGE_NS.1)
+        } else {
+            rng.log_between(5_000_000, 4_000_000_000)
+        };
+        fault.inject(Duration::from_nanos(duration_ns), &mut rng, &cluster, &shared).await;
+    }
+}
+
+impl ClusterFault {
+    /// Lets the fault hit a random voter, and returns when it has ended.
+    pub async fn inject(
+        self,
+        duration: Duration,
+        rng: &mut Rng,
+        cluster: &Mutex<SimCluster>,
+        shared: &Shared,
+    ) {
         let m = rng.below(VOTERS) as usize;
-        let duration = Duration::from_nanos(rng.log_between(5_000_000, 4_000_000_000));
-        shared.record(|history, now_ns| history.add_to_hash(&format!("{now_ns} {fault:?} {m} {duration:?}")));
+        shared.record(|history, now_ns| history.add_to_hash(&format!("{now_ns} {self:?} {m} {duration:?}")));
         let mark = |what: &'static str| shared.record(|history, _| history.mark(what));
-        match fault {
+        match self {
             ClusterFault::Kill | ClusterFault::PowerCut | ClusterFault::Blackout => {
-                let mut members = lock(&cluster).members[..VOTERS as usize].to_vec();
-                members.retain(|member| fault == ClusterFault::Blackout || member.number == m);
+                let mut members = lock(cluster).members[..VOTERS as usize].to_vec();
+                members.retain(|member| self == ClusterFault::Blackout || member.number == m);
                 for member in &members {
-                    member.kill(fault != ClusterFault::Kill);
-                    mark(if fault == ClusterFault::Kill { "kills" } else { "power_cuts" });
+                    member.kill(self != ClusterFault::Kill);
+                    mark(if self == ClusterFault::Kill { "kills" } else { "power_cuts" });
                 }
                 sleep(duration / 2).await;
                 members.iter().for_each(|member| member.start());
             }
-            ClusterFault::Isolate => isolate(&cluster, m, duration, || mark("two_way_cuts")).await,
+            ClusterFault::Isolate => isolate(cluster, m, duration, || mark("two_way_cuts")).await,
             ClusterFault::IsolateLeader => {
-                let leader = lock(&cluster).leader().filter(|leader| *leader < VOTERS as usize);
-                isolate(&cluster, leader.unwrap_or(m), duration, || mark("leader_cuts")).await;
+                let leader = lock(cluster).leader().filter(|leader| *leader < VOTERS as usize);
+                isolate(cluster, leader.unwrap_or(m), duration, || mark("leader_cuts")).await;
             }
             ClusterFault::OneWay => {
-                let links = [(m, (m + 1 + rng.below(VOTERS - 1) as usize) % VOTERS as usize)];
-                lock(&cluster).cut(&links);
+                let mut links: Vec<_> = others(m).map(|other| (other, m)).collect();
+                if rng.chance(0.5) {
+                    links = vec![*rng.pick(&links)];
+                }
+                lock(cluster).cut(&links);
                 mark("one_way_cuts");
                 sleep(duration).await;
-                lock(&cluster).heal(&links);
+                lock(cluster).heal(&links);
+            }
+            ClusterFault::BreakConnections => {
+                let spares_one = rng.chance(0.5);
+                let mut members = lock(cluster).members.clone();
+                members.retain(|member| !spares_one || member.number != m);
+                members.iter().for_each(|member| member.transport().interrupt());
+                mark("connections_broken");
+                sleep(duration).await;
+                members.iter().for_each(|member| member.transport().resume());
             }
             ClusterFault::LoseReplies => {
-                lock(&cluster).cut_clients(m, false);
+                lock(cluster).cut_clients(m, false);
                 mark("replies_cut");
                 sleep(duration).await;
-                lock(&cluster).heal_clients(m);
+                lock(cluster).heal_clients(m);
             }
             ClusterFault::Pause => {
-                lock(&cluster).pause(m);
+                lock(cluster).pause(m);
                 mark("pauses");
                 sleep(duration).await;
-                lock(&cluster).resume(m);
+                lock(cluster).resume(m);
             }
             ClusterFault::FillDisk => {
-                let disk = lock(&cluster).members[m].disk.clone();
+                let disk = lock(cluster).members[m].disk.clone();
                 disk.fill();
                 mark("full_disks");
                 sleep(duration).await;
                 disk.free();
             }
-            ClusterFault::MoveLeader => move_leader(&cluster, &shared, m).await,
+            ClusterFault::MoveLeader => move_leader(cluster, shared, m).await,
         }
     }
 }
 
+fn others(m: usize) -> impl Iterator<Item = usize> {
+    (0..VOTERS as usize).filter(move |other| *other != m)
+}
+
 async fn isolate(cluster: &Mutex<SimCluster>, m: usize, duration: Duration, mark: impl FnOnce()) {
-    let others = (0..VOTERS as usize).filter(|other| *other != m);
-    let links: Vec<_> = others.flat_map(|other| [(m, other), (other, m)]).collect();
+    let links: Vec<_> = others(m).flat_map(|other| [(m, other), (other, m)]).collect();
     lock(cluster).cut(&links);
     mark();
     sleep(duration).await;

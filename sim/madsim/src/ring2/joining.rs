@@ -1,6 +1,7 @@
-//! A member that joins during the fault phase: first as a learner, then as a voter. It may be removed again.
+//! A member that joins during the fault phase: first as a learner, then as a voter. It may be removed again,
+//! also while it is stopped, so that it can learn of its removal only from the connections of the others.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb::{self as pb, cluster_client::ClusterClient};
@@ -26,13 +27,7 @@ pub struct JoiningMember {
 }
 
 impl JoiningMember {
-    /// Lets the member join and perhaps leave, in the background.
-    pub fn start(self, cluster: &Arc<Mutex<SimCluster>>, shared: &Shared) {
-        let (cluster, shared) = (cluster.clone(), shared.clone());
-        tokio::spawn(async move { self.join_and_leave(&cluster, &shared).await });
-    }
-
-    async fn join_and_leave(mut self, cluster: &Mutex<SimCluster>, shared: &Shared) {
+    pub async fn join_and_leave(mut self, cluster: &Mutex<SimCluster>, shared: &Shared) {
         sleep(Duration::from_nanos(self.rng.between(1_000_000_000, 3_000_000_000))).await;
         let url = format!("http://{}:2380", ip(self.parts.number));
         let add = pb::MemberAddRequest { peer_ur_ls: vec![url], is_learner: true };
@@ -54,18 +49,24 @@ impl JoiningMember {
             return;
         }
         mark("learners_promoted");
-        sleep(Duration::from_nanos(rng.between(1, 3_000_000_000))).await;
-        if rng.chance(0.7) {
+        sleep(Duration::from_nanos(rng.between(1, 2_000_000_000))).await;
+        if rng.chance(0.8) {
+            let member = lock(cluster).members[number].clone();
+            let is_stopped = rng.chance(0.6);
+            member.set_wanted(!is_stopped);
             let removed = client.retry(cluster, &mut rng, move |mut client| async move {
                 client.member_remove(pb::MemberRemoveRequest { id }).await.ok().map(drop)
             });
             if removed.await.is_some() {
-                lock(cluster)
-                    .members
-                    .iter()
-                    .filter(|member| member.number == number)
-                    .for_each(|member| member.record_removal());
+                member.record_removal();
                 mark("members_removed");
+                if is_stopped {
+                    mark("removed_while_down");
+                }
+            }
+            if is_stopped {
+                sleep(Duration::from_nanos(rng.log_between(1_000_000, 2_000_000_000))).await;
+                member.set_wanted(true);
             }
         }
     }

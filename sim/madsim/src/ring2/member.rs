@@ -145,6 +145,10 @@ impl SimMember {
         self.transport.block(&peer_url(other), block);
     }
 
+    pub fn transport(&self) -> &PeerTransport {
+        &self.transport
+    }
+
     pub fn handles(&self) -> Option<ProcessHandles> {
         self.lock_handles().clone()
     }
@@ -208,6 +212,10 @@ impl SimMember {
 
     pub fn is_leader(&self) -> bool {
         self.lock_handles().as_ref().is_some_and(|handles| handles.metrics.raft.is_leader.get() == 1)
+    }
+
+    pub fn has_leader(&self) -> bool {
+        self.lock_handles().as_ref().is_some_and(|handles| handles.metrics.raft.has_leader.get() == 1)
     }
 
     /// Kills the process, and cuts the power if `power` is set.

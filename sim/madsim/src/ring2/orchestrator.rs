@@ -27,7 +27,7 @@ pub const HOSTS: usize = 5;
 const HOSTS_MIN: usize = 3;
 
 /// The share of the seeds that have an orchestrator.
-const SHARE: f64 = 0.08;
+const SHARE: f64 = 0.1;
 
 /// Time limit for the members to match the file after the faults have ended.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,6 +42,7 @@ pub struct Orchestrator {
     loss: Option<Loss>,
     /// The hosts that have ever lost their volume.
     wiped: BTreeSet<usize>,
+    has_scaled_down: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -61,8 +62,14 @@ impl Orchestrator {
         }
         let files = tempfile::tempdir().expect("a scratch directory");
         let size = *rng.pick(&[HOSTS_MIN, HOSTS]);
-        let orchestrator =
-            Orchestrator { rng, files, size, loss: Some(Loss::LateHost), wiped: BTreeSet::new() };
+        let orchestrator = Orchestrator {
+            rng,
+            files,
+            size,
+            loss: Some(Loss::LateHost),
+            wiped: BTreeSet::new(),
+            has_scaled_down: false,
+        };
         (0..HOSTS).for_each(|host| orchestrator.update_file(host));
         Some(orchestrator)
     }
@@ -116,6 +123,7 @@ impl Orchestrator {
         } else if is_settled {
             self.size = HOSTS_MIN;
             self.loss = Some(Loss::LastHosts);
+            self.has_scaled_down = true;
             self.set_wanted_hosts(cluster);
             Some("scaled_down")
         } else {
@@ -123,8 +131,20 @@ impl Orchestrator {
         }
     }
 
-    /// Updates all files, and restarts processes until the members match them. Errors: a check has failed.
-    pub async fn settle(&self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+    /// Waits until the members match the hosts. Hosts that have left then return with the data of their removed members.
+    /// Errors: a check has failed.
+    pub async fn settle(&mut self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+        self.wait_for_members(cluster).await?;
+        if self.has_scaled_down && self.size == HOSTS_MIN {
+            self.size = HOSTS;
+            self.set_wanted_hosts(&lock(cluster));
+            self.wait_for_members(cluster).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates all files, and restarts processes until the members match them.
+    async fn wait_for_members(&self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
         (0..HOSTS).for_each(|host| self.update_file(host));
         let began = Instant::now();
         while let Err(why) = self.check_members(cluster).await {

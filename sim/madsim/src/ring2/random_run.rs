@@ -3,6 +3,7 @@
 //!
 //! Checks: every response must match the revisions that are read at the end, the black-box checker must accept the
 //! whole history with its watches, all members must have the same hash, and they must make progress after the faults.
+//! A further, short fault must then cost no write (`single_fault`).
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -16,7 +17,8 @@ use holdfast_member::member::clock::HostClock;
 use holdfast_net::clock::WallClock;
 use madsim::runtime::NodeHandle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use super::cluster::SimCluster;
 use super::cluster_fault::{FaultMix, inject_faults};
@@ -25,7 +27,7 @@ use super::firewalls::Firewalls;
 use super::joining::JoiningMember;
 use super::member::{Parts, Start, config};
 use super::orchestrator::{self, Orchestrator};
-use super::{on_own_thread, replay};
+use super::{on_own_thread, replay, single_fault};
 use crate::clients::client::{Client, Server, Shared};
 use crate::clients::history::{History, Keys, Marks};
 use crate::clients::watcher::Watcher;
@@ -34,7 +36,7 @@ use holdfast_sim::disk::DiskFaults;
 use holdfast_sim::plan::draw_layout;
 use holdfast_sim::rng::{Rng, derive, mix};
 
-/// Duration of the fault phase.
+/// The time in which faults begin.
 pub const FAULT_PHASE: Duration = Duration::from_secs(10);
 
 /// Longer than any lease plus the time that a new leader adds to it.
@@ -43,14 +45,18 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// Time limit for the last events to reach all watchers.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A timeout of clients that is longer than those of members, and than any fault.
+const PATIENT: Duration = Duration::from_secs(15);
+
 /// Largest rate error of a clock, in seeds with wrong clocks.
 const DRIFT: f64 = 0.1;
 
 /// Events that must happen at least once in a large set of seeds.
-pub const MARKS: [&str; 30] = [
+pub const MARKS: [&str; 36] = [
     "cancelled",
     "checkpoints_found",
     "clocks_wrong",
+    "connections_broken",
     "data_set_aside",
     "deadlines",
     "deaths",
@@ -65,14 +71,19 @@ pub const MARKS: [&str; 30] = [
     "members_removed",
     "moved_leaders",
     "one_way_cuts",
+    "outages",
     "pauses",
     "power_cuts",
+    "proclamations",
+    "removed_while_down",
     "replies_cut",
     "replies_lost",
     "scaled_down",
     "scaled_up",
     "sectors_lost",
     "sectors_torn",
+    "server_timeouts",
+    "single_faults",
     "slow_watchers",
     "two_way_cuts",
     "volumes_lost",
@@ -103,12 +114,15 @@ struct RunSettings {
     /// For each member, the rate of its clock and the error of its wall clock.
     clocks: Vec<(f64, i64)>,
     clients: u64,
+    /// Clients of the election service.
+    candidates: u64,
     watchers: u64,
     think_ns: (u64, u64),
     value_bytes_max: u64,
     timeout: Duration,
     ttl_min_s: i64,
     joining: bool,
+    has_outages: bool,
     fault_phase: Duration,
 }
 
@@ -140,33 +154,37 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     let until = shared.began + settings.fault_phase;
     let mut watcher_ends = Vec::new();
     let mut clients_running = settings.start_clients(seed, &mut rng, &cluster, &shared, &mut watcher_ends);
+    let candidates = settings.start_candidates(seed, &cluster, &shared);
     let cluster = Arc::new(Mutex::new(cluster));
     // With a members file, each host must be able to connect to the others.
-    if let Some(firewalls) = Firewalls::draw(seed).filter(|_| orchestrator.is_none()) {
+    let firewalls = Firewalls::draw(seed).filter(|_| orchestrator.is_none());
+    // Behind a firewall, a member loses messages while it waits for the other one to connect.
+    let ends_with_single_fault = firewalls.is_none() && orchestrator.is_none();
+    if let Some(firewalls) = firewalls {
         firewalls.close(&cluster, &shared);
     }
-    let faults = FaultMix::draw(&mut rng, &mut Rng::named(seed, "later harms"));
-    if settings.joining {
+    let faults = FaultMix::draw(&mut rng, settings.has_outages);
+    let joining = OptionFuture::from(settings.joining.then(|| {
         let parts = settings.parts(seed, 3, &Start::Join(vec![0, 1, 2]));
-        JoiningMember { parts, rng: Rng::named(seed, "newcomer"), until }.start(&cluster, &shared);
-    }
+        JoiningMember { parts, rng: Rng::named(seed, "newcomer"), until }.join_and_leave(&cluster, &shared)
+    }));
     let fault_sequences = [0, 1].map(|n| {
         let (rng, faults) = (Rng::named(seed, &format!("harm {n}")), faults.clone());
         inject_faults(rng, faults, cluster.clone(), shared.clone(), until)
     });
     let [first, second] = fault_sequences;
     let changes = OptionFuture::from(orchestrator.as_mut().map(|it| it.run(&cluster, &shared, until)));
-    tokio::join!(first, second, observe(&cluster, &shared, until), changes);
-    lock(&cluster).end_faults();
-    // A flush that was in progress may have failed since, and ended its process.
-    sleep_until(until + RECOVERY / 3).await;
-    lock(&cluster).end_faults();
-    sleep_until(until + RECOVERY).await;
-    if let Some(orchestrator) = &orchestrator {
-        orchestrator.settle(&cluster).await?;
-        sleep(RECOVERY).await;
-    }
-    let revisions = settle(seed, &cluster, &shared).await;
+    tokio::join!(first, second, observe(&cluster, &shared, until), changes, joining);
+    recover(&cluster, orchestrator.as_mut()).await?;
+    let revisions = async {
+        resign(candidates, &cluster).await?;
+        settle_members(seed, &cluster, &shared).await?;
+        if ends_with_single_fault {
+            single_fault::check(seed, &cluster, &shared).await?;
+        }
+        read_revisions(seed, &cluster, &shared).await
+    };
+    let revisions = revisions.await;
     sleep(LAST_EVENTS_TIMEOUT).await;
     // Each watcher has its own channel. A channel with several receivers would wake them in an order that does not
     // depend on the seed.
@@ -202,11 +220,39 @@ async fn observe(cluster: &Mutex<SimCluster>, shared: &Shared, until: Instant) {
     }
 }
 
-/// Reads all revisions from one member after the members agree. Errors: a member does not respond, or differs from the
-/// others.
-async fn settle(seed: u64, cluster: &Mutex<SimCluster>, shared: &Shared) -> Result<Vec<Keys>, String> {
+/// Ends all faults, and waits until all leases have expired. Errors: the members do not match the orchestrator's hosts.
+async fn recover(cluster: &Mutex<SimCluster>, orchestrator: Option<&mut Orchestrator>) -> Result<(), String> {
+    const FLUSH_MAX: Duration = Duration::from_secs(2);
+    lock(cluster).end_faults();
+    // A flush that was in progress may fail, and end its process.
+    sleep(FLUSH_MAX).await;
+    lock(cluster).end_faults();
+    if let Some(orchestrator) = orchestrator {
+        // Until `settle`, some hosts still have an outdated file.
+        sleep(RECOVERY).await;
+        orchestrator.settle(cluster).await?;
+    }
+    sleep(RECOVERY).await;
+    Ok(())
+}
+
+/// Lets the clients of the election service revoke their leases.
+async fn resign(candidates: Vec<JoinHandle<Client>>, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+    let (_, clients) = servers_and_clients(cluster);
+    let died = |error| format!("died/client  {error}");
+    for candidate in candidates {
+        clients.spawn(candidate.await.map_err(died)?.resign()).await.map_err(died)?;
+    }
+    Ok(())
+}
+
+/// Reads all revisions from one member. Errors: it does not respond.
+async fn read_revisions(
+    seed: u64,
+    cluster: &Mutex<SimCluster>,
+    shared: &Shared,
+) -> Result<Vec<Keys>, String> {
     let (servers, clients) = servers_and_clients(cluster);
-    settle_members(seed, cluster, shared).await?;
     let server = servers[(seed % 3) as usize].clone();
     let reader = Client::new(2000, seed, shared.clone(), &[server]).without_early_cancellation();
     let revisions = clients.spawn(read_all(reader)).await.map_err(|error| format!("died/client  {error}"))?;
@@ -270,7 +316,8 @@ impl RunSettings {
             sync_ns: (50_000, rng.log_between(100_000, 20_000_000)),
             stall: if rng.chance(0.2) { 0.01 } else { 0.0 },
             stall_ns: (10_000_000, 1_500_000_000),
-            sync_fails: if rng.chance(0.1) { 0.002 } else { 0.0 },
+            torn: if rng.chance(0.6) { 0.8 } else { DiskFaults::default().torn },
+            sync_fails: if rng.chance(0.15) { 0.004 } else { 0.0 },
             ..DiskFaults::default()
         };
         let limits = Limits {
@@ -292,9 +339,12 @@ impl RunSettings {
             }
         };
         let clocks = (0..4).map(|_| clock()).collect();
-        let has_joining_member = rng.chance(0.15);
+        let has_joining_member = rng.chance(0.3);
         // With strict reconfiguration checks, no member can be added while another one is down.
-        let strict = !has_joining_member || rng.chance(0.5);
+        let strict = !has_joining_member || rng.chance(0.3);
+        let has_outages = rng.chance(0.25);
+        // Only a patient client sees what a member does when its own timeout has passed.
+        let is_patient = rng.chance(if has_outages { 0.8 } else { 0.1 });
         RunSettings {
             limits,
             layout: draw_layout(rng),
@@ -306,12 +356,18 @@ impl RunSettings {
             ],
             clocks,
             clients: rng.between(2, 5),
+            candidates: if is_patient { rng.between(2, 4) } else { rng.below(2) },
             watchers: rng.between(0, 3),
             think_ns: (0, rng.log_between(80_000_000, 300_000_000)),
             value_bytes_max: if rng.chance(0.1) { 20_000 } else { 300 },
-            timeout: Duration::from_nanos(rng.log_between(200_000_000, 2_000_000_000)),
+            timeout: if is_patient {
+                PATIENT
+            } else {
+                Duration::from_nanos(rng.log_between(200_000_000, 2_000_000_000))
+            },
             ttl_min_s: ttl_min_s(election_ms / heartbeat_ms, heartbeat_ms * 1_000_000),
             joining: has_joining_member,
+            has_outages,
             fault_phase: FAULT_PHASE,
         }
     }
@@ -356,6 +412,17 @@ impl RunSettings {
         }
     }
 
+    /// Starts the clients of the election service. They make fewer calls than the others, since each one is a write.
+    fn start_candidates(&self, seed: u64, cluster: &SimCluster, shared: &Shared) -> Vec<JoinHandle<Client>> {
+        let until = shared.began + self.fault_phase;
+        let shared = Shared { think_ns: (0, 4 * self.think_ns.1), ..shared.clone() };
+        let start = |n| {
+            let client = Client::new(self.clients + n, seed, shared.clone(), &cluster.servers());
+            cluster.clients.spawn(client.proclaim_while(move || Instant::now() < until))
+        };
+        (0..self.candidates).map(start).collect()
+    }
+
     /// Starts clients and watchers.
     fn start_clients(
         &self,
@@ -364,7 +431,7 @@ impl RunSettings {
         cluster: &SimCluster,
         shared: &Shared,
         watcher_ends: &mut Vec<watch::Sender<Option<i64>>>,
-    ) -> Vec<tokio::task::JoinHandle<()>> {
+    ) -> Vec<JoinHandle<()>> {
         let (servers, until) = (cluster.servers(), shared.began + self.fault_phase);
         let mut clients_running: Vec<_> = (0..self.clients)
             .map(|n| {

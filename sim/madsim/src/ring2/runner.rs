@@ -10,6 +10,9 @@ use holdfast_sim::threads::run_each;
 /// One in this many seeds is run twice.
 const REPEATED_SHARE: u64 = 20;
 
+/// The last line names this many marks with the number of seeds that hit them.
+const RAREST: usize = 8;
+
 /// Selects the seeds to run.
 #[derive(Clone, Copy, Debug)]
 pub struct Ring2Runner {
@@ -97,12 +100,23 @@ impl Ring2Results<RandomRunReport> {
         self.marks().filter(|(_, count)| *count == 0).map(|(mark, _)| mark).collect()
     }
 
+    /// Each mark with the number of seeds that hit it, the rarest first.
+    fn seeds_by_mark(&self) -> Vec<(&'static str, usize)> {
+        let hits = |mark| self.reports.iter().filter(|report| report.marks.get(mark) > Some(&0)).count();
+        let mut marks: Vec<_> = MARKS.iter().map(|mark| (*mark, hits(mark))).collect();
+        marks.sort_by_key(|(_, seeds)| *seeds);
+        marks
+    }
+
     /// The last line of the output.
     pub fn line(&self) -> String {
         let marks: Vec<String> = self.marks().map(|(mark, count)| format!("{mark}={count}")).collect();
         let missing = self.missing();
+        let rarest: Vec<String> =
+            self.seeds_by_mark()[..RAREST].iter().map(|(mark, seeds)| format!("{mark}:{seeds}")).collect();
         format!(
-            "ring2 seeds={} failed={} ops={} acked={} events={} {} marks_missing={} undecided={} wall_s={:.1}",
+            "ring2 seeds={} failed={} ops={} acked={} events={} {} marks_missing={} marks_rarest={} undecided={} \
+             wall_s={:.1}",
             self.tried,
             self.failed.len(),
             self.sum(|report| report.calls),
@@ -110,6 +124,7 @@ impl Ring2Results<RandomRunReport> {
             self.sum(|report| report.events),
             marks.join(" "),
             if missing.is_empty() { "none".to_owned() } else { missing.join(",") },
+            rarest.join(","),
             self.sum(|report| report.undecided),
             self.wall_s,
         )
