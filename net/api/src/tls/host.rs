@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use super::certificate::Names;
 use super::refusal::Refusal;
+use crate::go::quote::printable;
 
 /// Checks that `host`, a name or an address, is one of the alternative names. The common name does not count.
 pub fn check_host(names: &Names, host: &str) -> Result<(), Refusal> {
@@ -24,7 +25,7 @@ pub fn check_host(names: &Names, host: &str) -> Result<(), Refusal> {
     Err(Refusal::WrongHost(if dns_names.is_empty() && addresses.is_empty() && is_match(common_name, host) {
         "x509: certificate relies on legacy Common Name field, use SANs instead".to_owned()
     } else if !valid.is_empty() {
-        format!("x509: certificate is valid for {}, not {host}", valid.join(", "))
+        format!("x509: certificate is valid for {}, not {host}", printable(valid.join(", ").as_bytes()))
     } else if address.is_some() {
         format!("x509: cannot validate certificate for {host} because it doesn't contain any IP SANs")
     } else {
@@ -46,4 +47,16 @@ fn is_match(pattern: &str, host: &str) -> bool {
 fn is_well_formed(host: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     host.split('.').all(|label| !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_allowed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_escapes_the_names_of_the_certificate() {
+        let names = Names { dns_names: vec!["a\n\x1b[2J".to_owned()], ..Names::default() };
+        let refusal = check_host(&names, "b").expect_err("it has another name");
+        assert_eq!(refusal.to_string(), r"x509: certificate is valid for a\n\x1b[2J, not b");
+    }
 }
