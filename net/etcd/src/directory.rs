@@ -38,6 +38,7 @@ use tail::{Summary, Tail};
 use thiserror::Error;
 
 use crate::backup::{ClusterRecords, ContentError, Scope, Snapshot};
+use crate::is_position;
 
 /// The database in the member directory.
 pub const DATABASE: &str = "snap/db";
@@ -86,6 +87,10 @@ pub enum Unusable {
     Removed(MemberId),
     #[error("its database is ahead of its snapshot, as for a moment after a restart")]
     AheadOfSnapshot,
+    #[error("entry {0} of its log has an earlier term than the one before it")]
+    FallingTerm(LogIndex),
+    #[error("its snapshot has an index or a term that no cluster reaches")]
+    Position,
 }
 
 impl Unusable {
@@ -161,6 +166,9 @@ pub fn read_received(
     metadata: &messages::SnapshotMetadata,
     v2_store: &[u8],
 ) -> Result<State, Unusable> {
+    if ![metadata.index, metadata.term].iter().all(is_position) {
+        return Err(Unusable::Position);
+    }
     let name = Path::new("its database");
     let database = Snapshot::read_within(file, Scope::WithoutCount).map_err(Unusable::database(name))?;
     let records = database.cluster();

@@ -10,6 +10,7 @@ use holdfast_core::mvcc::Record;
 use super::records::{self, RevisionKey};
 use super::{bucket, name};
 use crate::bolt::{BoltError, Db, Item, Source};
+use crate::is_position;
 
 /// The output of `snapshot status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -219,8 +220,8 @@ impl SnapshotReader {
             bucket::MEMBERS_REMOVED => self.cluster.removed.extend(records::read_member_key(key)),
             bucket::META => match std::str::from_utf8(key) {
                 Ok(name::CONF_STATE) => self.cluster.conf_state = Some(value.to_vec()),
-                Ok(name::CONSISTENT_INDEX) => backup.index = LogIndex(number(value)?),
-                Ok(name::TERM) => backup.term = Term(number(value)?),
+                Ok(name::CONSISTENT_INDEX) => backup.index = LogIndex(number(value).filter(is_position)?),
+                Ok(name::TERM) => backup.term = Term(number(value).filter(is_position)?),
                 Ok(name::FINISHED_COMPACT_REVISION | name::SCHEDULED_COMPACT_REVISION) => {
                     self.compact_revision = self.compact_revision.max(records::read_revision(value)?.0);
                 }

@@ -117,6 +117,16 @@ fn empty_backup_is_written_and_read() {
     assert_ne!(HASH_BYTES % 512, 0);
 }
 
+#[test]
+fn index_or_term_that_could_overflow_is_refused() {
+    for backup in
+        [Backup { index: LogIndex(u64::MAX), ..backup() }, Backup { term: Term(u64::MAX), ..backup() }]
+    {
+        let file = file(&backup, history());
+        assert!(matches!(Snapshot::read(file.as_slice()), Err(ReadError::Record { .. })));
+    }
+}
+
 /// The expected numbers are the output of `etcdutl snapshot status` for this file.
 #[test]
 fn file_of_etcd_is_read_as_by_etcd() {

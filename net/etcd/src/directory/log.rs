@@ -15,6 +15,7 @@ use prost::Message;
 
 use super::Unusable;
 use super::messages::{Entry, HardState, LogRecord, Metadata, SnapshotMark};
+use crate::is_position;
 
 const LENGTH_BYTES: u64 = 8;
 
@@ -141,13 +142,20 @@ fn decode(bytes: Bytes, crc: &mut Option<u32>) -> Option<Next> {
     if crc32c::crc32c_append(crc.replace(recorded)?, &data) != recorded {
         return None;
     }
-    Some(Next::Record(match kind {
+    let record = match kind {
         kind::METADATA => Record::Metadata(Message::decode(data).ok()?),
         kind::ENTRY => Record::Entry(Message::decode(data).ok()?),
         kind::HARD_STATE => Record::HardState(Message::decode(data).ok()?),
         kind::SNAPSHOT => Record::Snapshot(Message::decode(data).ok()?),
         _ => return None,
-    }))
+    };
+    let positions = match &record {
+        Record::Metadata(_) => [0; 2],
+        Record::Entry(Entry { index, term, .. })
+        | Record::HardState(HardState { commit: index, term, .. })
+        | Record::Snapshot(SnapshotMark { index, term, .. }) => [*index, *term],
+    };
+    positions.iter().all(is_position).then_some(Next::Record(record))
 }
 
 /// Whether the part of `bytes` in some sector contains only zeros. `offset`: that of the first byte in its file.

@@ -97,8 +97,16 @@ impl Tail {
             return Err(Unusable::MissingEntry(LogIndex(last.0 + 1)));
         }
         hard.commit = hard.commit.max(applied);
-        if term > hard.term {
-            (hard.term, hard.vote) = (term, MemberId(0));
+        let mut last_term = term;
+        for entry in &entries {
+            if Term(entry.term) < last_term {
+                return Err(Unusable::FallingTerm(LogIndex(entry.index)));
+            }
+            last_term = Term(entry.term);
+        }
+        // etcd writes entries before the term that arrives with them, so a crash can lose that term.
+        if last_term > hard.term {
+            (hard.term, hard.vote) = (last_term, MemberId(0));
         }
         let translate = |it| entry::translate_or_name(it, rules);
         Ok(Tail { term, hard, entries: entries.into_iter().map(translate).collect::<Result<_, _>>()? })

@@ -95,6 +95,33 @@ fn missing_entries_are_refused() {
 }
 
 #[test]
+fn term_of_the_last_entry_counts_if_the_log_ends_before_its_hard_state() {
+    let log = segment(&[entries(1..=3, 2), hard(2, 3), entries(4..=4, 3)]);
+    assert_eq!(tail(&log, 2, 2), "2 then [2, 3]; term 3, vote 0, commit 3");
+}
+
+#[test]
+fn falling_terms_are_refused() {
+    let log = segment(&[entries(1..=2, 3), entries(3..=3, 2), hard(3, 2)]);
+    for applied in [1, 2] {
+        assert_eq!(tail(&log, applied, 3), "entry 3 of its log has an earlier term than the one before it");
+    }
+}
+
+#[test]
+fn index_or_term_that_could_overflow_is_refused() {
+    for (index, term) in [(u64::MAX, 2), (2, u64::MAX)] {
+        let mark = (kind::SNAPSHOT, SnapshotMark { index, term, conf: None }.encode_to_vec());
+        for records in [entries(index..=index, term), hard(term, index), vec![mark]] {
+            assert_eq!(tail(&segment(&[records]), 1, 2), "damaged");
+        }
+        let file = tempfile::tempfile().expect("a scratch file");
+        let metadata = messages::SnapshotMetadata { conf: None, index, term };
+        assert!(matches!(read_received(&file, &metadata, &[]), Err(Unusable::Position)));
+    }
+}
+
+#[test]
 fn torn_last_write_ends_the_log_and_other_damage_is_refused() {
     let whole = segment(&[entries(1..=3, 2), hard(2, 3), vec![entry_with(4, 2, vec![1; 2000])]]);
     let mut torn = whole.clone();
