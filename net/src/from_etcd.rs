@@ -9,13 +9,15 @@
 mod client;
 mod comparison;
 mod dial;
-mod frames;
+#[doc(hidden)]
+pub mod frames;
 mod leases;
 mod proposal;
 mod routes;
 mod send;
 mod snapshot;
-mod translation;
+#[doc(hidden)]
+pub mod translation;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -31,9 +33,9 @@ use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::etcd_peer::may_come_from_etcd;
 use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
-#[doc(hidden)]
-pub use holdfast_etcd_files::directory::Checked;
 use holdfast_etcd_files::directory::messages::RaftMessage;
+#[doc(hidden)]
+pub use holdfast_etcd_files::directory::{Checked, messages};
 pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
 use snapshot::Snapshots;
 use tokio::sync::watch;

@@ -1,13 +1,15 @@
 //! The ports for clients and members. This module has everything that the simulated transport does not need.
 
-mod authority;
+#[doc(hidden)]
+pub mod authority;
 mod connection_limit;
 mod cork;
 mod delayed_end;
 mod header_block;
 mod http1;
 mod http_router;
-mod huffman;
+#[doc(hidden)]
+pub mod huffman;
 mod large_response;
 mod listener;
 mod long_text;

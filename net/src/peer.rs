@@ -28,7 +28,8 @@ use std::time::Duration;
 
 pub use accept::{PeerService, REMOVED, ResponseFrames, SENDER_REMOVED};
 pub use dial::{Dial, dial};
-use hello::Hello;
+#[doc(hidden)]
+pub use hello::Hello;
 pub use hello::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PROTOCOL, VERSION_MISMATCH};
 use holdfast_api::proto::holdfast::PeerFrame;
 use holdfast_core::base::{ClusterId, MemberId};

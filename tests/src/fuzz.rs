@@ -5,10 +5,16 @@
 //! code without instrumentation. Inputs that fail are stored in `tests/corpus/TARGET/`, and every `cargo test` runs
 //! them again.
 
+mod etcd;
 mod files;
+mod hpack;
+mod incidents;
 mod messages;
 mod mutator;
+mod outline;
 mod requests;
+mod texts;
+mod x509;
 
 use crate::wait::WITHIN;
 use std::collections::BTreeSet;
@@ -41,6 +47,19 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal", run: files::wal, seeds: files::wal_seeds },
     Target { name: "checkpoint", run: files::checkpoint, seeds: files::checkpoint_seeds },
     Target { name: "snapshot", run: files::snapshot, seeds: files::snapshot_seeds },
+    Target { name: "certificate", run: x509::certificate, seeds: x509::certificate_seeds },
+    Target { name: "chain", run: x509::chain, seeds: x509::chain_seeds },
+    Target { name: "key", run: x509::key, seeds: x509::key_seeds },
+    Target { name: "revocations", run: x509::revocations, seeds: x509::revocations_seeds },
+    Target { name: "hpack", run: hpack::run, seeds: hpack::seeds },
+    Target { name: "etcd-log", run: etcd::log, seeds: etcd::log_seeds },
+    Target { name: "etcd-stream", run: etcd::stream, seeds: etcd::stream_seeds },
+    Target { name: "incident", run: incidents::incident, seeds: incidents::incident_seeds },
+    Target { name: "recording", run: incidents::recording, seeds: incidents::recording_seeds },
+    Target { name: "hello", run: messages::hello, seeds: messages::hello_seeds },
+    Target { name: "events", run: messages::events, seeds: messages::events_seeds },
+    Target { name: "settings", run: texts::settings, seeds: texts::settings_seeds },
+    Target { name: "values", run: texts::values, seeds: texts::values_seeds },
 ];
 
 /// An input for which a target fails.
@@ -119,4 +138,20 @@ impl Target {
         }
         Ok(progress)
     }
+}
+
+/// The text of an error without its numbers.
+fn without_numbers(error: impl ToString) -> String {
+    error.to_string().chars().filter(|c| c.is_alphabetic() || *c == ' ').take(60).collect()
+}
+
+/// The text of an error without its numbers, and without what it quotes from the input.
+fn without_quotes(error: impl ToString) -> String {
+    without_numbers(error.to_string().split('"').step_by(2).collect::<String>())
+}
+
+/// Outside bytes must not add lines to a log, or commands to the output on a terminal.
+#[track_caller]
+fn assert_printable(text: &str) {
+    assert!(!text.contains(char::is_control), "a control character is not escaped: {text:?}");
 }

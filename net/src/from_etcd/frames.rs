@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_etcd_files::directory::messages::{Entry, RaftMessage};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use prost::Message;
 use tokio::time::timeout;
 
@@ -26,16 +26,16 @@ pub mod kind {
 }
 
 /// Reads the body of a request or a response as it arrives.
-pub struct FrameReader {
-    body: Incoming,
+pub struct FrameReader<B = Incoming> {
+    body: B,
     buffer: BytesMut,
     silence_max: Duration,
     /// An append without entries that continues the last one.
     next_append: RaftMessage,
 }
 
-impl FrameReader {
-    pub fn new(body: Incoming, silence_max: Duration) -> FrameReader {
+impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> FrameReader<B> {
+    pub fn new(body: B, silence_max: Duration) -> FrameReader<B> {
         FrameReader { body, buffer: BytesMut::new(), silence_max, next_append: RaftMessage::default() }
     }
 

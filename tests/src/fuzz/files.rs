@@ -20,6 +20,7 @@ use holdfast_net::backup::{ReadError, Snapshot};
 use holdfast_net::convert;
 
 use super::requests::{Member, bootstrap, identity};
+use super::without_numbers;
 use crate::transcript::{delete, grant, put, put_leased};
 
 /// Bytes of a damage, at the end of an input: three of its position, and one that is combined with the file by XOR.
@@ -54,11 +55,6 @@ fn damage(file: &mut [u8], hits: &[u8]) {
             file[position % file.len()] ^= hit[3];
         }
     }
-}
-
-/// The text of an error without its numbers.
-fn without_numbers(error: impl ToString) -> String {
-    error.to_string().chars().filter(|c| c.is_alphabetic() || *c == ' ').take(60).collect()
 }
 
 /// Size of the log segment that is built from an input.

@@ -1,17 +1,23 @@
-//! Fuzz targets for texts and messages between programs: JSON, tokens, messages of other members.
+//! Fuzz targets for texts and messages between programs: JSON, tokens, messages of other members, and events.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use holdfast_core::base::{LeaseId, LogIndex, MemberId};
+use holdfast_core::base::{ClusterId, KeyValue, LeaseId, LogIndex, MemberId};
+use holdfast_core::boundary::{Event, EventKind};
 use holdfast_core::codec::Encoder;
 use holdfast_core::peer::{PeerMessage, PeerRequest, PeerResponse, Proposal, SnapshotChunk};
 use holdfast_core::request::Member;
 use holdfast_net::gateway::{Method, first_value_bytes, methods};
+use holdfast_net::peer::{ConnectionKind, Hello, PROTOCOL};
+use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tokens::SignedTokens;
 use holdfast_server::config::JwtOptions;
 use holdfast_server::tls::jwt::Jwt;
+use prost::Message;
+
+use super::{outline, without_numbers};
 
 fn routes() -> &'static [(&'static str, Method)] {
     static ROUTES: OnceLock<Vec<(&str, Method)>> = OnceLock::new();
@@ -147,4 +153,64 @@ fn raft_message() -> Vec<u8> {
     let message = PeerMessage::decode(bytes.clone().freeze()).expect("the format of core/src/peer.rs");
     assert!(matches!(message, PeerMessage::Raft(_)), "{message:?}");
     bytes.to_vec()
+}
+
+/// Decodes the first frame of a connection between members. Only a later protocol may have further fields.
+pub fn hello(input: &[u8]) -> String {
+    match Hello::decode(Bytes::copy_from_slice(input)) {
+        Ok(hello) => {
+            let again = hello.encode();
+            assert!(input.starts_with(&again), "{hello:?} has another encoding");
+            assert!(hello.protocol > PROTOCOL || input.len() == again.len(), "bytes are ignored");
+            format!("{} {:?} {}", hello.protocol, hello.kind, hello.peer_urls.len().min(3))
+        }
+        Err(error) => without_numbers(error).chars().take(30).collect(),
+    }
+}
+
+pub fn hello_seeds() -> Vec<Vec<u8>> {
+    let hello = |protocol| Hello {
+        protocol,
+        features: 0,
+        cluster_id: ClusterId(7),
+        from: MemberId(1),
+        to: MemberId(2),
+        kind: ConnectionKind::Messages,
+        peer_urls: vec!["http://a:1".to_owned(), "unix://b".to_owned()],
+    };
+    [PROTOCOL, PROTOCOL + 1].map(|protocol| hello(protocol).encode().to_vec()).into()
+}
+
+/// Decodes the response of a watch, as tools and proxies do. Its events and keys have decoders of our own.
+pub fn events(input: &[u8]) -> String {
+    let bytes = outline::expand(input, &mut |_, contents| outline::delimited(contents));
+    match pb::WatchResponse::decode(&bytes[..]) {
+        Ok(response) => {
+            let again = response.encode_to_vec();
+            assert_eq!(again.len(), response.encoded_len());
+            assert_eq!(pb::WatchResponse::decode(&again[..]).as_ref(), Ok(&response));
+            let shape = |event: &Event| (event.kind, event.prev_kv.is_some());
+            format!("{:?}", response.events.iter().take(3).map(shape).collect::<Vec<_>>())
+        }
+        Err(error) => without_numbers(error),
+    }
+}
+
+pub fn events_seeds() -> Vec<Vec<u8>> {
+    let kv = |version| KeyValue {
+        key: b"key".as_slice().into(),
+        value: "value".into(),
+        create_revision: 2,
+        mod_revision: 1 + version,
+        version,
+        lease: LeaseId(7),
+    };
+    let events = vec![
+        Event { kind: EventKind::Put, kv: kv(1), prev_kv: None },
+        Event { kind: EventKind::Delete, kv: kv(2), prev_kv: Some(kv(1)) },
+    ];
+    let header = Some(pb::ResponseHeader { revision: 3, ..Default::default() });
+    let response =
+        pb::WatchResponse { header, watch_id: 1, events: Arc::new(events).into(), ..Default::default() };
+    vec![outline::of_protobuf(&response.encode_to_vec())]
 }

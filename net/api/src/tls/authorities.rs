@@ -23,6 +23,11 @@ impl Authorities {
         distinct(&all).map(read).collect::<Result<_, _>>().map(Authorities)
     }
 
+    #[doc(hidden)]
+    pub fn of(certificates: Vec<Certificate>) -> Authorities {
+        Authorities(certificates)
+    }
+
     /// The authorities that all programs on this machine trust. If there are none, no certificate is trusted.
     pub fn of_system() -> Authorities {
         // A certificate that cannot be parsed is ignored, since the other ones can still be used.

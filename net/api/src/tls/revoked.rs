@@ -14,19 +14,23 @@ use super::rustls::pki_types::CertificateRevocationListDer;
 use super::rustls::pki_types::pem::PemObject;
 
 /// The serial numbers of revoked certificates, in hexadecimal.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revoked(BTreeSet<String>);
 
 impl Revoked {
     /// Reads one list in DER, as etcd does, or any number of lists in PEM.
     /// Errors: the file cannot be read or is not a CRL, in one line.
     pub fn read(path: &str) -> Result<Revoked, String> {
-        let bytes = files::read(path)?;
+        Revoked::parse(path, &files::read(path)?)
+    }
+
+    /// Like `read`, with the contents of the file.
+    pub fn parse(path: &str, bytes: &[u8]) -> Result<Revoked, String> {
         let lists: Result<Vec<CertificateRevocationListDer<'_>>, _> =
-            CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
+            CertificateRevocationListDer::pem_slice_iter(bytes).collect();
         let mut lists = lists.map_err(|error| format!("{path}: {error}"))?;
         if lists.is_empty() {
-            lists.push(CertificateRevocationListDer::from(&bytes[..]));
+            lists.push(CertificateRevocationListDer::from(bytes));
         }
         let mut revoked = Revoked::default();
         for list in &lists {
