@@ -63,8 +63,8 @@ pub fn incident(input: &[u8]) -> String {
 /// A text that must be escaped in a page, on a terminal and in a scenario, as JSON.
 const MARKUP: &str = r#""<script>\u001b\n\"""#;
 
-/// Shape of a line: the members that record an event, its time in milliseconds, its name, and its fields. `$` stands for
-/// `MARKUP`, and `@` for the fields of a run.
+/// Shape of a line: the members that record an event, its time in milliseconds, its name, and its fields. `$` stands
+/// for `MARKUP`, and `@` for the fields of a run.
 const STORIES: [&str; 4] = [
     r#"1 9000 disconnected "member":2,"why":$
        23 9000 silent "member":1,"ms":1000

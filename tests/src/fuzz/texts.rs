@@ -34,12 +34,17 @@ pub fn settings_seeds() -> Vec<Vec<u8>> {
         "name: &n a\ndata-dir: *n\nheartbeat-interval: 0x64\nelection-timeout: 1_000\nquota-backend-bytes: 8GiB\n",
         "client-transport-security: {auto-tls: yes, allowed-cn: [a, 'b']}\nlog-outputs:\n- stderr\ncors: \"*\"\n",
         "<<: {auto-compaction-mode: periodic}\nauto-compaction-retention: !!str 1h\nmax-txn-ops: 1e3\n",
-        r#"{"initial-cluster": "default=http://localhost:2380,b=http://[::1]:1", "feature-gates": "InitialCorruptCheck=true"}"#,
+        concat!(
+            r#"{"initial-cluster": "default=http://localhost:2380,b=http://[::1]:1", "#,
+            r#""feature-gates": "InitialCorruptCheck=true"}"#
+        ),
     ];
     let lines = [
         "--heartbeat-interval=100\n-election-timeout\n1000\n--pre-vote=false\n--max-request-bytes=1.5MiB",
-        "--listen-client-urls=http://127.0.0.1:1,unix://a:1\n--advertise-client-urls=http://a:1\n--tls-min-version=TLS1.3",
-        "--auth-token=jwt,sign-method=HS256,priv-key=k,ttl=1m\n--auto-compaction-retention=5\n--corrupt-check-time=1h1.5s",
+        "--listen-client-urls=http://127.0.0.1:1,unix://a:1\n--advertise-client-urls=http://a:1\n\
+         --tls-min-version=TLS1.3",
+        "--auth-token=jwt,sign-method=HS256,priv-key=k,ttl=1m\n--auto-compaction-retention=5\n\
+         --corrupt-check-time=1h1.5s",
     ];
     let with_source = |source: u8| move |text: &str| [&[source], text.as_bytes()].concat();
     files.map(with_source(0)).into_iter().chain(lines.map(with_source(1))).collect()

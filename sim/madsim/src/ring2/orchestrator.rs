@@ -131,7 +131,7 @@ impl Orchestrator {
         }
     }
 
-    /// Waits until the members match the hosts. Hosts that have left then return with the data of their removed members.
+    /// Waits until the members match the hosts. Hosts that have left then return with their old data.
     /// Errors: a check has failed.
     pub async fn settle(&mut self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
         self.wait_for_members(cluster).await?;
