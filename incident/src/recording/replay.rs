@@ -18,6 +18,11 @@ use super::{
     CHUNK, DIGEST, FRAME_HEADER_BYTES, FULL, FURTHER_INPUT, INPUTS, MAGIC, OPENING, Opening, digest,
 };
 
+/// Limits that no member reaches. They keep calculations from overflowing, and a read from using up the memory.
+const FILE_BYTES_MAX: u64 = 1 << 48;
+const PIECE_BYTES_MAX: usize = 1 << 26;
+const ELECTION_NS_MAX: u64 = 1 << 48;
+
 /// Why a recording cannot be replayed at all.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -121,6 +126,9 @@ impl<R: Read> Replay<R> {
         }
         let (opening, listing): (Opening, Vec<Listed>) =
             records.take().map_err(|_| ReplayError::NoRecording)?;
+        if !is_plausible(&opening) || listing.iter().any(|file| file.len > FILE_BYTES_MAX) {
+            return Err(ReplayError::NoRecording);
+        }
         let mut chunks: BTreeMap<String, BTreeMap<u64, Bytes>> = BTreeMap::new();
         loop {
             match records.peek()? {
@@ -222,6 +230,17 @@ impl<R: Read> Replay<R> {
             }
         }
     }
+}
+
+/// Whether a member can have had these settings. The core trusts them, since the server has checked its flags.
+fn is_plausible(opening: &Opening) -> bool {
+    let config = &opening.config;
+    let election_ns = config.heartbeat_ns.saturating_mul(config.election_ticks.into());
+    config.identity.member_id.0 != 0
+        && config.election_ticks > 1
+        && (1..=ELECTION_NS_MAX).contains(&election_ns)
+        && config.limits.append_bytes_max <= config.limits.proposals_bytes_max
+        && opening.recovery_limits.checkpoint_piece_bytes_max <= PIECE_BYTES_MAX
 }
 
 /// A range of a file with these chunks, by their offsets, and zeros elsewhere.

@@ -68,6 +68,28 @@ fn failed_assertion_is_repeated() {
 }
 
 #[test]
+fn settings_that_no_member_has_are_refused() {
+    let members = vec![("n1".into(), vec!["http://localhost:2380".into()])];
+    let bootstrap = Bootstrap { name: "n1".into(), members, token: "test".into() };
+    let config = Config::new(&bootstrap).expect("n1 is a member");
+    let changes: [fn(&mut Opening); 5] = [
+        |opening| opening.config.identity.member_id.0 = 0,
+        |opening| opening.config.election_ticks = 1,
+        |opening| opening.config.heartbeat_ns = u64::MAX,
+        |opening| opening.config.limits.proposals_bytes_max = 0,
+        |opening| opening.recovery_limits.checkpoint_piece_bytes_max = usize::MAX,
+    ];
+    for change in changes {
+        let mut opening = Opening::new(config.clone(), Limits::default(), Start::Join, false, 7);
+        change(&mut opening);
+        let (mut recorder, first_line) = Recorder::new(&opening, &[], u64::MAX);
+        recorder.inputs(Instant(0), &[]);
+        let file = [first_line, recorder.take()].concat();
+        assert!(matches!(Replay::open(&file[..]), Err(ReplayError::NoRecording)));
+    }
+}
+
+#[test]
 fn cut_or_changed_file_is_replayed_as_far_as_it_is_whole() {
     let file = record(7, 7, None);
     for at in 0..file.len() {
