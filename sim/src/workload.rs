@@ -164,11 +164,11 @@ impl Workload {
     }
 
     /// Draws a transaction that puts many small keys, attached to a lease if there is one. Rarely it deletes or reads
-    /// all of them, or revokes the newest lease, instead.
+    /// them, compacts, or revokes the newest lease, instead.
     fn bulk(&mut self) -> Request {
         let all = || (Bytes::from_static(b"bulk/"), Bytes::from_static(b"bulk0"));
         let deletes = if self.bulk >= 1200 { 10 } else { 0 };
-        match self.rng.weighted(&[30, deletes, 1, 1]) {
+        match self.rng.weighted(&[30, deletes, 1, 1, 4, 4]) {
             1 => {
                 self.bulk = 0;
                 let (key, range_end) = all();
@@ -180,13 +180,20 @@ impl Workload {
                 Request::Range(RangeRequest { key, range_end, count_only, ..RangeRequest::default() })
             }
             3 => Request::LeaseRevoke { id: self.leases.last().copied().unwrap_or(LeaseId(1)) },
+            // Nodes of the index are joined only if most of their keys are deleted, and then compacted.
+            4 => {
+                let first = self.rng.below(self.bulk + 1);
+                let [key, range_end] = [first, first + self.rng.below(300)].map(bulk_key);
+                Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
+            }
+            5 => Request::Compact(CompactRequest { revision: self.revision, physical: false }),
             _ => {
                 let lease = self.leases.last().copied().filter(|_| self.rng.chance(0.7));
                 let first = self.bulk;
                 self.bulk += 120;
                 let puts = (first..self.bulk).map(|n| {
                     RequestOp::Put(PutRequest {
-                        key: Bytes::from(format!("bulk/{n:07}")),
+                        key: bulk_key(n),
                         value: Bytes::from_static(b"one of many"),
                         lease: lease.unwrap_or_default(),
                         ..PutRequest::default()
@@ -321,7 +328,9 @@ impl Workload {
             CompareTarget::Lease => self.lease().0,
             _ => self.rng.below(self.revision as u64 + 1) as i64,
         };
+        // An operand that is missing, or that belongs to another target, counts as zero.
         let union = match if self.rng.chance(0.95) { target } else { CompareTarget::Mod } {
+            _ if self.rng.chance(0.03) => CompareUnion::Unset,
             CompareTarget::Version => CompareUnion::Version(number),
             CompareTarget::Create => CompareUnion::Create(number),
             CompareTarget::Mod => CompareUnion::Mod(number),
@@ -361,7 +370,7 @@ impl Workload {
 
     /// Draws a request that is invalid by its form, or only just valid.
     fn malformed(&mut self) -> Request {
-        match self.rng.below(8) {
+        match self.rng.below(10) {
             0 => Request::Put(PutRequest { value: self.value(), ..PutRequest::default() }),
             1 => Request::Put(PutRequest { ignore_value: true, value: self.value(), ..self.put() }),
             2 => Request::Put(PutRequest {
@@ -382,6 +391,8 @@ impl Workload {
                 let success = vec![range; self.near(129) as usize];
                 Request::Txn(TxnRequest { success, ..TxnRequest::default() })
             }
+            7 => Request::Range(RangeRequest { sort_order: SortOrder::Unknown(9), ..self.range() }),
+            8 => Request::Txn(TxnRequest { failure: vec![RequestOp::Unset], ..self.txn(1) }),
             _ => Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(9), ttl: 9_000_000_001 }),
         }
     }
@@ -462,6 +473,10 @@ fn draw_key(rng: &mut Rng) -> Bytes {
     let length = rng.weighted(&[0, 4, 4, 2]);
     let key: Vec<u8> = (0..length).map(|_| *rng.pick(&[b'a', b'b', b'c', b'd', 0x00, 0xff])).collect();
     Bytes::from(key)
+}
+
+fn bulk_key(number: u64) -> Bytes {
+    Bytes::from(format!("bulk/{number:07}"))
 }
 
 /// The end of the range of all keys with the prefix `key`, as etcd's clients compute it.

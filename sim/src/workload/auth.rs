@@ -242,6 +242,12 @@ impl AuthWorkload {
                         AuthRequest::UserRevokeRole { name, role: role.clone() },
                         AuthRequest::RoleDelete { role },
                         AuthRequest::Enable,
+                        AuthRequest::RoleAdd { role: String::new() },
+                        AuthRequest::UserAdd {
+                            name: String::new(),
+                            password: Secret::default(),
+                            no_password: true,
+                        },
                     ])
                     .clone()
             }
