@@ -33,7 +33,8 @@ SOURCES = Path("core/src")
 LIST = Path("ci/coverage.txt")
 BATCHES = 50
 RARE_BELOW = 10
-PERCENT_MIN = 0.0
+# It must hold for the 1,000 seeds of .ci/run with any base, so it is about 100 lines below their usual share.
+PERCENT_MIN = 97.0
 
 FUNCTION = re.compile(r"(?:pub\S* )?(?:const )?fn (\w+)")
 PANIC = re.compile(r"\b(unreachable|panic)!")
