@@ -65,7 +65,7 @@ named_enum! {
 pub struct MemberPlan {
     /// Speed of its clock; 1 is true time.
     pub clock_rate: f64,
-    /// Its work takes so many times as long as `Timing::work_unit_ns`.
+    /// During the faults, its work takes so many times as long as `Timing::work_unit_ns`.
     pub slowness: u64,
     pub limits: Limits,
     pub sizes: Sizes,

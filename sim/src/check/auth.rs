@@ -10,6 +10,7 @@ use holdfast_core::request::{AuthRequest, AuthResponse, Credentials, Request, Re
 use holdfast_core::status::Status;
 
 use super::matching::{LogPositions, matches_request};
+use super::members::is_about_members;
 use super::{AppliedLog, Checked, Violation};
 use crate::history::{History, LogEntry, Op};
 use crate::oracle::auth::EntryUser;
@@ -301,7 +302,7 @@ fn may_be_of_another_client(
     history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
         other.run == op.run
             && !std::ptr::eq(other, op)
-            && matches_request(history, applied_log, other, entry)
+            && (matches_request(history, applied_log, other, entry) || (is_about_members(&op.request) && other.request == op.request))
             && may_be_known(&applied_log.model, &other.credentials, *own_floor)
             // A signed token contains the auth revision at which it was issued.
             && (matches!(other.credentials, Credentials::Signed { .. })

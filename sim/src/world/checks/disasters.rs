@@ -92,8 +92,8 @@ impl Checks {
         }
     }
 
-    /// Whether a forced start has committed this entry. Like the first entries of a cluster, it may be applied before it
-    /// is on the disk, since the member serves no client until then.
+    /// Whether a forced start has committed this entry. Like the first entries of a cluster, it may be applied before
+    /// it is on the disk, since the member serves no client until then.
     pub fn is_committed_by_force(&self, index: u64) -> bool {
         self.forced_start.is_some_and(|forced| Some(index) <= forced.through)
     }

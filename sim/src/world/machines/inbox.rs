@@ -9,7 +9,7 @@ use super::machine::Machine;
 use crate::describe;
 use crate::plan::PlantedFault;
 use crate::world::checks::load::{message_bytes, request_bytes};
-use crate::world::environment::Environment;
+use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 
 /// Shortest time of a turn, whatever the plan specifies, so that a node with work left does not stop the clock.
@@ -27,6 +27,9 @@ pub struct Inbox {
     /// When the work of the last turn is done.
     busy_until_ns: u64,
 }
+
+/// A turn of a slow member takes at most so much longer. Otherwise one large message could outlast the recovery phase.
+const SLOW_TURN_NS_MAX: u64 = 50_000_000;
 
 impl Machines {
     /// Adds an input to a member's inbox.
@@ -142,7 +145,7 @@ impl Machines {
         process.inbox.spare = inputs;
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
-        let work_ns = units * env.plan.timing.work_unit_ns * env.plan.member(m).slowness;
+        let work_ns = work_ns(env, m, units);
         process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
         timeline.after_turn(&mut process.node, &effects.list, work_ns);
         if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {
@@ -165,6 +168,13 @@ impl Machines {
             self.schedule_turn(env, m, env.clock.now_ns + pause_ns);
         }
     }
+}
+
+/// The time that a member takes for a turn with so much work.
+fn work_ns(env: &Environment, m: usize, units: u64) -> u64 {
+    let usual_ns = units * env.plan.timing.work_unit_ns;
+    let slowness = if env.phase == Phase::Faults { env.plan.member(m).slowness } else { 1 };
+    (usual_ns * slowness).min(usual_ns + SLOW_TURN_NS_MAX)
 }
 
 /// The work for reading the inputs of a turn.
