@@ -289,7 +289,9 @@ impl Integrity {
             rounds: _,
             agreed_revision: _,
         } = self;
-        held.flag("comparison of the data", *is_unchecked || round.is_some());
+        // A comparison of compactions waits for a silent member once for each of them, which can take minutes.
+        let is_brief = round.as_ref().is_some_and(|round| round.check != IntegrityCheck::Compaction);
+        held.flag("comparison of the data", *is_unchecked || is_brief);
     }
 }
 

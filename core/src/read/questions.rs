@@ -179,7 +179,9 @@ impl Questions {
     pub(super) fn add_holdings(&self, held: &mut Holdings) {
         // A round counts only while it is open.
         let Questions { open, overdue_reads, current_round: _, overdue_round: _, last: _, ticks: _ } = self;
-        held.count("questions to other members", open.len());
+        // Those for hashes end with their comparison.
+        let is_counted = |asked: &&Asked| !matches!(asked.question, Question::DataHash(_));
+        held.count("questions to other members", open.values().filter(is_counted).count());
         held.count("overdue questions", overdue_reads.len());
     }
 }
