@@ -117,6 +117,7 @@ impl World {
         (crashes.while_dirty, crashes.after_vote, crashes.after_received) = (0.0, 0.0, 0.0);
         self.env.plan.timing.pause = 0.0;
         self.env.plan.timing.work_unit_ns = self.env.plan.timing.work_unit_ns.min(1_000);
+        self.env.plan.all_members_mut().for_each(|member| member.slowness = 1);
         for (low, high) in [&mut self.env.plan.timing.turn_ns, &mut self.env.plan.timing.completion_ns] {
             (*low, *high) = ((*low).min(MS), (*high).min(MS));
         }
