@@ -156,8 +156,8 @@ impl Peers {
         }
     }
 
-    /// Publishes the list of members if it has changed. Closes connections to removed members for which there is no
-    /// `Effect::Disconnect`, because a snapshot replaced the state.
+    /// Publishes the list of members if it has changed. Closes the connections to removed members whose last
+    /// messages have been sent.
     fn update_roster(&mut self, node: &Node) {
         let members = &node.state().members;
         if members.iter().next().is_none() {
