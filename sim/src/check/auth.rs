@@ -299,10 +299,14 @@ fn may_be_of_another_client(
     position: usize,
 ) -> bool {
     let entry = &history.log[position - 1];
+    let is_equal = |other: &Op| {
+        matches_request(history, applied_log, other, entry)
+            || (is_about_members(&op.request) && other.request == op.request)
+    };
     history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
         other.run == op.run
             && !std::ptr::eq(other, op)
-            && (matches_request(history, applied_log, other, entry) || (is_about_members(&op.request) && other.request == op.request))
+            && is_equal(other)
             && may_be_known(&applied_log.model, &other.credentials, *own_floor)
             // A signed token contains the auth revision at which it was issued.
             && (matches!(other.credentials, Credentials::Signed { .. })

@@ -5,6 +5,8 @@
 //! unreachable. A change that was proposed must be allowed in at least one of these states. The leader decides about
 //! promotions, so their entries can come from another member than the one that received the request.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Header, Request, Response};
 use holdfast_core::status::Status;
@@ -281,5 +283,9 @@ fn leads_later(history: &History, target: MemberId, op: &Op, response: &Recorded
         leadership.at.seq < response.at.seq || is_same_turn
     });
     let is_own = history.ids.get(op.member) == Some(&target);
-    known.filter(|leadership| leadership.member == target).any(|l| is_own || Some(l.term) > own)
+    // A member may win an election and lose its leadership within one turn. That term then has no known leader.
+    let terms: BTreeSet<u64> = known.clone().map(|leadership| leadership.term).collect();
+    let lacks_leader = terms.last().is_some_and(|last| (2..*last).any(|term| !terms.contains(&term)));
+    (is_own && lacks_leader && arrived.turn == response.at.turn)
+        || known.filter(|leadership| leadership.member == target).any(|l| is_own || Some(l.term) > own)
 }

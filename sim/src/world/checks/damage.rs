@@ -62,8 +62,11 @@ impl Checks {
         let epoch = process.node.epoch();
         let status = self.statuses[m];
         let applied = &env.history.log[status.applied_before as usize..status.applied as usize];
-        let is_of_later_run =
-            |entry: &LogEntry| entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch);
+        let is_of_later_run = |entry: &LogEntry| {
+            // The state does not record which member has proposed an entry of etcd.
+            !entry.is_from_etcd()
+                && entry.id.is_some_and(|id| id.member == machines[m].id && id.epoch > epoch)
+        };
         // The runs of a restored member are counted from the beginning again.
         let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore(_));
         if applied.iter().rev().take_while(is_current).any(is_of_later_run) {

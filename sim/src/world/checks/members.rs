@@ -180,7 +180,7 @@ impl Checks {
         let Some(m) = machines.number_of(id) else { return };
         let floor = self.members[m].promotion_floor.unwrap_or(0);
         let last = self.logs[m].last();
-        if !machines[m].directory.is_wiped && last * 10 < floor * 9 {
+        if !machines[m].directory.is_wiped && !machines[m].is_destroyed && last * 10 < floor * 9 {
             env.fail("members", format!("m{m} is promoted with {last} entries, but all voters had {floor}"));
         }
     }
