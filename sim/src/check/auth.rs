@@ -304,7 +304,8 @@ fn may_be_of_another_client(
             || (is_about_members(&op.request) && other.request == op.request)
     };
     history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
-        other.run == op.run
+        // The leader proposes a promotion, whichever member has received it.
+        (other.run == op.run || matches!(op.request, Request::MemberPromote { .. }))
             && !std::ptr::eq(other, op)
             && is_equal(other)
             && may_be_known(&applied_log.model, &other.credentials, *own_floor)

@@ -131,7 +131,7 @@ impl Plan {
             _ if self.members.len() < 3 => 0.0,
             Profile::LaggingMembers => 0.5,
             Profile::NoFaults | Profile::Large => 0.0,
-            _ => 0.04,
+            _ => 0.08,
         };
         if let Some(mut rng) = switched_on("greed", greed) {
             self.add_greed(&mut rng);
