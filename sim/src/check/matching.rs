@@ -127,10 +127,11 @@ fn match_unanswered(
     owned: &mut [bool],
     positions: &mut LogPositions,
 ) {
-    let open = ops.iter().map(|o| (*o, &history.ops[*o])).filter(|(_, op)| is_open(op));
-    // A grant whose id the proposer chose fits any grant, so grants that name an id come first.
-    let (without_id, with_id): (Vec<_>, Vec<_>) = open.partition(|(_, op)| has_generated_lease_id(op));
-    let open: Vec<(usize, &Op)> = with_id.into_iter().chain(without_id).collect();
+    let mut open: Vec<(usize, &Op)> =
+        ops.iter().map(|o| (*o, &history.ops[*o])).filter(|(_, op)| is_open(op)).collect();
+    // A grant whose id the proposer chose fits any grant, so grants that name an id come first. Otherwise the order is
+    // that of the proposals, so that no request takes the entry of an equal one before it.
+    open.sort_by_key(|(_, op)| (has_generated_lease_id(op), op.arrived));
     for (o, op) in &open {
         let is_free = |i: &usize| !owned[*i] && may_own_unanswered(history, applied_log, op, *i);
         if let Some(i) = own_entries.iter().copied().find(is_free) {

@@ -115,7 +115,9 @@ impl World {
         }
         self.clients.admin.forget_requests();
         self.checks.begin_forced_start(survivor);
-        self.end_run(survivor, false, "to found a new cluster");
+        // The forced entries get the term on the disk. It must be the same if a crash makes the member repeat them.
+        self.end_run(survivor, true, "before it founds a new cluster");
+        self.machines[survivor].disk.lose_power();
         Ok(())
     }
 

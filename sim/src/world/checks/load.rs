@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use holdfast_core::boundary::Input;
 use holdfast_core::command::RequestId;
 use holdfast_core::peer::{PeerMessage, Proposal};
-use holdfast_core::request::{Request, RequestOp};
+use holdfast_core::request::{Compare, CompareUnion, Request, RequestOp};
 use holdfast_core::sizes::Sizes;
 use raft::eraftpb::MessageType;
 
@@ -330,7 +330,12 @@ pub fn request_bytes(request: &Request) -> u64 {
                 RequestOp::Txn(txn) => request_bytes(&Request::Txn((**txn).clone())),
                 _ => 100,
             };
-            txn.success.iter().chain(&txn.failure).map(op_bytes).sum()
+            let compare_bytes = |compare: &Compare| match &compare.union {
+                CompareUnion::Value(value) => value.len() as u64,
+                _ => 0,
+            };
+            let ops = txn.success.iter().chain(&txn.failure);
+            ops.map(op_bytes).chain(txn.compare.iter().map(compare_bytes)).sum()
         }
         _ => 0,
     }
