@@ -49,7 +49,11 @@ fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Opt
     {
         let kind = |path: &String| file_kind(path.rsplit('/').next().unwrap_or(path));
         let files = machine.disk.list(CHECKPOINTS);
-        needless.extend(files.iter().filter(|path| kind(path) == FileKind::Temporary).cloned());
+        // Temporary files of other programs may stay.
+        let is_temporary = |path: &&String| {
+            path.strip_suffix(".tmp").is_some_and(|stem| kind(&format!("{stem}.ckpt")) != FileKind::Unknown)
+        };
+        needless.extend(files.iter().filter(is_temporary).cloned());
         // A checkpoint whose last operations have failed stays until the next start.
         let is_known = |index| {
             env.counts.checkpoints_failed > 0 || storage.checkpoints.indexes().any(|known| known == index)
