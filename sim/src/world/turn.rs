@@ -67,6 +67,7 @@ impl World {
         }
         let inputs = self.machines.take_inputs(&self.env, m);
         self.checks.observe_inputs(&mut self.env, &self.machines, m, &inputs);
+        let memory_before = self.machines[m].process.as_ref().map(|process| process.node.event_memory());
         let mut effects = self.machines.step_node(&mut self.env, m, inputs);
         // 2. The checks see its new state, before any effect depends on it.
         if self.machines.record_revision(&self.env, m) {
@@ -86,10 +87,11 @@ impl World {
         }
         let Some(process) = &mut self.machines[m].process else { return };
         process.effects = effects;
+        let has_same_memory = memory_before == Some(process.node.event_memory());
         self.checks.check_forged(&mut self.env, m);
         if is_idle {
-            let has_only_ticked = self.checks.runs[m].has_tick && !has_delivered;
-            self.clients.note_lulls(&mut self.env, &self.machines, m, has_only_ticked);
+            let has_ticked_in_vain = self.checks.runs[m].has_tick && !has_delivered && has_same_memory;
+            self.clients.note_lulls(&mut self.env, &self.machines, m, has_ticked_in_vain);
         }
         // 4. The next turn is scheduled, unless the process crashes first.
         self.machines.schedule_next_turn(&mut self.env, m);

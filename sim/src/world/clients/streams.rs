@@ -319,21 +319,21 @@ impl Clients {
         }
     }
 
-    /// After a turn that leaves a node without work: records the lulls of its streams. `has_only_ticked`: the turn had
-    /// a tick, and has delivered nothing.
+    /// After a turn that leaves a node without work: records the lulls of its streams. `has_ticked_in_vain`: the turn
+    /// had a tick, but it has delivered nothing, and as many watchers wait for memory as before it.
     pub fn note_lulls(
         &mut self,
         env: &mut Environment,
         machines: &Machines,
         m: usize,
-        has_only_ticked: bool,
+        has_ticked_in_vain: bool,
     ) {
         let Some(process) = machines[m].process.as_ref().filter(|it| it.inbox.inputs.is_empty()) else {
             return;
         };
         let memory = process.node.event_memory();
         // A watcher may wait for the memory that a stream holds, and then for the next tick.
-        if memory.waiting_count > 0 && (memory.held_bytes > 0 || !has_only_ticked) {
+        if memory.waiting_count > 0 && (memory.held_bytes > 0 || !has_ticked_in_vain) {
             return;
         }
         let state = process.node.state();
