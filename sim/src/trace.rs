@@ -201,6 +201,13 @@ impl Trace {
                 delete.prev_kvs.iter().for_each(|kv| self.kv(kv));
             }
             Ok(Response::Txn(txn)) => self.txn(txn),
+            Ok(Response::BackupHistory(chunk)) => {
+                for record in &chunk.records {
+                    self.fold_bytes(&record.key);
+                    self.fold_bytes(&record.value);
+                }
+                self.fold_debug(&chunk.next);
+            }
             other => self.fold_debug(other),
         }
     }
@@ -216,7 +223,7 @@ impl Trace {
                     self.fold(delete.deleted as u64);
                     delete.prev_kvs.iter().for_each(|kv| self.kv(kv));
                 }
-                ResponseOp::Txn(_) => self.fold_debug(response),
+                ResponseOp::Txn(nested) => self.txn(nested),
             }
         }
     }

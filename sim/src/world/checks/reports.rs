@@ -59,7 +59,7 @@ impl Checks {
                 && !matches!(entry.command, ModelCommand::Checkpoint { .. });
             has_report.push(!repeats.is_repeat(entry) && has_result);
         }
-        if let Err(what) = self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn)) {
+        if let Err(what) = self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn, before)) {
             env.fail("report", format!("m{m} {what}"));
         }
     }
@@ -106,9 +106,10 @@ impl Checks {
     }
 }
 
-fn compare_figures(env: &mut Environment, turn: &Turn<'_>) -> Result<(), String> {
+fn compare_figures(env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), String> {
     let gauges = &turn.gauges;
-    if turn.node.is_applying() {
+    // Most turns apply nothing. A figure that changes without an entry is seen at the next tick.
+    if turn.node.is_applying() || (gauges.applied == before && !turn.has_tick) {
         return Ok(());
     }
     let figures = Figures {
