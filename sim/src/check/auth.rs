@@ -220,6 +220,7 @@ pub fn check(
     for ((op, position), own_floor) in history.ops.iter().zip(positions).zip(own_floors) {
         let Some(position) = position else { continue };
         let entry = &history.log[position - 1];
+        let own_floor = &floor_of_proposer(op, *own_floor);
         // The proposer's position is unknown, but it is within this span.
         let span = (*own_floor).min(position - 1)..=position - 1;
         let accounts = |position: usize| model.accounts_at(position);
@@ -254,6 +255,12 @@ pub fn check(
         }
     }
     Ok(())
+}
+
+/// What the proposer of a request had applied at least. The leader proposes a promotion, and may have applied less than
+/// the member that has received it.
+fn floor_of_proposer(op: &Op, own_floor: usize) -> usize {
+    if matches!(op.request, Request::MemberPromote { .. }) { 0 } else { own_floor }
 }
 
 /// Whether the proposer can have been at a position with the entry's auth revision.
