@@ -1,6 +1,6 @@
 //! Passes the requests and the watch streams of clients to the parts that serve them.
 
-use super::pending::Event;
+use super::pending::{Event, PendingInput};
 use super::proposals::ClientCommand;
 use super::{Node, Turn, View};
 use crate::admit::Admitted;
@@ -83,7 +83,12 @@ impl Node {
 
     /// Continues inputs that have waited for an entry, if it has been applied or their deadline has passed.
     pub(super) fn resume_inputs(&mut self, turn: &mut Turn<'_>) {
-        for input in self.requests.pending.take_applied(&self.machine.state, turn.now) {
+        for PendingInput { until, input } in self.requests.pending.take_applied(&self.machine.state, turn.now)
+        {
+            if let Some(next) = self.requests.delay_after(turn, &self.view(), until, &input) {
+                self.requests.pending.delay(input, next);
+                continue;
+            }
             match input {
                 Input::Client { waiter, credentials, request } => {
                     self.on_client(turn, waiter, &credentials, request);

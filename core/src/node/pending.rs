@@ -22,9 +22,9 @@ pub(super) struct Pending {
 }
 
 /// A request, or an operation on a watch stream.
-struct PendingInput {
-    until: Until,
-    input: Input,
+pub(super) struct PendingInput {
+    pub until: Until,
+    pub input: Input,
 }
 
 /// How long an input waits.
@@ -69,11 +69,11 @@ impl Pending {
 
     /// Takes the inputs that waited for the boot record.
     pub fn take_booted(&mut self) -> Vec<Input> {
-        self.take_inputs(|until| until == Until::Booted)
+        self.take_inputs(|until| until == Until::Booted).into_iter().map(|pending| pending.input).collect()
     }
 
     /// Takes the inputs for which `state` is recent enough, or whose deadline has passed.
-    pub fn take_applied(&mut self, state: &State, now: Instant) -> Vec<Input> {
+    pub fn take_applied(&mut self, state: &State, now: Instant) -> Vec<PendingInput> {
         self.take_inputs(|until| match until {
             Until::Booted | Until::CaughtUp => false,
             Until::Resumed => true,
@@ -95,9 +95,8 @@ impl Pending {
         self.inputs.iter().any(|pending| pending.until == Until::Resumed)
     }
 
-    fn take_inputs(&mut self, is_ready: impl Fn(Until) -> bool) -> Vec<Input> {
-        let ready = self.inputs.extract_if(.., |pending| is_ready(pending.until));
-        ready.map(|pending| pending.input).collect()
+    fn take_inputs(&mut self, is_ready: impl Fn(Until) -> bool) -> Vec<PendingInput> {
+        self.inputs.extract_if(.., |pending| is_ready(pending.until)).collect()
     }
 
     /// The entry for which the last operation on a watch stream waits, if it does.

@@ -99,6 +99,25 @@ impl Requests {
         until.or_else(|| delay_for_state_version(turn, view, input))
     }
 
+    /// How long an input has to wait after its wait `ended`. A request may need both the entry of its token and a state
+    /// version, and auth may have been enabled meanwhile.
+    pub fn delay_after(
+        &self,
+        turn: &Turn<'_>,
+        view: &View<'_>,
+        ended: Until,
+        input: &Input,
+    ) -> Option<Until> {
+        match (ended, self.authentication.needed_entry(input, view.state)) {
+            (Until::StateVersion { .. }, needed) => {
+                needed.map(|index| Until::Applied { index, deadline: turn.deadline })
+            }
+            (_, None) => delay_for_state_version(turn, view, input),
+            // The entry has not come in time, so the token is refused.
+            (_, Some(_)) => None,
+        }
+    }
+
     /// Checks the request of a client, and returns how to serve it, and its user.
     pub fn admit(
         &mut self,
