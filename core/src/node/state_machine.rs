@@ -46,12 +46,13 @@ impl StateMachine {
         committed: &mut VecDeque<Committed>,
         work: &mut u32,
     ) -> Result<Option<(Applied, Ranges)>, Unreadable> {
-        let Some(applied) = self.applier.step(&mut self.state, committed, work)? else { return Ok(None) };
+        let applied = self.applier.step(&mut self.state, committed, work)?;
+        self.track_size();
+        let Some(applied) = applied else { return Ok(None) };
         if let Change::Compacted { revision, before, is_clean: true } = applied.change {
             let run = self.state.hash_of_compaction(Revision(revision), Revision(before));
             self.hashes.begin_with(revision, before, run);
         }
-        self.track_size();
         if matches!(applied.result, Some(Ok(_))) {
             self.quota.on_applied(
                 self.applier.needed_bytes(),
