@@ -18,6 +18,7 @@ mod estimate;
 mod hash;
 mod history;
 mod index;
+mod invariants;
 mod node;
 mod packed;
 mod record;

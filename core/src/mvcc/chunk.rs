@@ -203,6 +203,19 @@ impl Chunk {
         }
     }
 
+    /// Checks the counts and the limits, and returns the estimated memory of the records.
+    pub fn check(&self) -> u64 {
+        let kept = || (0..self.slots.len()).filter(|at| self.slots[*at].state() != SlotState::Removed);
+        assert_eq!(kept().count(), self.record_count(), "each removed record is counted");
+        assert_eq!(kept().map(|at| self.encoded(at).len()).sum::<usize>(), self.record_bytes());
+        assert!(self.slots.len() <= CHUNK_RECORDS_MAX, "a chunk has a limited number of records");
+        assert!(self.slots.len() == 1 || self.bytes.capacity() <= CHUNK_BYTES_MAX, "a long record is alone");
+        let shared_count = kept().filter(|at| self.slots[*at].state() == SlotState::Shared).count();
+        let held_count = self.shared.iter().filter(|value| !value.is_empty()).count();
+        assert_eq!(held_count, shared_count, "a long value is freed with its record");
+        kept().map(|at| self.memory_bytes(at)).sum()
+    }
+
     fn rev(&self, at: usize) -> Rev {
         self.slots[at].distance().after(self.first().expect("a chunk with slots has a first one"))
     }

@@ -169,11 +169,9 @@ impl History {
         self.empty_count = 0;
     }
 
-    /// Counts the chunks that are not empty, and their records.
-    #[cfg(test)]
+    /// Checks the shape, and counts the chunks that are not empty and their records.
     pub fn check(&self) -> (usize, usize) {
         let mut newest = None;
-        let mut copy = History::default();
         for (at, (chunk, start)) in self.chunks.iter().zip(&self.starts).enumerate() {
             let waits = || self.sparse.iter().any(|rev| self.chunk_at(*rev) == Some(at));
             assert!(!chunk.is_sparse() || waits(), "a sparse chunk will be packed");
@@ -185,8 +183,11 @@ impl History {
             );
             newest = chunk.last();
         }
-        self.iter_from(Rev::default()).for_each(|record| copy.push(&record));
-        assert_eq!(copy.bytes, self.bytes, "it does not depend on what was removed");
+        assert_eq!(
+            self.chunks.iter().map(Chunk::check).sum::<u64>(),
+            self.bytes,
+            "it does not depend on what was removed"
+        );
         let used: Vec<_> = self.chunks.iter().map(Chunk::record_count).filter(|count| *count > 0).collect();
         let last_is_empty = self.chunks.last().is_some_and(|last| last.record_count() == 0);
         assert_eq!(used.len() + self.empty_count + usize::from(last_is_empty), self.chunks.len());

@@ -187,11 +187,11 @@ impl Index {
         Walk::new(&self.root, range, bound, after, history)
     }
 
-    #[cfg(test)]
+    /// The root, and the number of inner levels.
     pub fn root(&self) -> (&Child, usize) {
         (&self.root, self.height)
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

@@ -158,7 +158,6 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// Checks the heads and the prefix.
-    #[cfg(test)]
     pub fn check(&self, keys: &T::Keys) {
         assert_eq!(self.heads.len(), self.items.len());
         for (head, item) in self.heads.iter().zip(&self.items) {

@@ -239,6 +239,7 @@ impl Groups {
 
     pub fn assert_invariants(&self) {
         assert_eq!(self.ids.len(), self.groups.len(), "each group has one key");
+        self.intervals.assert_invariants();
         let events: usize = self.batches.values().map(|batch| batch.events.len()).sum();
         assert_eq!(self.size.events, events as u64, "the total counts the events of all batches");
         let credit_bytes: u64 = self.batches.values().map(|batch| batch.credit_bytes).sum();

@@ -163,6 +163,15 @@ impl Intervals {
         }
     }
 
+    /// Checks the root. With too large an end, a search would skip nothing.
+    pub fn assert_invariants(&self) {
+        let Some(root) = self.nodes.get(self.root as usize) else { return };
+        let children = || [root.left, root.right].into_iter().filter_map(|at| self.nodes.get(at as usize));
+        assert!(children().all(|child| child.priority <= root.priority), "priorities keep the tree balanced");
+        let is_an_end = root.max_end == root.end || children().any(|child| child.max_end == root.max_end);
+        assert!(is_an_end, "the largest end is that of a range");
+    }
+
     fn refresh(&mut self, at: NodeIndex) {
         let node = &self.nodes[at as usize];
         let mut max_end = node.end.clone();

@@ -11,89 +11,10 @@ use crate::base::{Key, KeyRange, LeaseId, Revision};
 use crate::mvcc::changes::{Change, Changes};
 use crate::mvcc::history::History;
 use crate::mvcc::index::Index;
-use crate::mvcc::node::{Child, NODE_MAX, NODE_MIN, Node};
+use crate::mvcc::invariants::check_index;
+use crate::mvcc::node::{NODE_MAX, NODE_MIN, Node};
 use crate::mvcc::record::{RecordRef, ValueRef};
 use crate::mvcc::walk::WalkItem;
-
-/// The contents of a subtree, counted one by one.
-#[derive(Default)]
-struct Counted {
-    keys: usize,
-    live: u64,
-    main_max: i64,
-    last: Option<Key>,
-}
-
-/// Checks the invariants of `Child` and `Node` in the whole tree, and returns its number of keys. `compacted`: sums may
-/// still include removed changes up to this revision.
-pub(in crate::mvcc) fn check_index(index: &Index, history: &History, compacted: i64) -> usize {
-    let (root, height) = index.root();
-    let mut total = Counted::default();
-    check_child(root, height, (compacted, history), true, &mut total);
-    total.keys
-}
-
-fn check_child(
-    child: &Child,
-    height: usize,
-    (compacted, history): (i64, &History),
-    is_root: bool,
-    total: &mut Counted,
-) {
-    let len = child.node.len();
-    assert!(len <= NODE_MAX, "a node has at most NODE_MAX items");
-    assert!(is_root || len >= NODE_MIN, "only the root may have fewer than NODE_MIN items");
-    assert!(
-        total.last.as_ref().is_none_or(|last| *last < child.first),
-        "`first` is after all keys of the previous sibling"
-    );
-    let mut subtree = Counted { last: total.last.clone(), ..Counted::default() };
-    match &child.node {
-        Node::Leaf(keys) => {
-            assert_eq!(height, 0, "all leaves have the same height");
-            keys.check(history);
-            for changes in keys.items() {
-                let key = history.key_of(changes);
-                check_changes(changes);
-                assert!(*child.first <= *key, "`first` is not after any key");
-                assert!(subtree.last.as_ref().is_none_or(|last| **last < *key), "keys ascend");
-                subtree.last = Some(Key::from(key));
-                subtree.keys += 1;
-                subtree.live += u64::from(changes.newest().live);
-                subtree.main_max = subtree.main_max.max(changes.newest().main.0);
-            }
-        }
-        Node::Inner(children) => {
-            assert!(len >= 2, "an inner node has two children");
-            children.check(&());
-            assert_eq!(
-                child.first,
-                children.items()[0].first,
-                "the first child has the `first` of its parent"
-            );
-            for inner in children.items() {
-                check_child(inner, height - 1, (compacted, history), false, &mut subtree);
-            }
-        }
-    }
-    assert_eq!(subtree.live, child.live);
-    assert!(subtree.main_max <= child.main_max.0, "no change is later than `main_max`");
-    assert!(
-        subtree.main_max.max(compacted) >= child.main_max.0,
-        "`main_max` is exact except for removed changes"
-    );
-    total.keys += subtree.keys;
-    total.live += subtree.live;
-    total.main_max = total.main_max.max(subtree.main_max);
-    total.last = subtree.last;
-}
-
-fn check_changes(changes: &Changes) {
-    let list = changes.to_vec();
-    assert!(!list.is_empty());
-    assert_eq!(list.len() == 1, matches!(changes, Changes::One(_)), "a single change is stored inline");
-    assert!(list.windows(2).all(|pair| pair[0].rev() < pair[1].rev()), "changes ascend");
-}
 
 fn key(number: u32) -> Key {
     format!("/registry/pods/default/name-{number:06}").into_bytes().into()

@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::base::{Key, KeyRange, LeaseId, Value};
-use crate::mvcc::index::tests::check_index;
+use crate::mvcc::invariants::check_index;
 use crate::mvcc::{HashRun, Mvcc, Record, RecordRef, Resume};
 
 /// All records that were ever made, oldest first.
