@@ -31,7 +31,7 @@ use crate::oracle::expect::Expected;
 use crate::oracle::model::{Model, ModelCommand};
 
 /// The names of all checks of ring 1, both here and in `world`.
-pub const NAMES: [&str; 55] = [
+pub const NAMES: [&str; 56] = [
     "append",
     "assert",
     "auto_compaction",
@@ -40,6 +40,7 @@ pub const NAMES: [&str; 55] = [
     "calm_expiry",
     "calm_service",
     "codec",
+    "comparison",
     "corruption",
     "determinism",
     "downgrade",

@@ -193,6 +193,8 @@ marks! {
     TakeoverBesideEtcd,
     /// etcd logged a login while a member ran Holdfast.
     LoginBesideEtcd,
+    /// A member was told that it differs from etcd.
+    DiffersFromEtcd,
     /// A member converted a database of etcd with enabled authentication, and with leases.
     UsersAndLeasesConverted,
     /// A member was downgraded to the previous release, and continued.

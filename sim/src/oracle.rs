@@ -10,3 +10,4 @@ pub mod range;
 pub mod refuse;
 pub mod store;
 pub mod txn;
+pub mod wire;

@@ -45,6 +45,12 @@ pub use wipes::WipePlan;
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
 
+/// An append of the log fills whole blocks of this size.
+pub const BLOCK_BYTES: u64 = 4096;
+
+/// etcd's default of `--max-request-bytes`.
+pub const REQUEST_BYTES_MAX: usize = 1_572_864;
+
 /// Longest time that a disk stays full before an operator frees space.
 pub const FULL_DISK_NS_MAX: u64 = 8 * SECOND;
 
@@ -71,6 +77,7 @@ pub struct MemberPlan {
     pub sizes: Sizes,
     pub layout: LayoutConfig,
     pub quota_bytes: Option<u64>,
+    pub request_bytes_max: usize,
     /// The budget for the memory of responses; watch events have half as much. `None`: there is none.
     pub client_memory_bytes: Option<u64>,
     pub disk: DiskFaults,
@@ -78,6 +85,12 @@ pub struct MemberPlan {
     pub state_version: u32,
     /// Whether its program is etcd.
     pub runs_etcd: bool,
+}
+
+impl MemberPlan {
+    pub fn event_budget_bytes(&self) -> Option<u64> {
+        self.client_memory_bytes.map(|bytes| bytes / 2)
+    }
 }
 
 /// Users and roles in a run.
@@ -138,6 +151,8 @@ pub struct ClusterSettings {
     pub auth_token_ttl_ns: u64,
     /// Whether all members run etcd at first.
     pub begins_with_etcd: bool,
+    /// Probability that a member that starts before the takeover is told that it differs from etcd.
+    pub differs_from_etcd: f64,
 }
 
 impl ClusterSettings {
@@ -150,6 +165,7 @@ impl ClusterSettings {
             integrity: draw_integrity(&mut Rng::named(seed, "integrity")),
             auth_token_ttl_ns: Rng::named(seed, "token ttl").log_between(2 * SECOND, 300 * SECOND),
             begins_with_etcd: false,
+            differs_from_etcd: 0.0,
             watch_progress_ns: rng.log_between(100 * MS, 20 * SECOND),
         }
     }
@@ -219,6 +235,9 @@ impl Plan {
     pub fn draw_sized(seed: u64, profile: Profile, size: usize) -> Plan {
         let mut plan = Plan::draw_with(seed, profile, size, &Feature::draw(seed, profile, size));
         plan.add_costs();
+        if plan.settings.begins_with_etcd {
+            plan.settings.differs_from_etcd = *Rng::named(seed, "differences").pick(&[0.0, 0.0, 0.3]);
+        }
         plan
     }
 
@@ -444,6 +463,7 @@ fn draw_members(
             sizes: Sizes::default(),
             layout,
             quota_bytes,
+            request_bytes_max: REQUEST_BYTES_MAX,
             client_memory_bytes: None,
             disk,
             state_version,

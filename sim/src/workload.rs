@@ -20,6 +20,9 @@ use holdfast_core::request::{
 use crate::plan::ClientPlan;
 use crate::rng::Rng;
 
+/// With so many keys, the index may have several nodes, each with its own prefix.
+const PATH_KEYS_MIN: usize = 100;
+
 /// Draws requests. It learns from responses which revisions and leases exist.
 #[derive(Clone, Debug)]
 pub struct Workload {
@@ -43,7 +46,9 @@ pub struct Workload {
 impl Workload {
     pub fn new(seed: u64, plan: &ClientPlan, members: Vec<MemberId>) -> Workload {
         let mut rng = Rng::named(seed, "workload");
-        let keys = (0..plan.keys).map(|_| draw_key(&mut rng)).collect();
+        let has_paths = plan.keys >= PATH_KEYS_MIN && rng.chance(0.6);
+        let draw = if has_paths { draw_path } else { draw_key };
+        let keys = (0..plan.keys).map(|_| draw(&mut rng)).collect();
         Workload {
             rng,
             mix: plan.mix.clone(),
@@ -370,7 +375,7 @@ impl Workload {
 
     /// Draws a request that is invalid by its form, or only just valid.
     fn malformed(&mut self) -> Request {
-        match self.rng.below(10) {
+        match self.rng.below(11) {
             0 => Request::Put(PutRequest { value: self.value(), ..PutRequest::default() }),
             1 => Request::Put(PutRequest { ignore_value: true, value: self.value(), ..self.put() }),
             2 => Request::Put(PutRequest {
@@ -393,6 +398,18 @@ impl Workload {
             }
             7 => Request::Range(RangeRequest { sort_order: SortOrder::Unknown(9), ..self.range() }),
             8 => Request::Txn(TxnRequest { failure: vec![RequestOp::Unset], ..self.txn(1) }),
+            9 => {
+                // The operations of a txn count against the limit of those inside it.
+                let range = RequestOp::Range(RangeRequest { key: self.key(), ..RangeRequest::default() });
+                let nested = TxnRequest {
+                    failure: vec![range.clone(); self.near(127) as usize],
+                    ..TxnRequest::default()
+                };
+                Request::Txn(TxnRequest {
+                    success: vec![range, RequestOp::Txn(Box::new(nested))],
+                    ..TxnRequest::default()
+                })
+            }
             _ => Request::LeaseGrant(LeaseGrantRequest { id: LeaseId(9), ttl: 9_000_000_001 }),
         }
     }
@@ -473,6 +490,13 @@ fn draw_key(rng: &mut Rng) -> Bytes {
     let length = rng.weighted(&[0, 4, 4, 2]);
     let key: Vec<u8> = (0..length).map(|_| *rng.pick(&[b'a', b'b', b'c', b'd', 0x00, 0xff])).collect();
     Bytes::from(key)
+}
+
+/// Draws a key like those of Kubernetes, which differ only after a long prefix.
+fn draw_path(rng: &mut Rng) -> Bytes {
+    let folder = ["/registry/pods/default/", "/registry/pods/other/", "/registry/nodes/", "/"]
+        [rng.weighted(&[60, 30, 9, 1])];
+    [folder.as_bytes(), &draw_key(rng), &draw_key(rng)].concat().into()
 }
 
 fn bulk_key(number: u64) -> Bytes {

@@ -214,8 +214,14 @@ fn check_refusal(
 fn has_bad_urls(change: &Change) -> bool {
     let (Change::Add { peer_urls, .. } | Change::Update { peer_urls, .. }) = change else { return false };
     let is_good = |url: &String| {
-        let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-        host.is_some_and(|host| !host.contains('/') && host.split(':').count() == 2)
+        let Some((scheme, rest)) = url.split_once(':') else { return false };
+        let address = rest.strip_prefix("//").and_then(|address| address.rsplit_once(':'));
+        let is_valid = |(host, port): (&str, &str)| {
+            let is_ipv6 = host.starts_with('[') && host.ends_with(']');
+            (is_ipv6 || !host.contains([':', '[', ']', ' ', '/'])) && port.parse::<u16>().is_ok()
+        };
+        matches!(scheme, "unix" | "unixs")
+            || (matches!(scheme, "http" | "https") && address.is_some_and(is_valid))
     };
     peer_urls.is_empty() || !peer_urls.iter().all(is_good)
 }
@@ -262,7 +268,9 @@ fn check_handover(
             member_tables.any(|member_table| !member_table.voters().any(|id| id == *target))
         }
         Err(Status::NotLeader | Status::TimeoutLeaderTransfer | Status::NotSupportedForLearner) => true,
-        Err(status) => leaves_result_open(status) || status == Status::Unhealthy,
+        Err(status) => {
+            leaves_result_open(status) || matches!(status, Status::Unhealthy | Status::DiskStalled)
+        }
         Ok(_) => false,
     };
     if is_right {

@@ -2,7 +2,7 @@
 //! and accepts one that it must still have.
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_core::request::{Credentials, Secret};
+use holdfast_core::request::{Credentials, Request, Secret};
 use holdfast_core::status::Status;
 
 use super::{AppliedLog, Violation};
@@ -24,6 +24,15 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
         if response.result == Err(Status::InvalidAuthToken) {
             let refusal = Refusal { run: op.run, arrived, at: response.at, applied: response.applied };
             check_refusal(history, applied_log, token, refusal)?;
+        }
+        // A member that has missed `auth enable` catches up before it takes a client for an anonymous one.
+        if response.result == Err(Status::UserEmpty)
+            && matches!(op.request, Request::Put(_) | Request::DeleteRange(_))
+            && applied_log.model.token(token).is_some_and(|period| period.until as u64 > response.applied)
+            && !has_lost_patience(history, arrived, response.at)
+        {
+            let what = format!("m{} ignores the valid token of {:?}", op.member, op.request);
+            return Err(Violation { check: "permission", what, at: response.at });
         }
         let end = applied_log.model.position().min(response.applied as usize);
         if response.result.is_err() || !needs_user(applied_log, op, *own_floor, end) {

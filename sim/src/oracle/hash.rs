@@ -6,8 +6,8 @@ use holdfast_core::boundary::EventKind;
 
 use super::store::{Change, Store};
 
-/// The hash of the changes up to `revision`. Of those up to `compact_revision`, only the current ones count. `None`:
-/// etcd has a quirk here, because no key exists, or because the revision changes a key twice.
+/// The hash of the changes up to `revision`. Of those up to `compact_revision`, only the current ones count, or
+/// all that the compaction has left if no key exists. `None`: etcd has a quirk if the revision changes a key twice.
 pub fn hash_of(store: &Store, revision: i64, compact_revision: i64) -> Option<u32> {
     let last = store.changes(revision);
     let is_repeated = |change: &Change| {
@@ -15,12 +15,15 @@ pub fn hash_of(store: &Store, revision: i64, compact_revision: i64) -> Option<u3
             .iter()
             .any(|other| other.kind != change.kind && other.kv.key == change.kv.key)
     };
-    let is_current = |change: &Change| store.get(&change.kv.key, revision) == Some(&change.kv);
+    let is_current = |change: &Change, at| store.get(&change.kv.key, at) == Some(&change.kv);
     let changes = || (2..=revision).flat_map(|main| store.changes(main));
-    if last.iter().any(is_repeated) || !changes().any(is_current) {
+    if last.iter().any(is_repeated) {
         return None;
     }
-    let hashed = changes().filter(|change| change.kv.mod_revision > compact_revision || is_current(change));
+    let kept_at =
+        if changes().any(|change| is_current(change, revision)) { revision } else { compact_revision };
+    let hashed =
+        changes().filter(|change| change.kv.mod_revision > compact_revision || is_current(change, kept_at));
     Some(hashed.fold(crc32c::crc32c(b"key"), |crc, change| crc32c::crc32c_append(crc, &encode(change))))
 }
 

@@ -15,6 +15,9 @@ const REAL_UNIT_NS: u64 = 1_000;
 /// The TTL of leases that outlive the faults, and the elections that they cause.
 const LONG_TTL_S: u64 = 25;
 
+/// The requests of operators and the final writes fit into this size.
+const REQUEST_BYTES_MIN: usize = 200;
+
 /// What a greedy client does at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Greed {
@@ -114,7 +117,7 @@ impl Plan {
             self.clients.returns_at_deadline = 0.5;
         }
         if let Some(mut rng) =
-            switched_on("slow revocations", if profile == Profile::LeaseClocks { 0.3 } else { 0.03 })
+            switched_on("slow revocations", if profile == Profile::LeaseClocks { 0.5 } else { 0.06 })
         {
             self.all_members_mut().for_each(|member| draw_lease_sizes(&mut rng, &mut member.sizes));
         }
@@ -142,11 +145,18 @@ impl Plan {
             self.each_limit(|limits| limits.log_lag_bytes_max = limits.log_lag_bytes_max.max(4 << 10));
         } else if let Some(mut rng) = switched_on("slow member", slow_member) {
             self.slow_down_member(&mut rng);
+        } else if profile != Profile::Large && switched_on("busy watchers", 0.03).is_some() {
+            self.keep_watchers_busy();
         }
     }
 
     pub(super) fn lower_sizes(&mut self, rng: &mut Rng) {
         self.all_members_mut().for_each(|member| member.sizes = draw_sizes(rng));
+        if self.profile != Profile::Large && rng.chance(0.2) {
+            // The longest puts only just fit, or only just do not.
+            let bytes_max = (self.clients.value_bytes_max as usize).max(REQUEST_BYTES_MIN);
+            self.all_members_mut().for_each(|member| member.request_bytes_max = bytes_max);
+        }
     }
 
     /// One member is nearly always in the middle of an entry, a read or a compaction, and often needs a snapshot, which
@@ -164,6 +174,19 @@ impl Plan {
         let slow = rng.below(self.members.len() as u64) as usize;
         self.members[slow].slowness = rng.between(200, 1000);
         self.members[slow].limits.work_max = 2;
+    }
+
+    /// Events take more turns than their entries, so compactions and snapshots overtake watchers that have credit.
+    fn keep_watchers_busy(&mut self) {
+        self.clients.keys = self.clients.keys.min(8);
+        self.clients.ops_max /= 2;
+        self.clients.mix.compact_often();
+        self.streams.count = 6;
+        self.streams.every_ns = (20 * MS, 200 * MS);
+        self.each_limit(|limits| {
+            limits.work_max = 3;
+            limits.watch_credit_bytes = 1 << 20;
+        });
     }
 
     /// Timeouts and limits with which a cluster without faults must keep its leader.

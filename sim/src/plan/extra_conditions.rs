@@ -4,13 +4,12 @@
 //! streams must not change, since they determine the runs of a seed. Most conditions were added for mutants that no run
 //! had found (`sim/mutants/results.tsv`).
 
-use super::{FULL_DISK_NS_MAX, MS, Plan, Profile, SECOND};
+use super::{BLOCK_BYTES, FULL_DISK_NS_MAX, MS, Plan, Profile, SECOND};
 use crate::disk::DiskFaults;
 use crate::rng::Rng;
 
 /// Bytes of a frame with one put, without the value. Values of these lengths let some frames fill whole blocks exactly.
 const PUT_FRAME_BYTES: std::ops::Range<u64> = 100..180;
-const BLOCK_BYTES: u64 = 4096;
 
 impl Plan {
     pub(super) fn add_extra_conditions(&mut self) {

@@ -36,6 +36,7 @@ impl Plan {
                 sizes: Sizes::default(),
                 layout: LayoutConfig::default(),
                 quota_bytes: None,
+                request_bytes_max: super::REQUEST_BYTES_MAX,
                 client_memory_bytes: None,
                 disk: DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() },
                 state_version: STATE_VERSION,

@@ -7,7 +7,7 @@ use holdfast_scenarios::format::{COUNT, FLAG, ID, List, Number, OneOf, PROBABILI
 use holdfast_scenarios::table::{FileError, Read};
 
 use super::settings::limits;
-use crate::plan::{CrashPoint, MemberMachine, MemberPlan, Plan, Profile, Routing};
+use crate::plan::{CrashPoint, MemberMachine, MemberPlan, Plan, Profile, REQUEST_BYTES_MAX, Routing};
 
 /// Lists `[exact]`, `[recording]`, `[[member]]` and `[[joining_member]]`.
 pub fn exact(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
@@ -107,6 +107,7 @@ fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
         (disk.stall, disk.sync_fails) = (0.0, 0.0);
     }
     f.unless(1, "slowness", Number(1, 1000), &mut member.slowness)?;
+    f.unless(REQUEST_BYTES_MAX, "request_bytes_max", COUNT, &mut member.request_bytes_max)?;
     f.option("quota_bytes", COUNT, quota_bytes)?;
     f.option("client_memory_bytes", COUNT, client_memory_bytes)?;
     f.unless(u64::MAX, "capacity_bytes", COUNT, &mut disk.capacity_bytes)?;

@@ -65,6 +65,7 @@ pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
             .for_each(|member| member.state_version = version.unwrap_or(member.state_version));
     }
     f.unless(false, "from_etcd", FLAG, &mut plan.settings.begins_with_etcd)?;
+    f.unless(0.0, "differs_from_etcd", PROBABILITY, &mut plan.settings.differs_from_etcd)?;
     if f.is_reader() && plan.settings.begins_with_etcd {
         plan.begin_with_etcd();
     }

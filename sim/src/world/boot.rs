@@ -31,9 +31,6 @@ use crate::rng::{Rng, derive};
 
 pub const TTL_MIN_S: i64 = 2;
 
-/// etcd's default of `--max-request-bytes`.
-pub const REQUEST_BYTES_MAX: usize = 1_572_864;
-
 /// Largest time that a clock shows when a process starts.
 const CLOCK_OFFSET_NS_MAX: u64 = 1000 * SECOND;
 
@@ -71,7 +68,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
         integrity: plan.settings.integrity,
         admit: AdmitConfig {
             limits: RequestLimits::default(),
-            request_bytes_max: REQUEST_BYTES_MAX,
+            request_bytes_max: member.request_bytes_max,
             quota_bytes: member.quota_bytes,
             lease_ttl_min_s: TTL_MIN_S,
             learners_max: plan.membership.learners_max,
@@ -87,13 +84,11 @@ pub fn recover_disk(disk: &SimDisk, version_max: u32) -> Result<Recovered, Recov
     Recovered::read_from(&listing(disk), version_max, &mut source(disk))
 }
 
-/// Compares what recovery has found on a disk with the contents of its watermark.
-pub fn check_not_older(
-    disk: &SimDisk,
-    found: Option<&Found>,
-    watermark: Option<Vec<u8>>,
-) -> Result<(), Loss> {
-    recover::check_not_older(found, EarlierRuns::new(watermark.as_deref(), None), &mut source(disk))
+/// Compares what recovery has found on the disk of a machine with what the other files show.
+fn check_not_older(Machine { disk, directory, .. }: &Machine, found: Option<&Found>) -> Result<(), Loss> {
+    let watermark = directory.watermark.map(|mark| mark.encode());
+    let served_epoch = directory.past_size.map(|past| past.epoch);
+    recover::check_not_older(found, EarlierRuns::new(watermark.as_deref(), served_epoch), &mut source(disk))
 }
 
 fn listing(disk: &SimDisk) -> Vec<Listed> {
@@ -140,8 +135,7 @@ impl World {
             Err(error) => return self.refuse(m, error.to_string()),
         };
         let found = recovered.found.as_ref();
-        let Machine { disk, directory, .. } = &self.machines[m];
-        if let Err(loss) = check_not_older(disk, found, directory.watermark.map(|mark| mark.encode())) {
+        if let Err(loss) = check_not_older(&self.machines[m], found) {
             return self.refuse(m, loss.to_string());
         }
         copy_disk(&self.env, &mut self.machines, m);
@@ -213,6 +207,9 @@ impl World {
             self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
         }
         self.limit_memory(m, &mut node);
+        if let Some(past_size) = self.machines[m].directory.past_size {
+            node.pass(FurtherInput::PastSize(past_size));
+        }
         if self.env.plan.member(m).runs_etcd {
             node.imitate_etcd();
         }
@@ -236,6 +233,7 @@ impl World {
         self.checks.observe_first_state(&mut self.env, &self.machines, m, checkpoint_index, applied);
         self.follow_member_changes();
         self.restore_past_revisions(m);
+        self.compare_with_etcd(m);
         self.clean_up(m);
         schedule_flip(&mut self.env, &self.machines, m, run);
         self.machines.schedule_tick(&mut self.env, m);
@@ -305,7 +303,9 @@ impl World {
     fn limit_memory(&self, m: usize, node: &mut Node) {
         if let Some(budget_bytes) = self.env.plan.member(m).client_memory_bytes {
             node.pass(FurtherInput::ResponseBudget(budget_bytes));
-            node.pass(FurtherInput::EventBudget(budget_bytes / 2));
+        }
+        if let Some(budget_bytes) = self.env.plan.member(m).event_budget_bytes() {
+            node.pass(FurtherInput::EventBudget(budget_bytes));
         }
     }
 }

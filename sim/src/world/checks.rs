@@ -15,6 +15,7 @@ pub mod load;
 mod member_log;
 pub mod members;
 mod memory;
+mod monitors;
 mod notes;
 pub mod past;
 mod quorum;
@@ -35,7 +36,7 @@ mod work;
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{LogIndex, MemberId, WaiterId};
-use holdfast_core::boundary::{Input, Note};
+use holdfast_core::boundary::{EtcdDifference, Input, Note};
 use holdfast_core::request::{AuthRequest, Request, Response};
 use holdfast_core::status::Status;
 
@@ -57,6 +58,7 @@ use load::Load;
 use member_log::MemberLog;
 use members::Configs;
 use memory::Sending;
+use monitors::Monitors;
 use notes::Noted;
 use quotas::QuotaUse;
 use raft::{Elections, FirstSeen};
@@ -67,6 +69,9 @@ use timeouts::{Pace, Troubles};
 pub use turn::Turn;
 use waits::Waits;
 use work::LastTurn;
+
+/// A wrong shape of the store lasts, so it is checked only with some digests.
+const DIGESTS_PER_STORE_CHECK: usize = 8;
 
 /// What the checks have observed in all members, over the whole run.
 #[derive(Debug, Default)]
@@ -132,11 +137,15 @@ pub struct RunObservations {
     pub deadlines: Deadlines,
     pub replayed: Replayed,
     noted: Noted,
+    /// `None`: the member has been removed.
+    monitors: Option<Monitors>,
     /// `None`: it keeps no timeline.
     pub witness: Option<Witness>,
     connections: Connections,
     sending: Sending,
     pub quota: QuotaUse,
+    /// How the node has been told that it differs from etcd.
+    pub etcd_difference: Option<EtcdDifference>,
     forged: Forged,
     /// Ticks that the node has taken since it requested the append that it waits for. `None`: it waits for none.
     pub append_ticks: Option<u64>,
@@ -210,6 +219,7 @@ impl Checks {
         applied: LogIndex,
     ) {
         self.begin_run(m, applied.0);
+        self.runs[m].monitors = Some(Monitors::new(env, machines, m, checkpoint_index));
         self.note_first_revision(env, machines, m);
         self.note_replayed(env, machines, m);
         env.marks.hit_if(Mark::AppliedDuringRecovery, applied > checkpoint_index);
@@ -230,7 +240,7 @@ impl Checks {
         self.mark_arrivals(env, machines, inputs);
         self.count_turn(env, machines, m, inputs);
         self.count_forged(env, machines, m, inputs);
-        self.note_puts(env, machines, m, inputs);
+        self.note_writes(env, machines, m, inputs);
         self.judge_membership_requests(env, machines, m, inputs);
         self.follow_inputs(env, machines, m, inputs);
     }
@@ -287,6 +297,7 @@ impl Checks {
         self.check_verdict(env, m, op, result);
         self.check_memory(env, machines, m, waiter, result);
         self.check_sliced(env, m, op, result);
+        work::check_backup_chunk(env, m, result);
         self.check_downgrade_response(env, m, op, result);
     }
 
@@ -366,6 +377,9 @@ impl Checks {
         let run = process.run;
         let digest = Digest { run, at: env.moment(), applied, hash };
         env.history.digests.push(digest);
+        if env.history.digests.len().is_multiple_of(DIGESTS_PER_STORE_CHECK) {
+            memory::check_store(env, m, &process.node.state().kv);
+        }
         self.check_configuration(env, machines, m);
         let known = *self.digests.entry(applied).or_insert(digest);
         if known.hash != hash {

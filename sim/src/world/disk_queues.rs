@@ -97,7 +97,8 @@ impl World {
         match done {
             Done::Appended { through } => {
                 machine.directory.last_append.clone_from(&process.storage.append_at);
-                let watermark = process.storage.layout.watermark([0; 2]).expect("an append was planned");
+                let epochs = [process.node.epoch(), machine.directory.past_size.map_or(0, |past| past.epoch)];
+                let watermark = process.storage.layout.watermark(epochs).expect("an append was planned");
                 if watermark.is_due_after(process.storage.watermark.replace(watermark).as_ref()) {
                     machine.directory.watermark = Some(watermark);
                 }

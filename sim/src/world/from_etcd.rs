@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use holdfast_core::apply::Applier;
 use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::base::MemberId;
+use holdfast_core::boundary::{EtcdDifference, FurtherInput};
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::etcd_peer::{may_come_from_etcd, may_reach_etcd};
 use holdfast_core::peer::PeerMessage;
@@ -19,6 +20,7 @@ use holdfast_core::wal::{Entry, HardState, Identity, Layout, Resume};
 
 use super::World;
 use super::boot::recover_disk;
+use super::checks::takeover::check_passed;
 use super::disasters::with_history;
 use super::machines::machine::Directory;
 use super::network::MessageInFlight;
@@ -50,10 +52,32 @@ impl World {
         {
             return false;
         }
-        match (from_etcd, to_etcd) {
+        let is_passed = match (from_etcd, to_etcd) {
             (true, false) => may_come_from_etcd(&sent.message),
             (false, true) => may_reach_etcd(&sent.message),
-            _ => true,
+            _ => return true,
+        };
+        check_passed(&mut self.env, &sent.message, to_etcd, is_passed);
+        is_passed
+    }
+
+    /// Sometimes tells a process that has just started that it differs from etcd, as the server does after a comparison.
+    pub(super) fn compare_with_etcd(&mut self, m: usize) {
+        let node = &self.machines[m].process.as_ref().expect("it has just started").node;
+        if node.state().follows_etcd()
+            && !self.env.plan.member(m).runs_etcd
+            && let Some(mut rng) =
+                self.env.draw_irregularity(m, b"difference", self.env.plan.settings.differs_from_etcd)
+        {
+            self.env.marks.hit(Mark::DiffersFromEtcd);
+            self.set_etcd_difference(m, Some(*rng.pick(&[EtcdDifference::Members, EtcdDifference::Data])));
+        }
+    }
+
+    pub(super) fn set_etcd_difference(&mut self, m: usize, difference: Option<EtcdDifference>) {
+        if let Some(process) = &mut self.machines[m].process {
+            process.node.pass(FurtherInput::ComparedWithEtcd(difference));
+            self.checks.runs[m].etcd_difference = difference;
         }
     }
 

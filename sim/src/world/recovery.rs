@@ -131,6 +131,7 @@ impl World {
         self.clients.read_all_streams(&mut self.env);
         self.settle_members();
         self.upgrade_all_members();
+        (0..self.machines.len()).for_each(|m| self.set_etcd_difference(m, None));
         self.env.history.recovery_since = self.env.moment();
         self.env.log(None, Class::Phase, || "recovery".to_owned());
         let stall_ns = stall_ns(&self.env.plan)

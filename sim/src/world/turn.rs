@@ -1,6 +1,6 @@
 //! The turn of a node, and how its effects are performed.
 
-use holdfast_core::boundary::{CheckpointStep, Effect, Note};
+use holdfast_core::boundary::{CheckpointStep, Effect, Note, PastSize};
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
@@ -246,6 +246,9 @@ impl World {
             Note::Published { .. } => {
                 machine.is_known = !machine.directory.is_wiped;
                 machine.journal.begin(self.env.clock.now_ns);
+                let node = &machine.process.as_ref().expect("it is running").node;
+                machine.directory.past_size =
+                    Some(PastSize { epoch: node.epoch(), bytes: node.gauges().bytes });
             }
             Note::Removed => {
                 machine.process.as_mut().expect("it is running").is_leaving = self.checks.statuses[m].led;

@@ -64,6 +64,7 @@ impl World {
         machine.disk.flush_faults = lost_disk.flush_faults;
         machine.directory.last_append = (String::new(), 0);
         machine.directory.watermark = None;
+        machine.directory.past_size = None;
         self.checks.members[m].revision_history.clear();
         // What it had acknowledged still counts: committed entries are on other disks too.
         self.checks.wiped_logs.insert(m, std::mem::take(&mut self.checks.logs[m]));

@@ -31,7 +31,7 @@ enum Canary {
 }
 
 /// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and each has an example.
-const TABLE: [(&str, Canary); 55] = [
+const TABLE: [(&str, Canary); 56] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
     ("auto_compaction", Canary::Fault(PlantedFault::EarlyCompaction)),
@@ -40,6 +40,7 @@ const TABLE: [(&str, Canary); 55] = [
     ("calm_expiry", Canary::Example),
     ("calm_service", Canary::Example),
     ("codec", Canary::Fault(PlantedFault::GarbledMessage)),
+    ("comparison", Canary::Example),
     ("corruption", Canary::Fault(PlantedFault::DivergentValue)),
     (
         "determinism",

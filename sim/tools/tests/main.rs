@@ -15,6 +15,7 @@ mod far_apart;
 mod golden;
 mod hostile;
 mod incidents;
+mod monitors;
 mod mutants;
 mod planted;
 mod recorded_plans;

@@ -23,6 +23,8 @@ pub struct Compactions {
     hashes: BTreeMap<(i64, i64), u32>,
     /// The last compaction whose hashes were not equal.
     pub differing: Option<i64>,
+    /// The true time at which the first member has reached each revision. That member may have lost its disk since.
+    pub reached: Vec<(u64, i64)>,
 }
 
 impl Checks {
@@ -63,9 +65,10 @@ impl Checks {
         if of_run.last().is_none_or(|(_, earlier)| *earlier < revision) {
             of_run.push((process.clock.at(env.clock.now_ns).0.cast_signed(), revision));
         }
-        let of_member = &mut self.members[m].revision_history;
-        if of_member.last().is_none_or(|(_, earlier)| *earlier < revision) {
-            of_member.push((env.clock.now_ns, revision));
+        for known in [&mut self.members[m].revision_history, &mut self.compactions.reached] {
+            if known.last().is_none_or(|(_, earlier)| *earlier < revision) {
+                known.push((env.clock.now_ns, revision));
+            }
         }
     }
 
@@ -157,8 +160,8 @@ impl Checks {
             return;
         };
         let kept_ns = (retention_ns as f64 / (1.0 + env.plan.drift)) as u64;
-        let newest = env.clock.now_ns.checked_sub(kept_ns.saturating_sub(ROUNDING_NS));
-        let newest = newest.and_then(|at_ns| self.newest_revision_at(at_ns));
+        let is_old = |(at_ns, _): &&(u64, i64)| at_ns + kept_ns <= env.clock.now_ns + ROUNDING_NS;
+        let newest = self.compactions.reached.iter().rfind(is_old).map(|(_, revision)| *revision);
         if newest.is_none_or(|newest| revision > newest) {
             let kept_s = kept_ns as f64 / 1e9;
             let what = format!(

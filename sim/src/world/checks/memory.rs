@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{KeyValue, WaiterId};
+use holdfast_core::mvcc::Mvcc;
 use holdfast_core::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use holdfast_core::request::{Request, RequestOp, Response, ResponseOp, TxnRequest};
 use holdfast_core::status::Status;
@@ -19,6 +20,11 @@ const PATIENCE_NS_MIN: u64 = 2 * SECOND;
 
 /// A larger response counts against any budget.
 const SMALL_BYTES_MAX: u64 = 16 << 10;
+/// A list also counts if it is larger than this fraction of the budget.
+const SMALL_PER_BUDGET: u64 = 64;
+
+/// The least and the most memory of a record besides its key and value.
+const RECORD_OVERHEAD_BYTES: [u64; 2] = [48, 80];
 
 /// The bytes of keys and values in the large responses that a process is sending.
 #[derive(Debug, Default)]
@@ -37,7 +43,7 @@ impl Checks {
     ) {
         let has_budget = env.plan.member(m).client_memory_bytes.is_some();
         if let Ok(response) = result {
-            return self.check_response_memory(env, machines, m, waiter, listed_bytes(response).iter().sum());
+            return self.check_response_memory(env, machines, m, waiter, response);
         }
         let op = &env.history.ops[op_of(waiter)];
         let refusal = if goes_through_log(&op.request) { WRITE_WITHOUT_MEMORY } else { READ_WITHOUT_MEMORY };
@@ -59,13 +65,18 @@ impl Checks {
         machines: &Machines,
         m: usize,
         waiter: WaiterId,
-        bytes: u64,
+        response: &Response,
     ) {
         let Some(budget_bytes) = env.plan.member(m).client_memory_bytes else { return };
+        let bytes = match response {
+            Response::LeaseLeases { ids, .. } => size_of_val(&ids[..]) as u64,
+            _ => listed_bytes(response).iter().sum(),
+        };
+        let is_list = matches!(response, Response::Range(_) | Response::LeaseLeases { .. });
         let Some(process) = &machines[m].process else { return };
         env.marks.hit_if(Mark::ReadWaitedForMemory, process.node.response_memory().waiting_count > 0);
         if !process.node.holds_response(waiter) {
-            if bytes > SMALL_BYTES_MAX {
+            if bytes > SMALL_BYTES_MAX || (is_list && bytes > budget_bytes / SMALL_PER_BUDGET) {
                 env.fail(
                     "memory",
                     format!("m{m} does not count a response of {bytes} bytes against its budget"),
@@ -76,6 +87,10 @@ impl Checks {
         let Sending(sending) = &mut self.runs[m].sending;
         sending.retain(|waiter, _| process.node.holds_response(*waiter));
         sending.insert(waiter, bytes);
+        let counted = process.node.response_memory();
+        if counted.held_bytes + counted.exempt_bytes < sending.values().sum() {
+            env.fail("memory", format!("m{m} counts only {counted:?} for responses of {sending:?} bytes"));
+        }
         let held_bytes = sending.values().sum::<u64>() - sending.values().max().unwrap_or(&0);
         if held_bytes > budget_bytes {
             env.fail(
@@ -83,6 +98,18 @@ impl Checks {
                 format!("m{m} holds responses of {held_bytes} bytes, more than {budget_bytes}"),
             );
         }
+    }
+}
+
+/// Checks the shape of a store, and the size that it counts against the quota.
+pub fn check_store(env: &mut Environment, m: usize, store: &Mvcc) {
+    store.assert_invariants();
+    let [least, most] = RECORD_OVERHEAD_BYTES.map(|overhead| {
+        store.history(0, 0).map(|record| (record.key.len() + record.value.len()) as u64 + overhead).sum()
+    });
+    // The tombstones of a large deletion are listed before they are written.
+    if !store.is_deleting() && !(least..=most).contains(&store.bytes()) {
+        env.fail("memory", format!("m{m} counts {} bytes for records of {least} to {most}", store.bytes()));
     }
 }
 

@@ -109,6 +109,6 @@ impl Checks {
 }
 
 /// Raft receives a complete snapshot at the end of a turn. If that shows a new leader, the next turn has the note.
-fn acknowledges_snapshot(effect: &Effect) -> bool {
+pub fn acknowledges_snapshot(effect: &Effect) -> bool {
     matches!(effect, Effect::Send { message: PeerMessage::SnapshotAck { .. }, .. })
 }

@@ -1,28 +1,19 @@
 //! Checks queries for the revision at an earlier time.
 
-use super::Checks;
+use holdfast_core::boundary::PastRevision;
+use holdfast_core::node::AutoCompaction;
+
 use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
-use crate::world::machines::journal::START_MS;
+use crate::world::machines::journal::{Journal, START_MS};
 
 /// Queries about earlier times in each run of a member's process.
 const QUERIES: u64 = 4;
 
-impl Checks {
-    /// The latest revision that any member had reached at this time.
-    pub fn newest_revision_at(&self, at_ns: u64) -> Option<i64> {
-        let newest = self.members.iter().filter_map(|member| {
-            let known = member.revision_history.partition_point(|(since_ns, _)| *since_ns <= at_ns);
-            Some(member.revision_history[known.checked_sub(1)?].1)
-        });
-        newest.max()
-    }
-}
-
-/// Checks that a query for the revision at an earlier time has a correct result, or none. Clients whose clock
-/// differs from the member's get no result.
+/// Checks that a query for the revision at an earlier time has a correct result, or a reason for none. Clients whose
+/// clock differs from the member's get no result.
 pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
     let mut rng = env.random.rng_for("question", m as u64, env.clock.now_ns);
     let journal = &machines[m].journal;
@@ -30,8 +21,17 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
     for _ in 0..QUERIES {
         let at_ns = rng.between(0, env.clock.now_ns) / MS * MS;
         let Ok(response) = past.at(START_MS + (at_ns / MS).cast_signed(), journal.clocks(env.clock.now_ns));
-        let Ok(found) = response else { continue };
         let recorded = journal.recorded.partition_point(|(recorded_ns, _)| recorded_ns / MS * MS <= at_ns);
+        let found = match response {
+            Ok(found) => found,
+            Err(why) if journal.must_know(recorded) => {
+                return env.fail(
+                    "read",
+                    format!("m{m} has recorded the revision at {at_ns} ns, but answers {why:?}"),
+                );
+            }
+            Err(_) => continue,
+        };
         let correct_revision = recorded.checked_sub(1).map(|last| journal.recorded[last].1);
         if correct_revision != Some(found.revision) {
             let revision = found.revision;
@@ -41,5 +41,19 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
             return env.fail("read", what);
         }
         env.marks.hit(Mark::PastRevisionReported);
+    }
+}
+
+/// Checks that a process that starts learns of a recorded revision that is older than its retention.
+pub fn check_recalled(env: &mut Environment, m: usize, journal: &Journal, recalled: &[PastRevision]) {
+    let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction else { return };
+    // The ages have steps of a tenth of the retention.
+    let at_ns = env.clock.now_ns.checked_sub(retention_ns + retention_ns / 10);
+    let Some(revision) = at_ns.and_then(|at_ns| journal.revision_at(at_ns)) else { return };
+    if !recalled.iter().any(|past| past.age_ns >= retention_ns && past.revision >= revision) {
+        env.fail(
+            "auto_compaction",
+            format!("m{m} has forgotten the age of revision {revision}: {recalled:?}"),
+        );
     }
 }

@@ -11,8 +11,10 @@ use holdfast_core::request::{Alarm, Credentials, Request, Response};
 use holdfast_core::status::Status;
 
 use super::Checks;
+use crate::check::matching::goes_through_log;
+use crate::describe;
 use crate::oracle::model::ModelCommand;
-use crate::world::boot::REQUEST_BYTES_MAX;
+use crate::oracle::wire::{entry_bytes, quota_bytes};
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
 
@@ -22,10 +24,10 @@ const COST_PER_BYTE_MAX: u64 = 3;
 /// What a process has done with its quota.
 #[derive(Debug, Default)]
 pub struct QuotaUse {
-    /// The puts of the current turn, if the member had no space before it.
-    pub turn_puts: Vec<u64>,
-    /// Puts that arrived while it had no space, by the number of the request.
-    beyond: BTreeSet<u64>,
+    /// The writes of the current turn for which the member had no space before it.
+    pub turn_writes: Vec<usize>,
+    /// Writes that arrived while it had no space, by the number of the request.
+    beyond: BTreeSet<usize>,
     /// The revision of its state after the last turn.
     revision: i64,
     /// The records that compactions had removed after the last turn.
@@ -35,32 +37,31 @@ pub struct QuotaUse {
 }
 
 impl Checks {
-    /// Records the puts among the inputs of this turn, if the member has no space. Requests with a token are left out,
-    /// since checking the token may take more turns.
-    pub fn note_puts(&mut self, env: &Environment, machines: &Machines, m: usize, inputs: &[Input]) {
-        if !has_no_space(env, machines, m) {
-            return;
-        }
-        let put = |input: &Input| match input {
-            Input::Client { waiter, request: Request::Put(_), credentials }
-                if !matches!(credentials, Credentials::Token(_)) =>
+    /// Records the writes among the inputs of this turn for which the member has no space. Requests with a token are
+    /// left out, since checking the token may take more turns.
+    pub fn note_writes(&mut self, env: &Environment, machines: &Machines, m: usize, inputs: &[Input]) {
+        for input in inputs {
+            if let Input::Client {
+                waiter,
+                request,
+                credentials: Credentials::None | Credentials::Certificate(_),
+            } = input
+                && exceeds_quota(env, machines, m, request)
             {
-                Some(op_of(*waiter) as u64)
+                self.runs[m].quota.turn_writes.push(op_of(*waiter));
             }
-            _ => None,
-        };
-        self.runs[m].quota.turn_puts = inputs.iter().filter_map(put).collect();
-    }
-
-    /// The puts of this turn must be refused if the member still has no space.
-    pub fn note_beyond_quota(&mut self, env: &Environment, machines: &Machines, m: usize) {
-        let puts = std::mem::take(&mut self.runs[m].quota.turn_puts);
-        if has_no_space(env, machines, m) {
-            self.runs[m].quota.beyond.extend(puts);
         }
     }
 
-    /// Checks the response to a put that the member may have had to refuse.
+    /// The writes of this turn must be refused if the member still has no space for them.
+    pub fn note_beyond_quota(&mut self, env: &Environment, machines: &Machines, m: usize) {
+        let QuotaUse { turn_writes, beyond, .. } = &mut self.runs[m].quota;
+        beyond.extend(
+            turn_writes.drain(..).filter(|op| exceeds_quota(env, machines, m, &env.history.ops[*op].request)),
+        );
+    }
+
+    /// Checks the response to a write that the member may have had to refuse.
     pub fn check_limits(
         &mut self,
         env: &mut Environment,
@@ -68,12 +69,18 @@ impl Checks {
         op: usize,
         result: &Result<Response, Status>,
     ) {
-        let Request::Put(put) = &env.history.ops[op].request else { return };
-        let bytes = put.key.len() + put.value.len();
-        let had_space = !self.runs[m].quota.beyond.remove(&(op as u64));
-        if result.is_ok() && (!had_space || bytes > REQUEST_BYTES_MAX) {
-            let why = if had_space { "which is too large" } else { "although it has no space" };
-            env.fail("refusal", format!("m{m} accepts a put of {bytes} bytes, {why}"));
+        let request = &env.history.ops[op].request;
+        let why = if self.runs[m].quota.beyond.remove(&op) {
+            "although it has no space"
+        } else if goes_through_log(request)
+            && entry_bytes(request, "", 0) > Some(env.plan.member(m).request_bytes_max)
+        {
+            "which is too large"
+        } else {
+            return;
+        };
+        if result.is_ok() {
+            env.fail("refusal", format!("m{m} accepts {}, {why}", describe::request(request)));
         }
     }
 
@@ -132,8 +139,9 @@ impl Checks {
 
 /// A member that still repeats the log of earlier runs does not enforce its quota, because it has not repeated their
 /// compactions yet.
-fn has_no_space(env: &Environment, machines: &Machines, m: usize) -> bool {
+fn exceeds_quota(env: &Environment, machines: &Machines, m: usize, request: &Request) -> bool {
     let Some(quota) = env.plan.member(m).quota_bytes else { return false };
     let node = machines[m].process.as_ref().map(|process| &process.node);
-    node.is_some_and(|node| !node.is_replaying() && node.state().kv.bytes() >= quota)
+    let bytes = quota_bytes(request);
+    bytes > 0 && node.is_some_and(|node| !node.is_replaying() && node.state().kv.bytes() + bytes >= quota)
 }

@@ -22,6 +22,7 @@ use crate::history::{LogEntry, Moment};
 use crate::marks::Mark;
 use crate::oracle::auth::EntryUser;
 use crate::oracle::model::ModelCommand;
+use crate::oracle::wire::entry_bytes;
 use crate::record::{Class, What};
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
@@ -313,8 +314,16 @@ impl Checks {
             Payload::Command(bytes) => {
                 let (command, _) =
                     Command::decode_entry(bytes.clone()).map_err(|error| error.0.to_owned())?;
+                let counted_bytes = command.etcd_bytes();
                 let CommandHeader { id, user, auth_revision } = command.header;
-                (Some(id), EntryUser { user, auth_revision }, model_command(command.action))
+                let command = model_command(command.action);
+                if let ModelCommand::Request(request) = &command
+                    && let Some(bytes) = entry_bytes(request, &user, auth_revision)
+                    && bytes != counted_bytes
+                {
+                    return Err(format!("it counts as {counted_bytes} bytes, but has {bytes} in etcd"));
+                }
+                (Some(id), EntryUser { user, auth_revision }, command)
             }
         };
         let run = match id {

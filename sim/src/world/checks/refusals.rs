@@ -1,19 +1,19 @@
 //! Checks that a member refuses requests only for a reason. The history alone would allow refusals at any time.
 
+use holdfast_core::boundary::EtcdDifference;
 use holdfast_core::node::DISK_STALLED;
-use holdfast_core::request::{Request, Response};
+use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_core::status::Status;
 
 use super::Checks;
-use super::load::request_bytes;
 use super::memory::may_wait_for_memory;
 use crate::check::matching::goes_through_log;
 use crate::check::members::is_about_members;
-use crate::world::boot::REQUEST_BYTES_MAX;
+use crate::oracle::wire::entry_bytes;
 use crate::world::environment::Environment;
 
-/// What a command may have in addition to `request_bytes`: a user, compares, and the keys of ranges.
-const COMMAND_BYTES_MAX: u64 = 16 << 10;
+/// What the user and the auth revision may add to a command.
+const USER_BYTES_MAX: usize = 64;
 
 impl Checks {
     pub fn check_reason(
@@ -25,12 +25,20 @@ impl Checks {
     ) {
         let request = &env.history.ops[op].request;
         let has_reason = match result {
-            Err(Status::DiskStalled) => self.is_stalled(env, m),
+            Err(Status::DiskStalled) => {
+                let is_diagnosis =
+                    matches!(request, Request::Status | Request::HashKv { .. } | Request::Backup);
+                !is_diagnosis
+                    && (self.is_stalled(env, m) || self.runs[m].etcd_difference == Some(EtcdDifference::Data))
+            }
             Ok(Response::Status(status)) if status.errors.iter().any(|error| error == DISK_STALLED) => {
                 self.is_stalled(env, m)
             }
             Err(Status::RequestTooLarge) => {
-                request_bytes(request) + COMMAND_BYTES_MAX > REQUEST_BYTES_MAX as u64
+                let user_bytes =
+                    if env.history.ops[op].credentials == Credentials::None { 0 } else { USER_BYTES_MAX };
+                entry_bytes(request, "", 0)
+                    .is_some_and(|bytes| bytes + user_bytes > env.plan.member(m).request_bytes_max)
             }
             Err(Status::NoSpace) => self.members.iter().any(|member| member.may_have_been_full),
             Err(Status::TooManyRequests) => self.may_be_overloaded(env, m, request),

@@ -59,7 +59,9 @@ impl Checks {
                 && !matches!(entry.command, ModelCommand::Checkpoint { .. });
             has_report.push(!repeats.is_repeat(entry) && has_result);
         }
-        if let Err(what) = self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn, before)) {
+        if let Err(what) =
+            self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn, before))
+        {
             env.fail("report", format!("m{m} {what}"));
         }
     }

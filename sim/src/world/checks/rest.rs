@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 
 use holdfast_core::checkpoint::files::{DIR as CHECKPOINTS, FileKind, file_kind};
 use holdfast_core::state::State;
+use holdfast_core::wal::segment::DIR as LOG;
 
 use super::Checks;
+use crate::plan::MemberPlan;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 use crate::world::machines::machine::Machine;
@@ -19,6 +21,9 @@ impl Checks {
             let Some(process) = &machine.process else { continue };
             if let Some(file) = needless_file(env, machine, process) {
                 env.fail("leftover", format!("m{m} keeps the file {file}"));
+            }
+            if let Some(what) = misjudged_log(env.plan.member(m), machine, process) {
+                env.fail("leftover", format!("m{m} {what}"));
             }
             if let Some(revision) = compacted_record(process.node.state()) {
                 env.fail("leftover", format!("m{m} keeps a compacted record of revision {revision}"));
@@ -66,6 +71,30 @@ fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Opt
         );
     }
     needless.pop()
+}
+
+/// How the files of the log differ from those that the process knows, or may keep.
+fn misjudged_log(plan: &MemberPlan, machine: &Machine, process: &Process) -> Option<String> {
+    let storage = &process.storage;
+    let disk = &machine.disk;
+    if !storage.log_queue.is_idle()
+        || !storage.spare_queue.is_idle()
+        || disk.counts.syncs_failed + disk.counts.damaged > 0
+    {
+        return None;
+    }
+    let files = |ending: &'static str| disk.names().filter(move |name| name.ends_with(ending));
+    let bytes: u64 = files(".wal").chain(files(".spare")).filter_map(|name| disk.length(name)).sum();
+    if !storage.layout.files().eq(files(".wal")) || storage.layout.bytes() != bytes {
+        return Some(format!(
+            "knows {} bytes of log, but has {bytes} in {:?}",
+            storage.layout.bytes(),
+            disk.list(LOG)
+        ));
+    }
+    // A spare file may have been under way when the last segments were reclaimed.
+    let spare_count = files(".spare").count();
+    (spare_count > plan.layout.spares_max + 1).then(|| format!("keeps {spare_count} spare segments"))
 }
 
 /// The revision of a record that no read can return, although its compaction has ended.

@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Input;
 use holdfast_core::command::{Command, RequestId};
-use holdfast_core::peer::PeerMessage;
+use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::request::Request;
 use holdfast_core::state::State;
+use raft::eraftpb::MessageType;
 
 use super::Checks;
 use super::members::is_quorum;
+use crate::describe;
 use crate::history::LogEntry;
 use crate::marks::Mark;
 use crate::oracle::model::ModelCommand;
@@ -91,5 +93,30 @@ pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
     };
     if env.plan.member(m).runs_etcd && inputs.iter().any(has_own_command) {
         env.fail("takeover", format!("m{m} runs etcd, and receives an entry of Holdfast"));
+    }
+}
+
+/// Checks that the connections to etcd let it lead Holdfast. Each direction alone must keep Holdfast from leading etcd,
+/// although a run goes wrong only if both fail to.
+pub fn check_passed(env: &mut Environment, message: &PeerMessage, is_to_etcd: bool, is_passed: bool) {
+    let is_for_leader = match message {
+        PeerMessage::Raft(message) => match message.get_msg_type() {
+            // It only names the leader.
+            MessageType::MsgHeartbeat if message.commit == 0 && message.context.is_empty() => return,
+            MessageType::MsgAppendResponse
+            | MessageType::MsgHeartbeatResponse
+            | MessageType::MsgRequestVoteResponse
+            | MessageType::MsgRequestPreVoteResponse => true,
+            _ => false,
+        },
+        PeerMessage::Forward { .. }
+        | PeerMessage::SnapshotAck { .. }
+        | PeerMessage::Request { request: PeerRequest::ReadIndex, .. } => true,
+        PeerMessage::Response { .. } | PeerMessage::SnapshotChunk(_) => false,
+        _ => return,
+    };
+    if is_passed != (is_for_leader == is_to_etcd) {
+        let verb = if is_passed { "passes" } else { "drops" };
+        env.fail("takeover", format!("a connection to etcd {verb} {}", describe::peer_message(message)));
     }
 }

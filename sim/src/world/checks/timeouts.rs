@@ -25,7 +25,7 @@ const STEP_NS_MAX: u64 = 500 * MS;
 const REQUEST_NS: u64 = 5 * SECOND;
 
 /// A leader proposes a dropped revocation again after this time, and renewals of the lease wait for that.
-const REVOCATION_RETRY_NS: u64 = 7 * SECOND;
+pub const REVOCATION_RETRY_NS: u64 = 7 * SECOND;
 
 /// When the cluster last gave requests a reason to time out.
 #[derive(Debug, Default)]
@@ -168,7 +168,7 @@ impl Checks {
             {
                 continue;
             }
-            let why = if turn.now.since_ns(arrived) < REQUEST_NS + 2 * env.history.bounds.election_ns {
+            let why = if turn.now.since_ns(arrived) < request_ns(env) {
                 "before its time is over"
             } else if !self.may_time_out(env, machines, op) {
                 "although the cluster works well"
@@ -230,7 +230,12 @@ fn delays_messages(env: &Environment, since_ns: u64) -> bool {
         })
 }
 
-fn is_timeout(status: Status) -> bool {
+/// How long a request may wait in a member, by its clock.
+pub fn request_ns(env: &Environment) -> u64 {
+    REQUEST_NS + 2 * env.history.bounds.election_ns
+}
+
+pub fn is_timeout(status: Status) -> bool {
     matches!(
         status,
         Status::Timeout

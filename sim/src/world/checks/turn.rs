@@ -44,6 +44,9 @@ impl Checks {
         if let Some(witness) = &mut run.witness {
             witness.before_turn(env, &process.node, (now, machine.wall_ms(env)), inputs);
         }
+        if let Some(monitors) = &mut run.monitors {
+            monitors.on_inputs(env, m, &process.node, now, inputs);
+        }
         for input in inputs {
             self.runs[m].waits.on_input(now, input);
             self.runs[m].deadlines.on_input(&process.node, now, input);
@@ -96,6 +99,7 @@ impl Checks {
         self.check_notes(env, turn);
         self.check_timeline(env, turn);
         self.check_wake_up(env, turn);
+        self.check_monitors(env, machines, turn);
         self.note_holdings(env, machines, m);
     }
 

@@ -13,13 +13,18 @@ use holdfast_core::work::{BYTES_PER_UNIT, TurnWork};
 
 use super::memory::listed_bytes;
 use super::{Checks, RunObservations};
+use crate::history::LogEntry;
 use crate::marks::Mark;
+use crate::oracle::model::ModelCommand;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
 /// The reads of one request may have this many times `work_max` in a turn: as a new and as a long read, and each slice
 /// may take twice its work, since it ends after a key.
 const READ_BUDGETS: u64 = 4;
+
+/// How often a put may count its value or the previous one.
+const PUT_PASSES_MAX: u64 = 6;
 
 /// The last turn of a process.
 #[derive(Debug, Default)]
@@ -31,6 +36,7 @@ pub struct LastTurn {
     pub stalled_ticks: u64,
     /// What was unfinished when it began.
     was_applying: bool,
+    was_deleting: bool,
     was_reading: bool,
     was_compacting: bool,
     /// By request.
@@ -54,6 +60,7 @@ impl Checks {
         turn.count += 1;
         turn.stalled_ticks = append_ticks.unwrap_or(0);
         turn.was_applying = process.node.is_applying();
+        turn.was_deleting = process.node.state().kv.is_deleting();
         turn.was_reading = turn.work.reading >= work_max;
         turn.was_compacting = process.node.state().kv.is_compacting();
     }
@@ -90,6 +97,16 @@ impl Checks {
         // A snapshot has replaced the entries up to the start of the log.
         let first = status.applied_before.max(self.logs[m].base().0);
         let entries = env.history.log.get(first as usize..status.applied as usize);
+        // Work that is counted too high would leave a member idle while entries wait.
+        let is_put = |entry: &LogEntry| matches!(entry.command, ModelCommand::Request(Request::Put(_)));
+        if let Some([entry]) = entries
+            && is_put(entry)
+            && status.applied == status.committed
+            && !self.runs[m].last_turn.was_deleting
+            && work.applying > PUT_PASSES_MAX * (1 + self.load.request_bytes_max / BYTES_PER_UNIT)
+        {
+            return env.fail("work", format!("m{m} counts {} units for one put", work.applying));
+        }
         // The first entry may have begun in an earlier turn, and the last one may cost more than was left.
         let Some([_, entries @ .., _]) = entries else { return };
         let length =
@@ -157,5 +174,17 @@ impl Checks {
         env.marks.hit_if(Mark::SnapshotDuringApply, last_turn.was_applying);
         env.marks.hit_if(Mark::SnapshotDuringRead, last_turn.was_reading);
         env.marks.hit_if(Mark::SnapshotDuringCompaction, last_turn.was_compacting);
+    }
+}
+
+/// Checks that a chunk of a backup ends with the record that reaches one of its limits.
+pub fn check_backup_chunk(env: &mut Environment, m: usize, result: &Result<Response, Status>) {
+    let Ok(Response::BackupHistory(chunk)) = result else { return };
+    let sizes = env.plan.member(m).sizes;
+    let count = chunk.records.len();
+    let bytes: usize =
+        chunk.records.iter().rev().skip(1).map(|record| record.key.len() + record.value.len()).sum();
+    if count > sizes.backup_records_max as usize || bytes >= sizes.backup_bytes_max as usize {
+        env.fail("work", format!("m{m} sends {count} records and over {bytes} bytes in a chunk of a backup"));
     }
 }

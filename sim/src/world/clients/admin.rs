@@ -19,6 +19,19 @@ use crate::world::machines::Machines;
 /// Wall clock time of the operators when the run begins.
 const UNIX_S: u64 = 1_700_000_000;
 
+const BAD_URLS: [&str; 10] = [
+    "m1:2380",
+    "://m1:1",
+    "ftp://m1:1",
+    "http://m1",
+    "http://m1:2380/path",
+    "http://m 1:1",
+    "http://::1:1",
+    "http://[::1]",
+    "http://m1]:1",
+    "http://m1:port",
+];
+
 /// State of the simulated operators.
 #[derive(Debug)]
 pub struct Admin {
@@ -251,8 +264,16 @@ impl Clients {
         let moves = self.admin.moves;
         let rng = &mut self.admin.rng;
         let id = if rng.chance(0.1) { MemberId(77) } else { known.any(rng) };
-        let peer_urls = match rng.weighted(&[6, 2, 1]) {
-            0 => vec![format!("http://moved{moves}:2380"), format!("http://also{moves}:2380")],
+        let peer_urls = match rng.weighted(&[6, 2, 3]) {
+            0 => {
+                let form = rng.pick(&[
+                    "http://also#:2380",
+                    "https://[fe80::#%25eth0]:1",
+                    "unix://also#",
+                    "unixs:/also/#",
+                ]);
+                vec![format!("http://moved{moves}:2380"), form.replace('#', &moves.to_string())]
+            }
             1 => vec![format!("http://m{}:2380", rng.below(machines.len() as u64))],
             _ => self.bad_urls(),
         };
@@ -260,9 +281,9 @@ impl Clients {
     }
 
     fn bad_urls(&mut self) -> Vec<String> {
-        let urls: &[&[&str]] =
-            &[&[], &["m1:2380"], &["http://m1"], &["http://good:1", "http://m1:2380/path"]];
-        self.admin.rng.pick(urls).iter().map(|url| (*url).to_owned()).collect()
+        let bad = *self.admin.rng.pick(&BAD_URLS);
+        let count = self.admin.rng.weighted(&[1, 6, 3]);
+        ["http://good:1", bad][2 - count..].iter().map(|url| (*url).to_owned()).collect()
     }
 
     fn move_leader(&mut self, known: &KnownMembers) -> Request {

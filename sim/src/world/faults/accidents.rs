@@ -5,28 +5,35 @@ use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
 use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Accident, Action, MemberRef};
 
+use super::damage::may_damage;
 use crate::disk::{DiskError, SimDisk};
 use crate::record::Class;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
 /// The chance of an accident before a restart, for a member whose files may be damaged.
-const ACCIDENT_CHANCE: f64 = 0.1;
+const ACCIDENT_CHANCE: f64 = 0.15;
 
-/// Removes the log of a member or its end, now and then.
+/// Lets an accident happen now and then.
 pub fn mishandle_at_random(env: &mut Environment, machines: &mut Machines, m: usize) {
     let mut rng = env.random.rng_for("accident", m as u64, env.clock.now_ns);
     if rng.chance(ACCIDENT_CHANCE) {
-        let accidents = [Accident::NoLog, Accident::NewestSegmentRemoved, Accident::NewestSegmentRenamed];
+        let accidents = [
+            Accident::NoLog,
+            Accident::OlderLog,
+            Accident::NewestSegmentRemoved,
+            Accident::NewestSegmentRenamed,
+            Accident::StrayFiles,
+        ];
         let _fails_without_a_log = mishandle(env, machines, m, *rng.pick(&accidents));
     }
 }
 
-/// Copies the disk of a member that is about to start, if the script may need the copy.
+/// Copies the disk of a member that is about to start, if an accident may need the copy.
 pub fn copy_disk(env: &Environment, machines: &mut Machines, m: usize) {
     let needs_copy =
         |action: &Action| matches!(action, Action::Mishandle { accident: Accident::OlderLog, .. });
-    if env.plan.script.iter().any(|step| needs_copy(&step.action)) {
+    if may_damage(env, machines, m) || env.plan.script.iter().any(|step| needs_copy(&step.action)) {
         machines[m].directory.copy = Some(machines[m].disk.clone());
     }
 }

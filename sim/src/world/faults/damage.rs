@@ -22,7 +22,7 @@ const END_BYTES: u64 = 64;
 const FLIP_WHILE_RUNNING_NS_MAX: u64 = 20 * SECOND;
 
 /// Whether the files of a member may be damaged at random now. A majority of the members is never damaged.
-fn may_damage(env: &Environment, machines: &Machines, m: usize) -> bool {
+pub fn may_damage(env: &Environment, machines: &Machines, m: usize) -> bool {
     let size = machines.len();
     env.plan.crashes.flips_max > 0 && env.phase == Phase::Faults && (size == 1 || m < (size - 1) / 2)
 }

@@ -11,6 +11,7 @@ use super::Machines;
 use super::machine::Machine;
 use crate::marks::Mark;
 use crate::plan::MS;
+use crate::world::checks::past::check_recalled;
 use crate::world::environment::{Environment, Phase};
 
 /// The wall clock time at the beginning of a run.
@@ -39,6 +40,10 @@ pub struct Journal {
     begins: bool,
     /// Each record with its true time.
     pub recorded: Vec<(u64, i64)>,
+    /// For each record, whether the member knows that no revision has come and gone since the previous one.
+    follows: Vec<bool>,
+    /// Whether a record has had a wrong time, or has contradicted an earlier one.
+    is_doubtful: bool,
 }
 
 impl Journal {
@@ -52,6 +57,19 @@ impl Journal {
         self.past = None;
         self.moments.clear();
         self.recorded.clear();
+        self.follows.clear();
+        self.is_doubtful = false;
+    }
+
+    /// Whether the member must know the revision at a time that so many records precede.
+    pub fn must_know(&self, record_count: usize) -> bool {
+        !self.is_doubtful && record_count > 0 && self.follows.get(record_count).is_none_or(|follows| *follows)
+    }
+
+    /// The revision that was recorded up to a time, if the member can measure the age of that record.
+    pub fn revision_at(&self, at_ns: u64) -> Option<i64> {
+        let (recorded_ns, revision) = self.recorded.iter().rfind(|(recorded_ns, _)| *recorded_ns <= at_ns)?;
+        (!self.is_doubtful && *recorded_ns > self.booted_ns).then_some(*revision)
     }
 
     /// The machine restarts after a power loss.
@@ -85,6 +103,11 @@ impl Journal {
         let Some(past) = &mut self.past else { return };
         let is_due = self.recorded.last().is_none_or(|(at, _)| now_ns - at >= RECORD_INTERVAL_NS);
         if is_due && (self.begins || self.recorded.last().is_none_or(|(_, known)| *known != revision)) {
+            let last = self.recorded.last();
+            let is_unchanged =
+                last.is_some_and(|(at_ns, known)| *at_ns > self.booted_ns && *known == revision);
+            self.follows.push(!self.begins || is_unchanged);
+            self.is_doubtful |= self.ahead_ms != 0 || last.is_some_and(|(_, known)| *known > revision);
             let Ok(()) = past.note(now, revision, std::mem::take(&mut self.begins));
             self.recorded.push((now_ns, revision));
         }
@@ -120,7 +143,9 @@ impl Machines {
         let now_ns = env.clock.now_ns;
         let journal = &mut self[m].journal;
         env.marks.hit_if(Mark::WallClockWrong, journal.ahead_ms != 0);
-        journal.begin_run(now_ns, ages_ns)
+        let recalled = journal.begin_run(now_ns, ages_ns);
+        check_recalled(env, m, journal, &recalled);
+        recalled
     }
 
     /// Records the revision after a turn in the journal. Returns whether it is the first record of this process.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::base::{LogIndex, MemberId};
+use holdfast_core::boundary::PastSize;
 use holdfast_core::wal::Watermark;
 use holdfast_scenarios::{CrashTrigger, Occurrence, OccurrenceCounter};
 
@@ -158,7 +159,9 @@ pub struct Directory {
     pub last_append: (String, u64),
     /// The watermark. It is not among the files of the disk, because it is on another one if the log has its own.
     pub watermark: Option<Watermark>,
-    /// A copy of the disk from before the last start, if the script puts it back.
+    /// The size of the database when the member last began to serve clients.
+    pub past_size: Option<PastSize>,
+    /// A copy of the disk from before the last start, if an operator may put it back.
     pub copy: Option<SimDisk>,
     /// Files that were damaged.
     pub damaged: BTreeSet<String>,

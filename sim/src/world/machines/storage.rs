@@ -13,6 +13,7 @@ use super::Machines;
 use super::scrubs::Scrubbing;
 use crate::disk::{DiskError, SimDisk};
 use crate::disk_ops::Flush;
+use crate::plan::BLOCK_BYTES;
 use crate::world::environment::Environment;
 use crate::world::event::{Completion, Event};
 
@@ -26,7 +27,7 @@ pub struct Storage {
     /// A step that arrived while the queue was still removing incomplete files.
     pub checkpoint_waiting: Option<CheckpointStep>,
     pub scrubbing: Scrubbing,
-    spare_queue: DiskQueue,
+    pub spare_queue: DiskQueue,
     /// File and offset of the last planned append.
     pub append_at: (String, u64),
     /// The segments to which it has stopped appending, each with a frame that is in a later one.
@@ -70,6 +71,14 @@ impl Storage {
             }
             Some(LogWork::Append { frames, through }) => {
                 let ops = self.layout.append(&frames, through);
+                let is_aligned = |op: &DiskOp| match op {
+                    DiskOp::Write { offset, .. } => offset.is_multiple_of(BLOCK_BYTES),
+                    _ => true,
+                };
+                assert!(
+                    ops.iter().all(is_aligned),
+                    "the log is written in whole blocks, as direct I/O demands"
+                );
                 if let [.., DiskOp::Write { file, offset, .. }, DiskOp::Sync { .. }] = &ops[..] {
                     let (before, _) = std::mem::replace(&mut self.append_at, (file.clone(), *offset));
                     if before != *file {

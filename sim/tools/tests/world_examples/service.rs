@@ -112,7 +112,7 @@ fn put(w: &mut World, bytes: usize, had_space: bool, result: Result<Response, St
         Request::Put(PutRequest { key: Bytes::from_static(b"a"), value, ..PutRequest::default() });
     if !had_space {
         w.env.plan.members[0].quota_bytes = Some(0);
-        w.checks.runs[0].quota.turn_puts = vec![0];
+        w.checks.runs[0].quota.turn_writes = vec![0];
         w.checks.note_beyond_quota(&w.env, &w.machines, 0);
     }
     w.checks.check_limits(&mut w.env, 0, 0, &result);
@@ -148,7 +148,7 @@ fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
     let process = w.machines[m].process.as_ref().expect("it is running");
     let revision = process.node.state().kv.revision();
     w.checks.runs[m].revisions = vec![(i64::MIN, revision)];
-    w.checks.members.iter_mut().for_each(|member| member.revision_history = vec![(1, reached(revision))]);
+    w.checks.compactions.reached = vec![(1, reached(revision))];
     w.checks.on_auto_compaction(&mut w.env, &w.machines, m, revision, 1);
 }
 

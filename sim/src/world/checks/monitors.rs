@@ -1,0 +1,230 @@
+//! Monitors check what one process does with its settings: its timers, limits and figures.
+//!
+//! A member that compacts too seldom or repeats a message too often still gives correct responses, so no history shows
+//! it. A monitor sees only the inputs, the effects and the clock of its process, so its rules hold under any fault.
+
+mod admission;
+mod auto_compaction;
+mod checkpoints;
+mod comparisons;
+mod etcd_move;
+mod figures;
+mod lease_timers;
+mod peers;
+mod promptness;
+mod replication;
+mod streams;
+mod transfers;
+
+use holdfast_core::Node;
+use holdfast_core::base::{Instant, LogIndex, WaiterId};
+use holdfast_core::boundary::{Effect, EtcdDifference, Input, Note};
+use holdfast_core::node::Gauges;
+use holdfast_core::request::{Credentials, Request};
+
+use super::{Checks, MemberLog, Turn};
+use crate::oracle::model::ModelCommand;
+use crate::plan::MemberPlan;
+use crate::world::environment::{Environment, op_of};
+use crate::world::machines::Machines;
+
+/// A broken rule: the name of its check, and what the member does.
+type Verdict = Result<(), (&'static str, String)>;
+
+/// Returns a `Verdict` with this check and text unless the condition holds.
+macro_rules! require {
+    ($condition:expr, $check:literal, $($text:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            return Err(($check, format!($($text)+)));
+        }
+    };
+}
+use require;
+
+/// Follows a process. In each turn, the methods are called in this order.
+trait Monitor {
+    fn on_input(&mut self, _: &Before<'_>, _: &Input) {}
+
+    fn on_effect(&mut self, _: &After<'_>, _: &Effect) -> Verdict {
+        Ok(())
+    }
+
+    fn on_end(&mut self, _: &After<'_>) -> Verdict {
+        Ok(())
+    }
+}
+
+/// A process that is about to take an input.
+struct Before<'a> {
+    env: &'a Environment,
+    plan: &'a MemberPlan,
+    node: &'a Node,
+    gauges: &'a Gauges,
+    now: Instant,
+    /// Whether the node knows that its boot record is durable.
+    is_booted: bool,
+    /// Whether no other input of the turn precedes this one.
+    is_first: bool,
+}
+
+impl Before<'_> {
+    /// The request of an input, if the node admits it at once. One with a token may first wait for entries.
+    fn prompt_request<'a>(&self, input: &'a Input) -> Option<(WaiterId, &'a Request)> {
+        let Input::Client { waiter, request, credentials } = input else { return None };
+        let may_wait = !matches!(credentials, Credentials::None | Credentials::Certificate(_));
+        (self.is_booted && !may_wait).then_some((*waiter, request))
+    }
+}
+
+/// A process that has just taken a turn.
+struct After<'a> {
+    env: &'a Environment,
+    plan: &'a MemberPlan,
+    turn: &'a Turn<'a>,
+    /// The gauges before the turn.
+    before: &'a Gauges,
+    log: &'a MemberLog,
+    is_booted: bool,
+    /// Whether a snapshot has replaced the state between two inputs of the turn.
+    has_new_state: bool,
+    /// Whether the process, as a leader, has had a reason to drop proposals.
+    may_drop: bool,
+    has_damaged_files: bool,
+    etcd_difference: Option<EtcdDifference>,
+}
+
+impl After<'_> {
+    /// Whether the member has led during the whole turn.
+    fn has_led(&self) -> bool {
+        self.before.is_leader && self.turn.gauges.is_leader && self.before.term == self.turn.gauges.term
+    }
+
+    /// Whether the member has applied a change of the members after the entry `index`.
+    fn has_changed_members(&self, index: u64) -> bool {
+        let entries = &self.env.history.log[index as usize..self.turn.gauges.applied as usize];
+        entries
+            .iter()
+            .any(|entry| matches!(entry.command, ModelCommand::Member(_) | ModelCommand::Restore(_)))
+    }
+
+    fn holds(&self, name: &str) -> bool {
+        self.turn.node.holdings(self.turn.now).0.iter().any(|(held, _)| *held == name)
+    }
+
+    fn request(&self, waiter: WaiterId) -> &Request {
+        &self.env.history.ops[op_of(waiter)].request
+    }
+}
+
+/// The monitors of a process.
+#[derive(Debug)]
+pub struct Monitors {
+    /// Those of the last turn.
+    gauges: Gauges,
+    is_booted: bool,
+    admission: admission::Admission,
+    auto_compaction: auto_compaction::AutoCompactions,
+    checkpoints: checkpoints::Checkpoints,
+    comparisons: comparisons::Comparisons,
+    etcd_move: etcd_move::EtcdMove,
+    figures: figures::Figures,
+    lease_timers: lease_timers::LeaseTimers,
+    peers: peers::Peers,
+    promptness: promptness::Promptness,
+    replication: replication::Replication,
+    streams: streams::Streams,
+    transfers: transfers::Transfers,
+}
+
+/// Makes the same call on each monitor. Dynamic calls would take longer than most monitors do.
+macro_rules! each_monitor {
+    ($monitors:ident.$($call:tt)+) => {
+        $monitors.admission.$($call)+;
+        $monitors.auto_compaction.$($call)+;
+        $monitors.checkpoints.$($call)+;
+        $monitors.comparisons.$($call)+;
+        $monitors.etcd_move.$($call)+;
+        $monitors.figures.$($call)+;
+        $monitors.lease_timers.$($call)+;
+        $monitors.peers.$($call)+;
+        $monitors.promptness.$($call)+;
+        $monitors.replication.$($call)+;
+        $monitors.streams.$($call)+;
+        $monitors.transfers.$($call)+;
+    };
+}
+
+impl Monitors {
+    /// The monitors of a process that has just started from the checkpoint with this index.
+    pub fn new(env: &Environment, machines: &Machines, m: usize, checkpoint: LogIndex) -> Monitors {
+        let process = machines[m].process.as_ref().expect("it has just started");
+        let now = process.clock.at(env.clock.now_ns);
+        let gauges = process.node.gauges();
+        Monitors {
+            gauges,
+            is_booted: false,
+            admission: Default::default(),
+            auto_compaction: auto_compaction::AutoCompactions::new(now),
+            checkpoints: checkpoints::Checkpoints::new(checkpoint.0, gauges.last_index),
+            comparisons: comparisons::Comparisons::new(now),
+            etcd_move: Default::default(),
+            figures: figures::Figures::new(machines[m].directory.past_size),
+            lease_timers: Default::default(),
+            peers: peers::Peers::new(gauges.committed),
+            promptness: Default::default(),
+            replication: Default::default(),
+            streams: Default::default(),
+            transfers: Default::default(),
+        }
+    }
+
+    pub fn on_inputs(&mut self, env: &Environment, m: usize, node: &Node, now: Instant, inputs: &[Input]) {
+        let plan = env.plan.member(m);
+        for (number, input) in inputs.iter().enumerate() {
+            self.is_booted |= matches!(input, Input::Persisted { .. });
+            let is_booted = self.is_booted;
+            let before =
+                &Before { env, plan, node, gauges: &self.gauges, now, is_booted, is_first: number == 0 };
+            each_monitor!(self.on_input(before, input));
+        }
+    }
+
+    fn judge(&mut self, after: &After<'_>) -> Verdict {
+        for effect in after.turn.effects {
+            each_monitor!(self.on_effect(after, effect)?);
+        }
+        each_monitor!(self.on_end(after)?);
+        Ok(())
+    }
+}
+
+impl Checks {
+    pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
+        let m = turn.member;
+        let run = &mut self.runs[m];
+        // A removed member has no duties.
+        if turn.node.state().members.is_removed(turn.node.id()) {
+            run.monitors = None;
+        }
+        let Some(monitors) = &mut run.monitors else { return };
+        let plan = env.plan.member(m);
+        let is_installed = |effect: &Effect| matches!(effect, Effect::Note(Note::SnapshotInstalled { .. }));
+        let after = After {
+            env,
+            plan,
+            turn,
+            before: &std::mem::replace(&mut monitors.gauges, turn.gauges),
+            log: &self.logs[m],
+            is_booted: monitors.is_booted,
+            has_new_state: turn.effects.iter().any(is_installed),
+            may_drop: run.pace.may_hand_over
+                || self.load.requested_bytes >= plan.limits.proposals_bytes_max / 2,
+            etcd_difference: run.etcd_difference,
+            has_damaged_files: machines[m].disk.counts.damaged > 0,
+        };
+        if let Err((check, what)) = monitors.judge(&after) {
+            env.fail(check, format!("m{m} {what}"));
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Watch events stay within the credit of their stream, the budget of the member, and the size of a batch.
+//!
+//! The node may delay an operation of a stream, so it may know of less credit than this monitor, but never of more.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::base::{KeyValue, StreamId};
+use holdfast_core::boundary::{Effect, Event, Input, StreamOp, WatchResponse};
+
+use super::{After, Before, Monitor, Verdict, require};
+
+/// What an event costs besides its keys and values.
+const EVENT_BYTES: u64 = 64;
+
+#[derive(Debug, Default)]
+pub struct Streams {
+    open: BTreeMap<StreamId, Stream>,
+    /// The stream that has received a large revision beyond the budget, and has not read everything since.
+    exempt: Option<StreamId>,
+    /// Whether the only watcher has received a batch of past events in this turn that had room for more.
+    has_short_batch: bool,
+}
+
+#[derive(Debug, Default)]
+struct Stream {
+    delivered_bytes: u64,
+    returned_bytes: u64,
+    watcher_count: u64,
+}
+
+impl Stream {
+    fn unread_bytes(&self) -> u64 {
+        self.delivered_bytes.saturating_sub(self.returned_bytes)
+    }
+}
+
+impl Streams {
+    fn unread_bytes(&self) -> u64 {
+        self.open.values().map(Stream::unread_bytes).sum()
+    }
+
+    fn watcher_count(&self) -> u64 {
+        self.open.values().map(|stream| stream.watcher_count).sum()
+    }
+
+    fn check_memory(&mut self, after: &After<'_>, id: StreamId, response: &WatchResponse) -> Verdict {
+        let bytes = cost(&response.events);
+        require!(
+            response.credit_bytes() == bytes,
+            "memory",
+            "counts {} bytes for events of {bytes}",
+            response.credit_bytes()
+        );
+        let held_bytes = self.unread_bytes();
+        let Some(stream) = self.open.get_mut(&id) else { return Ok(()) };
+        let unread_bytes = stream.unread_bytes();
+        stream.delivered_bytes += bytes;
+        require!(
+            unread_bytes < after.plan.limits.watch_credit_bytes,
+            "memory",
+            "sends events without credit"
+        );
+        let Some(budget_bytes) = after.plan.event_budget_bytes() else { return Ok(()) };
+        let is_short = held_bytes >= budget_bytes / 2;
+        require!(unread_bytes == 0 || !is_short, "memory", "sends a second batch although memory is short");
+        let is_large = |revision: &[Event]| revision.len() > after.plan.sizes.revision_events_max as usize;
+        if held_bytes + bytes > budget_bytes && revisions(&response.events).any(is_large) {
+            require!(
+                self.exempt.replace(id).is_none(),
+                "memory",
+                "sends two large revisions beyond its budget"
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that a batch ends with the revision that fills it, and not earlier if more events follow.
+    fn check_batch(&mut self, after: &After<'_>, response: &WatchResponse) -> Verdict {
+        let limits = &after.plan.limits;
+        let sizes = &after.plan.sizes;
+        let collected_bytes_max =
+            limits.watch_credit_bytes.saturating_mul(sizes.collected_credits_max.into());
+        let has_room = |events: &[Event]| {
+            revisions(events).count() < limits.watch_revisions_max as usize
+                && cost(events) < collected_bytes_max.min(sizes.batch_bytes_max.into())
+        };
+        let events = &response.events[..];
+        let last = revisions(events).next_back().expect("the batch is not empty");
+        require!(
+            has_room(&events[..events.len() - last.len()]),
+            "work",
+            "sends too large a batch: {} events",
+            events.len()
+        );
+        require!(!self.has_short_batch, "busy", "splits events that fit into one batch");
+        self.has_short_batch = last[0].kv.mod_revision < response.revision
+            && self.watcher_count() == 1
+            && 2 * (size_of_val(events) + size_of::<Event>()) as u64 <= collected_bytes_max
+            && after.plan.client_memory_bytes.is_none()
+            && has_room(events);
+        Ok(())
+    }
+}
+
+impl Monitor for Streams {
+    fn on_input(&mut self, _: &Before<'_>, input: &Input) {
+        let Input::Stream { stream: id, op } = input else { return };
+        let stream = self.open.entry(*id).or_default();
+        match op {
+            StreamOp::Credit { bytes } => stream.returned_bytes += bytes,
+            StreamOp::Close => drop(self.open.remove(id)),
+            _ => {}
+        }
+        self.exempt.take_if(|id| self.open.get(id).is_none_or(|stream| stream.unread_bytes() == 0));
+    }
+
+    fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
+        let Effect::Deliver { stream: id, response } = effect else { return Ok(()) };
+        if !response.events.is_empty() {
+            self.check_memory(after, *id, response)?;
+            return self.check_batch(after, response);
+        }
+        // As in etcd, a compacted watcher counts until its client cancels it.
+        if let Some(stream) = self.open.get_mut(id).filter(|_| response.compact_revision == 0) {
+            stream.watcher_count += u64::from(response.created);
+            stream.watcher_count -= u64::from(response.canceled);
+        }
+        Ok(())
+    }
+
+    fn on_end(&mut self, after: &After<'_>) -> Verdict {
+        self.has_short_batch = false;
+        if !after.turn.has_tick {
+            return Ok(());
+        }
+        let node = after.turn.node;
+        let count = self.watcher_count();
+        let (_, watcher_count, _) = node.watch_counts();
+        let is_counted = watcher_count == count && node.watched_ranges().count() as u64 == count;
+        require!(is_counted, "report", "reports {watcher_count} watchers, not {count}");
+        let held_bytes = node.event_memory().held_bytes;
+        let is_right = held_bytes == self.unread_bytes() || after.holds("delayed inputs");
+        require!(
+            is_right,
+            "report",
+            "reports {held_bytes} bytes of unread events, not {}",
+            self.unread_bytes()
+        );
+        Ok(())
+    }
+}
+
+fn revisions(events: &[Event]) -> impl DoubleEndedIterator<Item = &[Event]> {
+    events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision)
+}
+
+fn cost(events: &[Event]) -> u64 {
+    let bytes = |kv: &KeyValue| (kv.key.len() + kv.value.len()) as u64;
+    events.iter().map(|event| EVENT_BYTES + bytes(&event.kv) + event.prev_kv.as_ref().map_or(0, bytes)).sum()
+}

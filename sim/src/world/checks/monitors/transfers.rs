@@ -1,0 +1,136 @@
+//! A leader keeps the window of each snapshot full, repeats its chunks after a pause, and gives up on a silent member.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::base::MemberId;
+use holdfast_core::boundary::{Effect, Input, Note};
+use holdfast_core::peer::{PeerMessage, SnapshotChunk};
+use holdfast_core::wal::EntryKind;
+
+use super::{After, Before, Monitor, Verdict, require};
+
+/// The shortest and the longest pause before chunks are repeated.
+const RESEND_TICKS_MIN: u64 = 5;
+const RESEND_TICKS_MAX: u64 = 20;
+/// A transfer without progress ends after so many ticks.
+const CANCEL_TICKS: u64 = 50;
+
+#[derive(Debug, Default)]
+pub struct Transfers {
+    by_member: BTreeMap<MemberId, Transfer>,
+    /// The last id that each member has received.
+    ids: BTreeMap<MemberId, u64>,
+    /// Whether the members have changed in this term. Chunks then wait for the disk, so their times show nothing.
+    may_be_held: bool,
+}
+
+#[derive(Debug, Default)]
+struct Transfer {
+    sent_count: u64,
+    acknowledged_count: u64,
+    is_sent_whole: bool,
+    /// Ticks since the last progress, and since the last progress or repetition.
+    silent_ticks: u64,
+    waited_ticks: u64,
+    /// The pause before the last repetition, if there was no progress since.
+    pause_ticks: u64,
+}
+
+impl Transfer {
+    /// Returns true if the acknowledgement ends the transfer.
+    fn on_acknowledged(&mut self, next: u64) -> bool {
+        let is_forgotten = next == 0 && self.acknowledged_count > 0;
+        if next > self.acknowledged_count {
+            *self = Transfer {
+                acknowledged_count: next,
+                silent_ticks: 0,
+                waited_ticks: 0,
+                pause_ticks: 0,
+                ..*self
+            };
+        }
+        is_forgotten || next == u64::MAX || (self.is_sent_whole && next >= self.sent_count)
+    }
+}
+
+impl Transfers {
+    fn on_chunk(&mut self, to: MemberId, chunk: &SnapshotChunk) -> Verdict {
+        let Some(transfer) = self.by_member.get_mut(&to) else {
+            return Err(("busy", format!("sends a chunk to {to:x} after the end of the transfer")));
+        };
+        if transfer.sent_count == 0 {
+            let earlier = self.ids.insert(to, chunk.transfer);
+            require!(
+                earlier < Some(chunk.transfer),
+                "send",
+                "gives a transfer no higher id than the previous one"
+            );
+        }
+        require!(chunk.number >= transfer.acknowledged_count, "busy", "repeats an acknowledged chunk");
+        if chunk.number >= transfer.sent_count {
+            transfer.sent_count = chunk.number + 1;
+            transfer.is_sent_whole = chunk.last.is_some();
+        } else if chunk.number == transfer.acknowledged_count {
+            let ticks = std::mem::take(&mut transfer.waited_ticks);
+            let ticks_min = (2 * transfer.pause_ticks).clamp(RESEND_TICKS_MIN, RESEND_TICKS_MAX);
+            require!(
+                ticks >= ticks_min,
+                "busy",
+                "repeats a chunk after {ticks} ticks instead of {ticks_min}"
+            );
+            transfer.pause_ticks = ticks;
+        }
+        Ok(())
+    }
+}
+
+impl Monitor for Transfers {
+    fn on_input(&mut self, _: &Before<'_>, input: &Input) {
+        match input {
+            Input::Peer { from, message: PeerMessage::SnapshotAck { transfer, next } }
+                if self.ids.get(from) == Some(transfer) =>
+            {
+                self.by_member.retain(|member, transfer| member != from || !transfer.on_acknowledged(*next));
+            }
+            Input::Tick => self.by_member.retain(|_, transfer| {
+                transfer.silent_ticks += 1;
+                transfer.waited_ticks += 1;
+                transfer.silent_ticks < CANCEL_TICKS
+            }),
+            _ => {}
+        }
+    }
+
+    fn on_effect(&mut self, _: &After<'_>, effect: &Effect) -> Verdict {
+        match effect {
+            Effect::Note(Note::LostLeader { .. }) => *self = Transfers::default(),
+            _ if self.may_be_held => {}
+            Effect::Note(Note::SnapshotSending { to, .. }) => {
+                self.by_member.insert(*to, Transfer::default());
+            }
+            Effect::Send { to, message: PeerMessage::SnapshotChunk(chunk) } => self.on_chunk(*to, chunk)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_end(&mut self, after: &After<'_>) -> Verdict {
+        let is_change = |index| after.log.at(index).is_some_and(|entry| entry.kind == EntryKind::Conf);
+        let gauges = &after.turn.gauges;
+        if gauges.is_leader && (after.before.applied + 1..=gauges.committed).any(is_change) {
+            *self = Transfers { may_be_held: true, ..Transfers::default() };
+        }
+        let sizes = &after.plan.sizes;
+        // Without any progress, a transfer may end earlier: the time for which it has waited to begin counts too.
+        let running = self.by_member.values().filter(|transfer| transfer.acknowledged_count > 0);
+        for (number, transfer) in running.enumerate() {
+            require!(number < sizes.transfers_max as usize, "busy", "sends too many snapshots at once");
+            require!(transfer.waited_ticks < RESEND_TICKS_MAX, "retry", "does not repeat a chunk");
+            let window = transfer.sent_count - transfer.acknowledged_count;
+            let window_max = sizes.transfer_chunks_max.into();
+            let is_full = window == window_max || (window < window_max && transfer.is_sent_whole);
+            require!(is_full, "work", "has {window} chunks in flight instead of {window_max}");
+        }
+        Ok(())
+    }
+}
