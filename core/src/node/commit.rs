@@ -68,7 +68,10 @@ impl Node {
             }
             Change::TermStarted => self.on_term_started(turn.now),
             Change::Conf(command) => self.on_conf_applied(turn, index, &command),
-            Change::Published { member } if member == self.config.id() => {
+            // The publication of an earlier run does not show that this one has caught up.
+            Change::Published { member }
+                if member == self.config.id() && id.epoch == self.requests.epoch() =>
+            {
                 self.phase.on_published(turn, &self.config);
             }
             Change::Published { .. } => {}

@@ -47,7 +47,7 @@ impl Phase {
         }
     }
 
-    /// The name and the client URLs are in the log. Those of an earlier run do not count.
+    /// The name and the client URLs of this run are in the log.
     pub fn on_published(&mut self, turn: &mut Turn<'_>, config: &Config) {
         if matches!(self, Phase::Starting { proposed_at: Some(_) }) {
             *self = Phase::Serving;

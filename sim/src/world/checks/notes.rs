@@ -28,7 +28,7 @@ pub struct Noted {
 
 impl Noted {
     /// Returns false if the note repeats an earlier one, or contradicts the state after its turn.
-    fn take(&mut self, turn: &Turn<'_>, note: &Note, has_new_state: bool) -> bool {
+    fn take(&mut self, env: &Environment, turn: &Turn<'_>, note: &Note, has_new_state: bool) -> bool {
         let gauges = &turn.gauges;
         match *note {
             Note::BecameLeader { term } => !std::mem::replace(&mut self.leads, true) && term == gauges.term,
@@ -43,7 +43,12 @@ impl Noted {
             Note::Alarm { member, alarm, is_raised: false } => {
                 self.alarms.remove(&(member, alarm)) || has_new_state
             }
-            Note::Published { .. } => !std::mem::replace(&mut self.is_published, true),
+            Note::Published { .. } => {
+                // The state does not record which run has proposed an entry of etcd.
+                let is_of_this_run = env.plan.settings.begins_with_etcd
+                    || turn.node.state().seen.epoch(turn.node.id()) == turn.node.epoch();
+                !std::mem::replace(&mut self.is_published, true) && is_of_this_run
+            }
             Note::Removed => !std::mem::replace(&mut self.is_removed, true),
             Note::StateVersion { version } => {
                 std::mem::replace(&mut self.state_version, version) < version
@@ -92,7 +97,7 @@ impl Checks {
         for effect in turn.effects {
             let Effect::Note(note) = effect else { continue };
             has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
-            if !noted.take(turn, note, has_new_state) {
+            if !noted.take(env, turn, note, has_new_state) {
                 return env.fail("report", format!("m{m} reports {note:?}, which has not happened now"));
             }
         }
