@@ -24,7 +24,7 @@ use holdfast_scenarios::{Joining, Known};
 
 use crate::check;
 use crate::marks::Mark;
-use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
+use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile, SECOND};
 use incident::{IncidentTable, Variation};
 use settings::{Nodes, NodesFormat};
 
@@ -236,6 +236,11 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
         // A recorded plan has these only if its file names them.
         (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
         (plan.greed, plan.timing.work_unit_ns) = (None, 0);
+    }
+    if is_scripted && profile == Profile::NoFaults {
+        // A step must not find its member down, or its revision compacted, at random.
+        plan.crashes.restart_ns.1 = plan.crashes.restart_ns.1.min(SECOND);
+        plan.settings.auto_compaction = None;
     }
     settings::settings(&mut plan, f)?;
     metadata.incident = IncidentTable::read(f, &mut plan, variation)?;
