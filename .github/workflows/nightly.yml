@@ -20,7 +20,7 @@ jobs:
       matrix:
         include:
           - name: ring-1
-            command: cargo sim run --jobs "$(nproc)" --failures 20 --from "$BASE" --minutes 240
+            command: ci/search --jobs "$(nproc)" --failures 20 --from "$BASE" --minutes 240
           - name: ring-2
             command: cargo madsim run --jobs "$(nproc)" --failures 20 --from "$BASE" --seeds 100000
           - name: parsers
@@ -33,6 +33,11 @@ jobs:
           persist-credentials: false
       # Recorded plans name their commit. The checkout belongs to the user of the runner, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # `ci/search` takes LLVM's tools from conda-forge.
+      - if: ${{ matrix.name == 'ring-1' }}
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Search
         shell: bash
         run: ${{ matrix.command }} 2>&1 | tee search.log

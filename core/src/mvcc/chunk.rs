@@ -95,7 +95,9 @@ impl Chunk {
         self.reserve(packed::len_max(record));
         let state = if packed::is_shared(record) { SlotState::Shared } else { SlotState::Packed };
         self.push_slot(record.rev(), state);
+        let end_max = self.bytes.len() + packed::len_max(record);
         packed::encode(record, &mut self.bytes, &mut self.shared);
+        assert!(self.bytes.len() <= end_max, "a record fits into the space that was reserved for it");
     }
 
     /// Estimated memory of the last record.

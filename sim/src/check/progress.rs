@@ -1,6 +1,7 @@
 //! How far each process run had applied the log.
 
 use crate::history::{History, Moment};
+use crate::oracle::members::Change;
 use crate::oracle::model::ModelCommand;
 
 /// What each run of a member had applied according to its responses, in their order.
@@ -19,7 +20,8 @@ impl RunProgress {
             }
         }
         runs.iter_mut().for_each(|of_run: &mut Vec<(u64, usize)>| of_run.sort_unstable());
-        let is_initial = |command: &ModelCommand| matches!(command, ModelCommand::Member(_));
+        // The removals of a forced start have no proposer either.
+        let is_initial = |command: &ModelCommand| matches!(command, ModelCommand::Member(Change::Add { .. }));
         let log = history.log.iter();
         let initial = log.take_while(|entry| entry.id.is_none() && is_initial(&entry.command)).count();
         RunProgress { runs, initial }

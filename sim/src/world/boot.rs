@@ -1,6 +1,6 @@
 //! Starts processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::admit::AdmitConfig;
@@ -16,6 +16,7 @@ use holdfast_core::wal::Identity;
 
 use super::World;
 use super::checks::downgrades::OLDER;
+use super::checks::recovery::check_skipped;
 use super::environment::Phase;
 use super::faults::accidents::copy_disk;
 use super::faults::damage::{damage_at_rest, schedule_flip};
@@ -98,10 +99,18 @@ fn listing(disk: &SimDisk) -> Vec<Listed> {
 }
 
 fn source(disk: &SimDisk) -> impl Source<Error = &'static str> {
+    observed_source(disk, |_| {})
+}
+
+/// `on_end` receives the path of each file whose last byte is read.
+fn observed_source(disk: &SimDisk, mut on_end: impl FnMut(&str)) -> impl Source<Error = &'static str> {
     let mut files = BTreeMap::<String, Bytes>::new();
     ReadWith(move |path: &str, offset, len| {
         if !files.contains_key(path) {
             files.insert(path.to_owned(), disk.read(path).ok_or("no such file")?.into());
+        }
+        if offset + len == files[path].len() as u64 {
+            on_end(path);
         }
         Ok(files[path].slice(offset as usize..(offset + len) as usize))
     })
@@ -162,12 +171,14 @@ impl World {
         }
         let disk = &self.machines[m].disk;
         let member = self.env.plan.member(m);
+        let mut read = BTreeSet::new();
         let caught_up = Recovered::read_and_apply(
             &listing(disk),
             member.state_version,
             &member.limits,
-            &mut source(disk),
+            &mut observed_source(disk, |path| read.extend([path.to_owned()])),
         );
+        check_skipped(&mut self.env, m, disk, &read, found.map_or(LogIndex(0), Found::checkpoint_index));
         match caught_up {
             Ok(recovered) => self.open(m, recovered),
             Err(error) => {

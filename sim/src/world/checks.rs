@@ -21,6 +21,7 @@ pub mod past;
 mod quorum;
 mod quotas;
 mod raft;
+pub mod recovery;
 mod refusals;
 mod releases;
 mod reports;
@@ -169,6 +170,8 @@ pub struct MemberObservations {
     pub may_have_been_full: bool,
     /// The last entry that any of its processes has applied.
     applied_max: u64,
+    /// The highest index that its log has had, even if that entry was overwritten.
+    last_index_max: u64,
     /// Largest size that its state has had.
     state_bytes_max: u64,
     /// The revisions of its state, with the true time at which it reached each. A process may receive them when it
@@ -219,7 +222,7 @@ impl Checks {
         applied: LogIndex,
     ) {
         self.begin_run(m, applied.0);
-        self.runs[m].monitors = Some(Monitors::new(env, machines, m, checkpoint_index));
+        self.begin_monitors(env, machines, m, checkpoint_index);
         self.note_first_revision(env, machines, m);
         self.note_replayed(env, machines, m);
         env.marks.hit_if(Mark::AppliedDuringRecovery, applied > checkpoint_index);

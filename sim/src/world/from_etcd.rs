@@ -61,7 +61,7 @@ impl World {
         is_passed
     }
 
-    /// Sometimes tells a process that has just started that it differs from etcd, as the server does after a comparison.
+    /// Sometimes tells a new process that it differs from etcd, as the server does after a comparison.
     pub(super) fn compare_with_etcd(&mut self, m: usize) {
         let node = &self.machines[m].process.as_ref().expect("it has just started").node;
         if node.state().follows_etcd()

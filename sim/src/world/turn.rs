@@ -1,6 +1,6 @@
 //! The turn of a node, and how its effects are performed.
 
-use holdfast_core::boundary::{CheckpointStep, Effect, Note, PastSize};
+use holdfast_core::boundary::{CheckpointStep, Effect, Note};
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
@@ -24,6 +24,7 @@ impl World {
     pub(super) fn on_tick(&mut self, m: usize) {
         self.machines.schedule_tick(&mut self.env, m);
         self.report_false_version(m);
+        self.machines[m].record_size();
         if let Some(found) = self.machines.scrub(&mut self.env, m) {
             check_scrub(&mut self.env, &self.machines, m, &found);
         }
@@ -246,9 +247,6 @@ impl World {
             Note::Published { .. } => {
                 machine.is_known = !machine.directory.is_wiped;
                 machine.journal.begin(self.env.clock.now_ns);
-                let node = &machine.process.as_ref().expect("it is running").node;
-                machine.directory.past_size =
-                    Some(PastSize { epoch: node.epoch(), bytes: node.gauges().bytes });
             }
             Note::Removed => {
                 machine.process.as_mut().expect("it is running").is_leaving = self.checks.statuses[m].led;

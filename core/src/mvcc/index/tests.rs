@@ -8,11 +8,11 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::base::{Key, KeyRange, LeaseId, Revision};
-use crate::mvcc::changes::{Change, Changes};
+use crate::mvcc::changes::Change;
 use crate::mvcc::history::History;
 use crate::mvcc::index::Index;
 use crate::mvcc::invariants::check_index;
-use crate::mvcc::node::{NODE_MAX, NODE_MIN, Node};
+use crate::mvcc::node::{NODE_MAX, Node};
 use crate::mvcc::record::{RecordRef, ValueRef};
 use crate::mvcc::walk::WalkItem;
 

@@ -88,8 +88,12 @@ impl Checks {
         sending.retain(|waiter, _| process.node.holds_response(*waiter));
         sending.insert(waiter, bytes);
         let counted = process.node.response_memory();
-        if counted.held_bytes + counted.exempt_bytes < sending.values().sum() {
-            env.fail("memory", format!("m{m} counts only {counted:?} for responses of {sending:?} bytes"));
+        let counted_bytes = counted.held_bytes + counted.exempt_bytes;
+        if counted_bytes < sending.values().sum() {
+            env.fail(
+                "memory",
+                format!("m{m} counts only {counted_bytes} bytes for responses of {sending:?} bytes"),
+            );
         }
         let held_bytes = sending.values().sum::<u64>() - sending.values().max().unwrap_or(&0);
         if held_bytes > budget_bytes {

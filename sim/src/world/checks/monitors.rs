@@ -33,7 +33,7 @@ type Verdict = Result<(), (&'static str, String)>;
 
 /// Returns a `Verdict` with this check and text unless the condition holds.
 macro_rules! require {
-    ($condition:expr, $check:literal, $($text:tt)+) => {
+    ($check:literal, $condition:expr, $($text:tt)+) => {
         let holds: bool = $condition;
         if !holds {
             return Err(($check, format!($($text)+)));
@@ -156,29 +156,6 @@ macro_rules! each_monitor {
 }
 
 impl Monitors {
-    /// The monitors of a process that has just started from the checkpoint with this index.
-    pub fn new(env: &Environment, machines: &Machines, m: usize, checkpoint: LogIndex) -> Monitors {
-        let process = machines[m].process.as_ref().expect("it has just started");
-        let now = process.clock.at(env.clock.now_ns);
-        let gauges = process.node.gauges();
-        Monitors {
-            gauges,
-            is_booted: false,
-            admission: Default::default(),
-            auto_compaction: auto_compaction::AutoCompactions::new(now),
-            checkpoints: checkpoints::Checkpoints::new(checkpoint.0, gauges.last_index),
-            comparisons: comparisons::Comparisons::new(now),
-            etcd_move: Default::default(),
-            figures: figures::Figures::new(machines[m].directory.past_size),
-            lease_timers: Default::default(),
-            peers: peers::Peers::new(gauges.committed),
-            promptness: Default::default(),
-            replication: Default::default(),
-            streams: Default::default(),
-            transfers: Default::default(),
-        }
-    }
-
     pub fn on_inputs(&mut self, env: &Environment, m: usize, node: &Node, now: Instant, inputs: &[Input]) {
         let plan = env.plan.member(m);
         for (number, input) in inputs.iter().enumerate() {
@@ -200,8 +177,33 @@ impl Monitors {
 }
 
 impl Checks {
+    /// Begins to monitor a process that has just started from the checkpoint with this index.
+    pub fn begin_monitors(&mut self, env: &Environment, machines: &Machines, m: usize, checkpoint: LogIndex) {
+        let process = machines[m].process.as_ref().expect("it has just started");
+        let now = process.clock.at(env.clock.now_ns);
+        let gauges = process.node.gauges();
+        let last_index_max = self.members[m].last_index_max.max(gauges.last_index);
+        self.runs[m].monitors = Some(Monitors {
+            gauges,
+            is_booted: false,
+            admission: Default::default(),
+            auto_compaction: auto_compaction::AutoCompactions::new(now),
+            checkpoints: checkpoints::Checkpoints::new(checkpoint.0, last_index_max),
+            comparisons: comparisons::Comparisons::new(now),
+            etcd_move: Default::default(),
+            figures: figures::Figures::new(machines[m].directory.past_size),
+            lease_timers: Default::default(),
+            peers: peers::Peers::new(gauges.committed),
+            promptness: Default::default(),
+            replication: Default::default(),
+            streams: Default::default(),
+            transfers: Default::default(),
+        });
+    }
+
     pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
         let m = turn.member;
+        self.members[m].last_index_max = self.members[m].last_index_max.max(turn.gauges.last_index);
         let run = &mut self.runs[m];
         // A removed member has no duties.
         if turn.node.state().members.is_removed(turn.node.id()) {

@@ -18,8 +18,9 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
     let mut rng = env.random.rng_for("question", m as u64, env.clock.now_ns);
     let journal = &machines[m].journal;
     let Some(past) = journal.past.as_ref().filter(|_| journal.ahead_ms == 0) else { return };
-    for _ in 0..QUERIES {
-        let at_ns = rng.between(0, env.clock.now_ns) / MS * MS;
+    let now_ns = env.clock.now_ns;
+    for at_ns in (0..QUERIES).map(|_| rng.between(0, now_ns)).chain([now_ns]) {
+        let at_ns = at_ns / MS * MS;
         let Ok(response) = past.at(START_MS + (at_ns / MS).cast_signed(), journal.clocks(env.clock.now_ns));
         let recorded = journal.recorded.partition_point(|(recorded_ns, _)| recorded_ns / MS * MS <= at_ns);
         let found = match response {

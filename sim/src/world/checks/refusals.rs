@@ -46,6 +46,7 @@ impl Checks {
                 self.runs[m].pace.may_hand_over
             }
             Err(Status::Unhealthy) => is_about_members(request) || *request == Request::HandOver,
+            Err(Status::NotLeader) => *request != Request::HandOver,
             // `check_memory` checks the rest.
             Err(Status::Canceled) => may_wait_for_memory(request) && goes_through_log(request),
             // No node has a reason for these, although clients must expect them.

@@ -101,8 +101,8 @@ pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
 pub fn check_passed(env: &mut Environment, message: &PeerMessage, is_to_etcd: bool, is_passed: bool) {
     let is_for_leader = match message {
         PeerMessage::Raft(message) => match message.get_msg_type() {
-            // It only names the leader.
-            MessageType::MsgHeartbeat if message.commit == 0 && message.context.is_empty() => return,
+            // It only names the leader, so it passes in both directions.
+            MessageType::MsgHeartbeat if message.commit == 0 && message.context.is_empty() => is_to_etcd,
             MessageType::MsgAppendResponse
             | MessageType::MsgHeartbeatResponse
             | MessageType::MsgRequestVoteResponse

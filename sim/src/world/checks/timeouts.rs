@@ -81,6 +81,10 @@ impl Checks {
             }
             Input::Peer { from, message: PeerMessage::Forward { commands } } if self.statuses[m].leads => {
                 let Some(sender) = machines.number_of(*from) else { return };
+                // A late copy for a former leader does not make up for the loss of the one for the current leader.
+                if self.statuses[m].term < self.statuses[sender].term {
+                    return;
+                }
                 let forwards = &mut self.runs[sender].pace.forwards;
                 if let Some(position) = forwards.iter().rposition(|(sent, _)| sent == commands)
                     && now_ns - forwards.remove(position).1 > STEP_NS_MAX

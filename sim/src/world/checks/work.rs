@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::raft::Payload;
-use holdfast_core::request::{Request, Response};
+use holdfast_core::request::{AuthResponse, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::work::{BYTES_PER_UNIT, TurnWork};
 
@@ -145,6 +145,12 @@ impl Checks {
                 .sum(),
             _ => 0,
         };
+        let counted = self.runs[m].last_turn.work.reading;
+        if let Some(items) =
+            result.as_ref().ok().map(copied_items).filter(|items| counted < key_units_max.min(*items))
+        {
+            return env.fail("work", format!("m{m} counts {counted} units for a list of {items} items"));
+        }
         let turns = self.runs[m].last_turn.count - arrival.turn_count;
         if units > turns * READ_BUDGETS * work_max {
             let what =
@@ -187,4 +193,17 @@ pub fn check_backup_chunk(env: &mut Environment, m: usize, result: &Result<Respo
     if count > sizes.backup_records_max as usize || bytes >= sizes.backup_bytes_max as usize {
         env.fail("work", format!("m{m} sends {count} records and over {bytes} bytes in a chunk of a backup"));
     }
+}
+
+/// The length of a list that a member copies in one step.
+fn copied_items(response: &Response) -> u64 {
+    let count = match response {
+        Response::LeaseLeases { ids, .. } => ids.len(),
+        Response::MemberList { members, .. } => members.len(),
+        Response::Backup { backup, .. } => backup.leases.len(),
+        Response::BackupHistory(chunk) => chunk.records.len(),
+        Response::Auth { answer: AuthResponse::Users(names) | AuthResponse::Roles(names), .. } => names.len(),
+        _ => 0,
+    };
+    count as u64
 }

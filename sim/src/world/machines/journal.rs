@@ -63,7 +63,7 @@ impl Journal {
 
     /// Whether the member must know the revision at a time that so many records precede.
     pub fn must_know(&self, record_count: usize) -> bool {
-        !self.is_doubtful && record_count > 0 && self.follows.get(record_count).is_none_or(|follows| *follows)
+        record_count > 0 && self.follows.get(record_count).is_none_or(|follows| *follows && !self.is_doubtful)
     }
 
     /// The revision that was recorded up to a time, if the member can measure the age of that record.

@@ -120,6 +120,14 @@ impl Machine {
         self.client_cuts == 0
     }
 
+    /// Records the size of the database for the next process, once the state knows of this one.
+    pub fn record_size(&mut self) {
+        let node = &self.process.as_ref().expect("it is running").node;
+        if node.state().seen.epoch(self.id) == node.epoch() {
+            self.directory.past_size = Some(PastSize { epoch: node.epoch(), bytes: node.gauges().bytes });
+        }
+    }
+
     /// Index of the current process run, if the process is running.
     pub fn run_number(&self) -> Option<usize> {
         self.process.as_ref().map(|process| process.run)
@@ -159,7 +167,7 @@ pub struct Directory {
     pub last_append: (String, u64),
     /// The watermark. It is not among the files of the disk, because it is on another one if the log has its own.
     pub watermark: Option<Watermark>,
-    /// The size of the database when the member last began to serve clients.
+    /// The size of the database when the member last served clients.
     pub past_size: Option<PastSize>,
     /// A copy of the disk from before the last start, if an operator may put it back.
     pub copy: Option<SimDisk>,

@@ -58,11 +58,11 @@ impl Monitor for Admission {
             });
             let request = || describe::request(after.request(waiter));
             if has_reason {
-                require!(refusal.is_some(), "refusal", "does not answer {} with {status:?}", request());
+                require!("refusal", refusal.is_some(), "does not answer {} with {status:?}", request());
             } else {
                 require!(
-                    refusal != Some(status),
                     "refusal",
+                    refusal != Some(status),
                     "has no reason to answer {} with {status:?}",
                     request()
                 );

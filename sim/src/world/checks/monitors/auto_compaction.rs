@@ -42,15 +42,15 @@ impl AutoCompactions {
         let is_kept = |revision| after.has_led() && proposed.is_none() && revision > compacted;
         self.late_count = if is_kept(needless) { self.late_count + 1 } else { 0 };
         require!(
-            self.late_count <= SAMPLES + 1,
             "auto_compaction",
+            self.late_count <= SAMPLES + 1,
             "keeps revision {needless} for two periods"
         );
-        require!(!is_kept(self.recalled), "auto_compaction", "ignores the age of revision {}", self.recalled);
+        require!("auto_compaction", !is_kept(self.recalled), "ignores the age of revision {}", self.recalled);
         let Some(revision) = proposed else { return Ok(()) };
-        require!(revision >= needless, "auto_compaction", "compacts at {revision} instead of {needless}");
+        require!("auto_compaction", revision >= needless, "compacts at {revision} instead of {needless}");
         let has_paused = self.compacted_at.is_none_or(|at| now.since_ns(at) >= period_ns);
-        require!(has_paused, "auto_compaction", "compacts twice in a period");
+        require!("auto_compaction", has_paused, "compacts twice in a period");
         self.proposal = Some((revision, self.samples.len()));
         self.recalled = 0;
         Ok(())
@@ -84,7 +84,7 @@ impl Monitor for AutoCompactions {
             AutoCompaction::Revision { every_ns, .. } => every_ns,
         };
         if turn.now.since_ns(self.sampled_at) < interval_ns {
-            require!(proposed.is_none(), "auto_compaction", "compacts before its interval has passed");
+            require!("auto_compaction", proposed.is_none(), "compacts before its interval has passed");
             return Ok(());
         }
         self.sampled_at = turn.now;
@@ -96,8 +96,8 @@ impl Monitor for AutoCompactions {
                 let needless = after.before.revision - retention;
                 let due = (needless > after.before.compact_revision.max(0)).then_some(needless);
                 require!(
-                    !after.has_led() || proposed == due,
                     "auto_compaction",
+                    !after.has_led() || proposed == due,
                     "compacts at {proposed:?}, not {due:?}"
                 );
                 Ok(())

@@ -24,8 +24,8 @@ pub struct Comparisons {
     has_lost_message: bool,
     /// For each compaction that the member has hashed, the revision of the previous one.
     hashed: BTreeMap<i64, i64>,
-    /// The newest compaction for which it has asked, and the last one for which all members have sent their hashes.
-    asked_max: i64,
+    /// The newest compaction that it has compared, and the last one for which all members have sent their hashes.
+    compared: i64,
     agreed: i64,
 }
 
@@ -67,8 +67,8 @@ impl Comparisons {
             _ => self.due(after) == Some(check),
         };
         require!(
-            is_due && self.open.is_none(),
             "comparison",
+            is_due && self.open.is_none(),
             "begins a {check:?} comparison that is not due"
         );
         let began = after.turn.now;
@@ -79,7 +79,8 @@ impl Comparisons {
             IntegrityCheck::Compaction => {
                 self.compaction_at = began;
                 // A compaction that it has compared once may or may not count as agreed.
-                has_subject &= self.hashed.keys().next_back().is_some_and(|newest| *newest > self.asked_max);
+                let newest = self.hashed.keys().next_back().copied().unwrap_or(0);
+                has_subject &= std::mem::replace(&mut self.compared, newest) < newest;
             }
         }
         self.open = Some(Comparison {
@@ -101,11 +102,10 @@ impl Comparisons {
         };
         if open.check == IntegrityCheck::Compaction {
             require!(
-                revision > self.agreed,
                 "comparison",
+                revision > self.agreed,
                 "compares the compaction at {revision} needlessly"
             );
-            self.asked_max = self.asked_max.max(revision);
         }
         if open.revisions.last() != Some(&revision) {
             open.revisions.push(revision);
@@ -126,11 +126,11 @@ impl Comparisons {
         if has_timed_out || self.has_lost_message || has_other_members || other_count == 0 {
             return Ok(());
         }
-        require!(open.unanswered.is_empty(), "comparison", "does not wait for the hashes of all members");
+        require!("comparison", open.unanswered.is_empty(), "does not wait for the hashes of all members");
         let Some(&revision) = open.revisions.last() else {
             require!(
-                !open.has_subject && count == 0,
                 "comparison",
+                !open.has_subject && count == 0,
                 "ends a {check:?} comparison without asking"
             );
             return Ok(());
@@ -153,7 +153,7 @@ impl Comparisons {
         } else {
             return Ok(());
         };
-        require!(count == expected, "comparison", "counts {count} in a {check:?} comparison, not {expected}");
+        require!("comparison", count == expected, "counts {count} in a {check:?} comparison, not {expected}");
         Ok(())
     }
 }
@@ -187,12 +187,15 @@ impl Monitor for Comparisons {
                 self.hashed.insert(*revision, *compact_revision);
             }
             Effect::Note(Note::SnapshotInstalled { .. }) => self.hashed.clear(),
-            Effect::Send { message: PeerMessage::Request { number, request, .. }, .. } => {
-                if let PeerRequest::DataHash { revision } | PeerRequest::CompactionHash { revision } = request
-                {
-                    self.on_request(*number, *revision)?;
-                }
-            }
+            Effect::Send {
+                message:
+                    PeerMessage::Request {
+                        number,
+                        request: PeerRequest::DataHash { revision } | PeerRequest::CompactionHash { revision },
+                        ..
+                    },
+                ..
+            } => self.on_request(*number, *revision)?,
             _ => {}
         }
         Ok(())
@@ -203,7 +206,7 @@ impl Monitor for Comparisons {
             return Ok(());
         }
         let neglected = self.due(after).filter(|_| self.open.is_none() && after.has_led());
-        require!(neglected.is_none(), "comparison", "does not begin a comparison that is due: {neglected:?}");
+        require!("comparison", neglected.is_none(), "does not begin a comparison that is due: {neglected:?}");
         self.open.take_if(|open| open.check != IntegrityCheck::Initial && !after.turn.gauges.is_leader);
         Ok(())
     }

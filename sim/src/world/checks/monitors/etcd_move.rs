@@ -28,19 +28,19 @@ impl Monitor for EtcdMove {
                     message.get_msg_type(),
                     MessageType::MsgRequestPreVote | MessageType::MsgRequestVote
                 );
-                require!(!campaigns, "takeover", "requests votes although it differs from etcd");
+                require!("takeover", !campaigns, "requests votes although it differs from etcd");
             }
             Effect::Reply { result: Ok(Response::Status(status)), .. } => {
                 let is_reported =
                     status.errors.iter().any(|error| error.contains("differs from that of etcd"));
-                require!(is_reported, "report", "does not report that it differs from etcd");
+                require!("report", is_reported, "does not report that it differs from etcd");
             }
             Effect::Reply {
                 result: Ok(Response::Range(_) | Response::Put(_) | Response::Txn(_)), ..
             } => {
                 require!(
-                    difference != EtcdDifference::Data,
                     "takeover",
+                    difference != EtcdDifference::Data,
                     "serves data that differs from etcd's"
                 );
             }
@@ -55,8 +55,8 @@ impl Monitor for EtcdMove {
         let is_idle = must_take_over && !after.may_drop && turn.gauges.applied == turn.gauges.last_index;
         self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(turn.now));
         require!(
-            self.idle_since.is_none_or(|since| turn.now.since_ns(since) < RETRY_NS),
             "takeover",
+            self.idle_since.is_none_or(|since| turn.now.since_ns(since) < RETRY_NS),
             "leads, but does not take over"
         );
         Ok(())

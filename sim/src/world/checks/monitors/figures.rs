@@ -46,7 +46,7 @@ impl Monitor for Figures {
                     if after.etcd_difference.is_some() {
                         expected.errors.clone_from(&status.errors);
                     }
-                    require!(*status == expected, "report", "reports {status:?}, not {expected:?}");
+                    require!("report", *status == expected, "reports {status:?}, not {expected:?}");
                 }
             }
             // A later entry of the same turn could have ended the token.
@@ -55,8 +55,9 @@ impl Monitor for Figures {
             {
                 let credentials = Credentials::Token(token.clone());
                 let user = after.turn.node.user_of(&credentials);
-                let is_right = matches!(after.request(*waiter), Request::Auth(AuthRequest::Authenticate { name, .. }) if name == user);
-                require!(is_right, "report", "names {user:?} as the user of another one's token");
+                if let Request::Auth(AuthRequest::Authenticate { name, .. }) = after.request(*waiter) {
+                    require!("report", name == user, "names {user:?} as the user of a token of {name:?}");
+                }
             }
             _ => {}
         }
@@ -68,7 +69,7 @@ impl Monitor for Figures {
         let state = turn.node.state();
         let data_bytes = EMPTY_BYTES + state.kv.bytes();
         let in_use = turn.gauges.bytes_in_use;
-        require!(in_use == data_bytes, "report", "reports {in_use} bytes in use, not {data_bytes}");
+        require!("report", in_use == data_bytes, "reports {in_use} bytes in use, not {data_bytes}");
         let is_defragmented = std::mem::take(&mut self.is_defragmented);
         let earlier_bytes = if turn.node.is_replaying() {
             return Ok(());
@@ -87,7 +88,7 @@ impl Monitor for Figures {
         let has_shrunk =
             after.has_new_state || turn.gauges.compacted_records != after.before.compacted_records;
         let is_right = bytes == expected || (bytes > expected && has_shrunk && !is_defragmented);
-        require!(is_right, "report", "reports a database of {bytes} bytes, not {expected}");
+        require!("report", is_right, "reports a database of {bytes} bytes, not {expected}");
         Ok(())
     }
 }

@@ -46,8 +46,8 @@ impl LeaseTimers {
             let is_limited = self.pending.len() >= sizes.pending_revokes_max as usize
                 || self.recent.len() >= sizes.window_revokes_max as usize;
             require!(
-                is_limited || self.pending.contains_key(&id),
                 "lease_late",
+                is_limited || self.pending.contains_key(&id),
                 "does not revoke the expired lease {id}"
             );
         } else if let Some(interval_ns) = after.env.plan.settings.lease_checkpoint_ns
@@ -57,7 +57,7 @@ impl LeaseTimers {
             let has_aged = deadline.since_ns(turn.now) + interval_ns + SECOND <= ttl_ns(lease);
             let is_due = has_aged && recorded_ns(lease) > interval_ns;
             let is_idle = turn.now.since_ns(self.busy_at) > interval_ns;
-            require!(!(is_due && is_idle), "lease_checkpoint", "does not record the time of lease {id}");
+            require!("lease_checkpoint", !(is_due && is_idle), "does not record the time of lease {id}");
         }
         Ok(())
     }
@@ -71,12 +71,12 @@ impl Monitor for LeaseTimers {
         let id = LeaseId(*id);
         self.forget_ended(after);
         let earlier = self.pending.insert(id, (turn.node.state().leases.granted(id), turn.now));
-        require!(earlier.is_none(), "busy", "revokes lease {id} again without a pause");
+        require!("busy", earlier.is_none(), "revokes lease {id} again without a pause");
         self.recent.push_back(turn.now);
         // The last half second may overlap two of the leader's windows.
         let is_within_limits = self.pending.len() <= sizes.pending_revokes_max as usize
             && self.recent.len() <= 2 * sizes.window_revokes_max as usize;
-        require!(is_within_limits, "busy", "revokes more leases than its limits allow");
+        require!("busy", is_within_limits, "revokes more leases than its limits allow");
         Ok(())
     }
 
@@ -124,15 +124,15 @@ fn check_inherited(after: &After<'_>) -> Verdict {
         let Some(left_ns) = left_ns.filter(|left_ns| *left_ns != ttl_ns(&lease)) else { return Ok(()) };
         let due_ns = recorded_ns(&lease) + after.env.history.bounds.election_ns;
         let is_right = left_ns >= due_ns && (left_ns - due_ns).is_multiple_of(SECOND);
-        require!(is_right, "lease_deadline", "gives lease {} {left_ns} ns instead of {due_ns}", lease.id);
+        require!("lease_deadline", is_right, "gives lease {} {left_ns} ns instead of {due_ns}", lease.id);
         *counts.entry(left_ns / SECOND).or_default() += 1;
         skipped_seconds.push(due_ns / SECOND..left_ns / SECOND);
     }
     let is_spread = counts.values().all(|count| *count <= per_s_max)
         && skipped_seconds.into_iter().flatten().all(|second| counts.get(&second) == Some(&per_s_max));
     require!(
-        is_spread || turn.node.is_applying(),
         "lease_deadline",
+        is_spread || turn.node.is_applying(),
         "spreads deadlines wrongly over seconds: {counts:?}"
     );
     Ok(())

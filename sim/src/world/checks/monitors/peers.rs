@@ -104,8 +104,8 @@ impl Peers {
             _ => return Ok(()),
         };
         require!(
-            status == expected,
             "timeout",
+            status == expected,
             "answers {} with {status:?}, not {expected:?}",
             describe::request(request)
         );
@@ -156,14 +156,14 @@ impl Monitor for Peers {
                 // A first start has committed the entries of the initial members, but does not replay them.
                 let replayed = after.env.plan.members.len() as u64 + 1..=self.connected_through;
                 let is_replayed = self.has_taken_turn && replayed.contains(&after.turn.gauges.applied);
-                require!(!is_replayed, "members", "connects to {member:x} for an entry that it replays");
+                require!("members", !is_replayed, "connects to {member:x} for an entry that it replays");
             }
             Effect::Send { to, message: PeerMessage::Raft(message) }
                 if message.get_msg_type() == MessageType::MsgTimeoutNow =>
             {
                 require!(
-                    !self.bad_successors.contains(to),
                     "handover",
+                    !self.bad_successors.contains(to),
                     "prefers a silent successor to one that responds"
                 );
             }
@@ -172,8 +172,8 @@ impl Monitor for Peers {
                     Err(status) if is_timeout(*status) => self.check_timeout(after, *waiter, *status)?,
                     Err(Status::Unhealthy) => {
                         require!(
-                            self.possible_handover != Some(*waiter),
                             "handover",
+                            self.possible_handover != Some(*waiter),
                             "overlooks a connected voter"
                         );
                     }
@@ -197,8 +197,11 @@ impl Monitor for Peers {
         }
         let others = turn.node.state().members.iter().map(|member| member.id);
         for id in others.filter(|id| *id != turn.node.id() && Some(*id) != self.leader) {
-            let is_ping = |effect: &Effect| matches!(effect, Effect::Send { to, message: PeerMessage::Ping } if *to == id);
-            require!(turn.effects.iter().any(is_ping), "retry", "does not ping member {id:x}");
+            let is_ping = |effect: &Effect| match effect {
+                Effect::Send { to, message: PeerMessage::Ping } => *to == id,
+                _ => false,
+            };
+            require!("retry", turn.effects.iter().any(is_ping), "does not ping member {id:x}");
         }
         Ok(())
     }

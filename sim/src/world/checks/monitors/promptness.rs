@@ -52,15 +52,15 @@ impl Monitor for Promptness {
                 || turn.gauges.committed - turn.gauges.applied >= after.plan.limits.committed_max as u64
                 || was_alone != self.reads_alone;
             require!(
-                has_reason,
                 "no_progress",
+                has_reason,
                 "lets {} wait without a reason",
                 describe::request(after.request(waiter))
             );
         }
         let is_vain = !turn.is_idle && turn.effects.is_empty() && work == Default::default();
         self.vain_count = if is_vain { self.vain_count + 1 } else { 0 };
-        require!(self.vain_count <= VAIN_TURNS_MAX, "busy", "asks for turns in which it does nothing");
+        require!("busy", self.vain_count <= VAIN_TURNS_MAX, "asks for turns in which it does nothing");
         Ok(())
     }
 }

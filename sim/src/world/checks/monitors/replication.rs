@@ -1,9 +1,11 @@
-//! A leader logs what followers forward, and acts on what they have acknowledged.
+//! A leader logs what followers forward, and acts on what they have acknowledged. A follower accepts no entries
+//! while it has too many to apply.
 
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, Input};
+use holdfast_core::node::Gauges;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::Request;
 use holdfast_core::status::Status;
@@ -16,6 +18,8 @@ use crate::world::faults::forgeries::FORGED;
 pub struct Replication {
     /// The last entry that each follower has acknowledged in this term.
     acknowledged: BTreeMap<MemberId, u64>,
+    /// Whether this turn may send appends that are older than an acknowledgement.
+    may_be_outdated: bool,
     /// The number of entries that the forwarded proposals of this turn must become.
     forwarded_count: u64,
     /// The last promotion of this turn, with what its learner had acknowledged.
@@ -35,6 +39,7 @@ impl Monitor for Replication {
                     && message.to == before.node.id().0;
                 if message.get_msg_type() == MessageType::MsgAppendResponse && is_valid && !message.reject {
                     let index = self.acknowledged.entry(*from).or_default();
+                    self.may_be_outdated |= message.index > *index;
                     *index = message.index.max(*index);
                 }
             }
@@ -54,13 +59,25 @@ impl Monitor for Replication {
     }
 
     fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
+        if let Effect::Send { to, message: PeerMessage::Raft(message) } = effect
+            && let [first, others @ ..] = message.get_entries()
+        {
+            let bytes: u64 = message.get_entries().iter().map(|entry| entry.data.len() as u64).sum();
+            require!(
+                "work",
+                others.is_empty() || bytes <= after.plan.limits.append_bytes_max,
+                "sends {bytes} bytes in one append"
+            );
+            let is_needed = self.may_be_outdated || self.acknowledged.get(to) < Some(&first.index);
+            require!("busy", is_needed, "sends entry {} to a member that has acknowledged it", first.index);
+        }
         if let Effect::Reply { waiter, result: Err(Status::LearnerNotReady) } = effect
             && let Some((_, index)) = self.promotion.filter(|(asker, _)| asker == waiter)
         {
             let last = after.turn.gauges.last_index;
             require!(
-                10 * index < 9 * last,
                 "learner",
+                10 * index < 9 * last,
                 "does not promote a learner with {index} of {last} entries"
             );
         }
@@ -71,13 +88,15 @@ impl Monitor for Replication {
         let turn = after.turn;
         let forwarded_count = std::mem::take(&mut self.forwarded_count);
         self.promotion = None;
+        self.may_be_outdated = self.may_be_outdated && turn.node.queues().messages > 0;
+        check_backlog(after)?;
         if !after.has_led() {
             self.acknowledged.clear();
         } else if !after.may_drop {
             let count = turn.gauges.last_index - after.before.last_index;
             require!(
-                count >= forwarded_count,
                 "retry",
+                count >= forwarded_count,
                 "logs {count} of {forwarded_count} forwarded proposals"
             );
         }
@@ -88,11 +107,32 @@ impl Monitor for Replication {
         if !turn.gauges.is_leader || !turn.node.state().members.iter().any(|member| lags(member.id)) {
             let bytes = turn.node.queues().tail_bytes;
             require!(
-                bytes <= after.plan.limits.log_tail_bytes_max,
                 "memory",
+                bytes <= after.plan.limits.log_tail_bytes_max,
                 "keeps {bytes} bytes of log for no follower"
             );
         }
         Ok(())
     }
+}
+
+fn check_backlog(after: &After<'_>) -> Verdict {
+    let Gauges { applied, committed, last_index, is_leader, .. } = *after.before;
+    let limits = &after.plan.limits;
+    let gauges = &after.turn.gauges;
+    let has_accepted = !is_leader && !gauges.is_leader && gauges.last_index > last_index;
+    // A snapshot is no burden, since it replaces the backlog.
+    if has_accepted
+        && committed - applied > limits.committed_max as u64
+        && after.turn.node.configuration().is_some()
+    {
+        let backlog = (applied + 1..=committed).filter_map(|index| after.log.at(index));
+        let bytes: u64 = backlog.map(|entry| entry.data.len() as u64).sum();
+        require!(
+            "memory",
+            bytes <= limits.log_lag_bytes_max,
+            "accepts entries while {bytes} bytes wait to be applied"
+        );
+    }
+    Ok(())
 }

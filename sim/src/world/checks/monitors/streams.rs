@@ -46,8 +46,8 @@ impl Streams {
     fn check_memory(&mut self, after: &After<'_>, id: StreamId, response: &WatchResponse) -> Verdict {
         let bytes = cost(&response.events);
         require!(
-            response.credit_bytes() == bytes,
             "memory",
+            response.credit_bytes() == bytes,
             "counts {} bytes for events of {bytes}",
             response.credit_bytes()
         );
@@ -56,18 +56,18 @@ impl Streams {
         let unread_bytes = stream.unread_bytes();
         stream.delivered_bytes += bytes;
         require!(
-            unread_bytes < after.plan.limits.watch_credit_bytes,
             "memory",
+            unread_bytes < after.plan.limits.watch_credit_bytes,
             "sends events without credit"
         );
         let Some(budget_bytes) = after.plan.event_budget_bytes() else { return Ok(()) };
         let is_short = held_bytes >= budget_bytes / 2;
-        require!(unread_bytes == 0 || !is_short, "memory", "sends a second batch although memory is short");
+        require!("memory", unread_bytes == 0 || !is_short, "sends a second batch although memory is short");
         let is_large = |revision: &[Event]| revision.len() > after.plan.sizes.revision_events_max as usize;
         if held_bytes + bytes > budget_bytes && revisions(&response.events).any(is_large) {
             require!(
-                self.exempt.replace(id).is_none(),
                 "memory",
+                self.exempt.replace(id).is_none(),
                 "sends two large revisions beyond its budget"
             );
         }
@@ -87,12 +87,12 @@ impl Streams {
         let events = &response.events[..];
         let last = revisions(events).next_back().expect("the batch is not empty");
         require!(
-            has_room(&events[..events.len() - last.len()]),
             "work",
+            has_room(&events[..events.len() - last.len()]),
             "sends too large a batch: {} events",
             events.len()
         );
-        require!(!self.has_short_batch, "busy", "splits events that fit into one batch");
+        require!("busy", !self.has_short_batch, "splits events that fit into one batch");
         self.has_short_batch = last[0].kv.mod_revision < response.revision
             && self.watcher_count() == 1
             && 2 * (size_of_val(events) + size_of::<Event>()) as u64 <= collected_bytes_max
@@ -137,12 +137,12 @@ impl Monitor for Streams {
         let count = self.watcher_count();
         let (_, watcher_count, _) = node.watch_counts();
         let is_counted = watcher_count == count && node.watched_ranges().count() as u64 == count;
-        require!(is_counted, "report", "reports {watcher_count} watchers, not {count}");
+        require!("report", is_counted, "reports {watcher_count} watchers, not {count}");
         let held_bytes = node.event_memory().held_bytes;
         let is_right = held_bytes == self.unread_bytes() || after.holds("delayed inputs");
         require!(
-            is_right,
             "report",
+            is_right,
             "reports {held_bytes} bytes of unread events, not {}",
             self.unread_bytes()
         );

@@ -61,12 +61,12 @@ impl Transfers {
         if transfer.sent_count == 0 {
             let earlier = self.ids.insert(to, chunk.transfer);
             require!(
-                earlier < Some(chunk.transfer),
                 "send",
+                earlier < Some(chunk.transfer),
                 "gives a transfer no higher id than the previous one"
             );
         }
-        require!(chunk.number >= transfer.acknowledged_count, "busy", "repeats an acknowledged chunk");
+        require!("busy", chunk.number >= transfer.acknowledged_count, "repeats an acknowledged chunk");
         if chunk.number >= transfer.sent_count {
             transfer.sent_count = chunk.number + 1;
             transfer.is_sent_whole = chunk.last.is_some();
@@ -74,8 +74,8 @@ impl Transfers {
             let ticks = std::mem::take(&mut transfer.waited_ticks);
             let ticks_min = (2 * transfer.pause_ticks).clamp(RESEND_TICKS_MIN, RESEND_TICKS_MAX);
             require!(
-                ticks >= ticks_min,
                 "busy",
+                ticks >= ticks_min,
                 "repeats a chunk after {ticks} ticks instead of {ticks_min}"
             );
             transfer.pause_ticks = ticks;
@@ -124,12 +124,12 @@ impl Monitor for Transfers {
         // Without any progress, a transfer may end earlier: the time for which it has waited to begin counts too.
         let running = self.by_member.values().filter(|transfer| transfer.acknowledged_count > 0);
         for (number, transfer) in running.enumerate() {
-            require!(number < sizes.transfers_max as usize, "busy", "sends too many snapshots at once");
-            require!(transfer.waited_ticks < RESEND_TICKS_MAX, "retry", "does not repeat a chunk");
+            require!("busy", number < sizes.transfers_max as usize, "sends too many snapshots at once");
+            require!("retry", transfer.waited_ticks < RESEND_TICKS_MAX, "does not repeat a chunk");
             let window = transfer.sent_count - transfer.acknowledged_count;
             let window_max = sizes.transfer_chunks_max.into();
             let is_full = window == window_max || (window < window_max && transfer.is_sent_whole);
-            require!(is_full, "work", "has {window} chunks in flight instead of {window_max}");
+            require!("work", is_full, "has {window} chunks in flight instead of {window_max}");
         }
         Ok(())
     }
