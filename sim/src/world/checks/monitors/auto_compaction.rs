@@ -17,7 +17,7 @@ pub struct AutoCompactions {
     samples: Vec<i64>,
     /// The number of samples for which the leader has kept needless history.
     late_count: usize,
-    /// A revision of an earlier run that was already old enough at the start, until the first proposal.
+    /// A revision of an earlier run that was old enough at the start. It counts for one period, or one proposal.
     recalled: i64,
     /// The last proposal, with the number of samples up to it.
     proposal: Option<(i64, usize)>,
@@ -39,6 +39,9 @@ impl AutoCompactions {
         }
         let needless = self.samples.iter().rev().nth(SAMPLES).copied().unwrap_or(0);
         self.samples.push(after.before.revision);
+        if self.samples.len() > SAMPLES {
+            self.recalled = 0;
+        }
         let is_kept = |revision| after.has_led() && proposed.is_none() && revision > compacted;
         self.late_count = if is_kept(needless) { self.late_count + 1 } else { 0 };
         require!(
