@@ -147,7 +147,7 @@ impl Node {
         if self.consensus.is_leader() {
             self.log_proposals(turn);
         } else {
-            // A proposal that is lost is only repeated after a change of leader.
+            // A proposal that is lost is repeated only after seconds.
             let leader = self.consensus.leader().filter(|leader| !self.cluster.is_unreachable(*leader));
             self.requests.proposals.forward(turn, leader);
         }

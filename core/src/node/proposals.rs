@@ -1,9 +1,9 @@
 //! Proposals: commands that are to enter the log, and the callers that wait for their results.
 //!
 //! A leader appends them to its own log; other members forward them to the leader. After a change of leader, proposals
-//! of clients are sent to the new leader too, since the old one may have lost them. A command that enters the log twice
-//! is applied once (`AppliedRequests`). If the deadline passes first, the client gets a timeout, and the write may
-//! still take effect.
+//! of clients are sent to the new leader too, since the old one may have lost them. A command that does not reach the
+//! log in time is also sent again. One that enters the log twice is applied once (`AppliedRequests`). If the deadline
+//! passes first, the client gets a timeout, and the write may still take effect.
 //!
 //! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows
 //! the takeover, so a proposal that has not been applied by then can safely be repeated.
@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{ClusterView, Turn};
+use super::{ClusterView, Turn, View};
 use crate::auth::Auth;
-use crate::base::{Instant, MemberId, Term, WaiterId};
+use crate::base::{Instant, LogIndex, MemberId, Term, WaiterId};
 use crate::command::{Action, Command, CommandHeader, RequestId};
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::holdings::Holdings;
@@ -23,6 +23,9 @@ use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::{Consensus, Dropped};
 use crate::request::Identity;
 use crate::status::Status;
+
+/// Election timeouts in which a forwarded command should reach the log. Its request then has five seconds left.
+const PATIENCE_ELECTIONS: u64 = 2;
 
 /// Proposals that wait for a leader or for their result.
 pub(super) struct Proposals {
@@ -53,8 +56,18 @@ struct Queued {
     /// Set if only the leader of this term may propose it. It is dropped when leadership changes (etcd #15247:
     /// revocations of an old leader removed leases that had been renewed with the new one).
     leader_of: Option<Term>,
-    /// It was already proposed to an earlier leader, so it may be in a log: it can time out, but not be refused.
+    /// It was already proposed to a leader, so it may be in a log: it can time out, but not be refused.
     is_repeat: bool,
+    /// `None`: it has not been forwarded.
+    forwarded: Option<Forwarded>,
+}
+
+/// What a follower knows about a proposal that it has forwarded, and has not applied.
+#[derive(Clone, Copy)]
+enum Forwarded {
+    At(Instant),
+    /// It is late. Unless it is in the log up to this index, it counts as lost.
+    DueBy(LogIndex),
 }
 
 /// A command that a client wants to have applied.
@@ -150,7 +163,14 @@ impl Proposals {
 
     fn queue(&mut self, proposal: Proposal, waiting: Waiting, leader_of: Option<Term>) {
         let counter = self.counter;
-        self.queued.push_back(Queued { counter, proposal, waiting, leader_of, is_repeat: false });
+        self.queued.push_back(Queued {
+            counter,
+            proposal,
+            waiting,
+            leader_of,
+            is_repeat: false,
+            forwarded: None,
+        });
     }
 
     fn next_id(&mut self) -> RequestId {
@@ -202,7 +222,26 @@ impl Proposals {
 
     /// After a change of leader: queues everything that clients wait for once more.
     pub fn repeat(&mut self) {
-        self.repeat_through(self.counter);
+        self.repeat_if(|_| true);
+    }
+
+    /// On each tick: queues the commands once more that were lost on their way to the leader, or that it has dropped.
+    /// A late command may only be waiting in the log, and repeating it would add to the overload that delays it.
+    pub fn repeat_lost(&mut self, now: Instant, view: &View<'_>) {
+        if view.consensus.is_leader() || view.state.follows_etcd() {
+            return;
+        }
+        let patience_ns = PATIENCE_ELECTIONS * view.config.election_timeout_ns();
+        for queued in self.in_flight.values_mut() {
+            if matches!(queued.forwarded, Some(Forwarded::At(at)) if now.since_ns(at) >= patience_ns) {
+                queued.forwarded = Some(Forwarded::DueBy(view.consensus.last_index()));
+            }
+        }
+        // A leader drops a membership change on purpose, if it was checked without knowing of another one.
+        self.repeat_if(|queued| match (&queued.proposal, queued.forwarded) {
+            (Proposal::Command(_), Some(Forwarded::DueBy(index))) => index <= view.state.applied,
+            _ => false,
+        });
     }
 
     /// After a change of leader while etcd may lead.
@@ -211,7 +250,8 @@ impl Proposals {
     }
 
     pub fn on_takeover(&mut self) {
-        self.repeat_through(self.awaits_takeover);
+        let last = self.awaits_takeover;
+        self.repeat_if(|queued| queued.counter <= last);
     }
 
     /// A snapshot skips entries of etcd, among which any proposal in flight may be.
@@ -223,10 +263,10 @@ impl Proposals {
         self.in_flight.keys().next_back().copied().unwrap_or(0)
     }
 
-    fn repeat_through(&mut self, last: u64) {
+    fn repeat_if(&mut self, is_due: impl Fn(&Queued) -> bool) {
         let is_repeated =
             |queued: &Queued| queued.waiting.caller.is_some() && queued.counter > self.unrepeatable;
-        let repeated = self.in_flight.extract_if(..=last, |_, queued| is_repeated(queued));
+        let repeated = self.in_flight.extract_if(.., |_, queued| is_due(queued) && is_repeated(queued));
         self.queued.extend(repeated.map(|(_, queued)| Queued { is_repeat: true, ..queued }));
         self.queued.make_contiguous().sort_by_key(|queued| queued.counter);
     }
@@ -322,7 +362,9 @@ impl Proposals {
         let Some(leader) = leader.filter(|_| !self.queued.is_empty()) else { return };
         let queued = std::mem::take(&mut self.queued);
         let commands = queued.iter().map(|queued| queued.proposal.clone()).collect();
-        self.in_flight.extend(queued.into_iter().map(|queued| (queued.counter, queued)));
+        let forwarded = Some(Forwarded::At(turn.now));
+        self.in_flight
+            .extend(queued.into_iter().map(|queued| (queued.counter, Queued { forwarded, ..queued })));
         turn.send(leader, PeerMessage::Forward { commands });
     }
 

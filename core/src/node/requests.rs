@@ -236,7 +236,7 @@ impl Requests {
         }
     }
 
-    /// On each tick: ends all requests whose deadline has passed.
+    /// On each tick: ends all requests whose deadline has passed, and repeats those that were lost.
     pub fn expire(&mut self, turn: &mut Turn<'_>, view: &View<'_>, cluster: &ClusterView) {
         let has_leader = view.consensus.leader().is_some();
         let mut results = Vec::new();
@@ -245,6 +245,7 @@ impl Requests {
         for (caller, status) in self.proposals.expire(turn.now, cluster, &view.state.members) {
             self.reply(turn, view.state, caller, Err(status));
         }
+        self.proposals.repeat_lost(turn.now, view);
         self.pending.expire(turn);
         self.expire_promotions(turn, has_leader);
         self.authentication.expire_tokens(turn.now);

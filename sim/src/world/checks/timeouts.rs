@@ -189,7 +189,7 @@ impl Checks {
         let pace = &self.runs[op.member].pace;
         let since_ns = now_ns.saturating_sub(serving_ns(env));
         let is_slow = |m: usize| machines[m].process.is_some() && self.is_slow(m, now_ns);
-        let is_lost = |(_, sent_ns): &(_, u64)| *sent_ns >= op.call.at_ns && now_ns - sent_ns > STEP_NS_MAX;
+        let is_lost = |(_, sent_ns): &&(_, u64)| *sent_ns >= op.call.at_ns && now_ns - sent_ns > STEP_NS_MAX;
         let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
         let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
         let has_own_reason = match &op.request {
@@ -199,8 +199,12 @@ impl Checks {
             Request::LeaseKeepAlive { .. } => {
                 env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns
             }
-            // Only a change of leader repeats a forwarded proposal.
-            _ => pace.forwards.iter().any(is_lost),
+            // A forwarded proposal is repeated after two election timeouts.
+            _ => pace
+                .forwards
+                .iter()
+                .rfind(is_lost)
+                .is_some_and(|(_, sent_ns)| sent_ns + 2 * env.plan.election_ns() >= since_ns),
         };
         let term = self.statuses[op.member].term;
         let has_true_leader = self.leader().is_some_and(|leader| self.statuses[leader].term == term);
