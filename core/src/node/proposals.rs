@@ -211,13 +211,14 @@ impl Proposals {
         queued.map(|queued| queued.waiting)
     }
 
-    /// Forgets callers that no longer wait. Their commands are not proposed again after a change of leader: the client
-    /// may have sent another request since.
+    /// Forgets callers that no longer wait. Their commands are not proposed again: the client may have sent another
+    /// request since.
     pub fn abandon(&mut self, is_gone: impl Fn(WaiterId) -> bool) {
         for queued in self.queued.iter_mut().chain(self.in_flight.values_mut()) {
             let caller = &mut queued.waiting.caller;
             caller.take_if(|caller| matches!(caller, Caller::Local(waiter) if is_gone(*waiter)));
         }
+        self.queued.retain(|queued| !queued.is_repeat || queued.waiting.caller.is_some());
     }
 
     /// After a change of leader: queues everything that clients wait for once more.

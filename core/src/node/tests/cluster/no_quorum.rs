@@ -45,3 +45,23 @@ fn errors_without_a_leader_are_those_of_etcd() {
         assert_eq!(cluster.replies[&waiter], Err(status), "{text}");
     }
 }
+
+#[test]
+fn lost_write_is_repeated_only_while_its_client_waits() {
+    let mut cluster = TestCluster::new(3, Limits::default());
+    let leader = cluster.leader();
+    let follower = cluster.others(leader)[0];
+    cluster.converge();
+    cluster.disconnected.insert(follower);
+    let put = |key: &'static str| Request::Put(PutRequest { key: key.into(), ..PutRequest::default() });
+    cluster.send(follower, put("awaited"));
+    let waiter = cluster.send(follower, put("abandoned"));
+    let has_queued =
+        |cluster: &mut TestCluster| cluster.machines[&follower].node.requests.proposals.has_queued(false);
+    cluster.until("the writes wait to be sent again", has_queued);
+    cluster.machines.get_mut(&follower).expect("a running member").inputs.push(Input::Abandon { waiter });
+    cluster.disconnected.clear();
+    cluster.put(follower, "later", b"");
+    assert_eq!(cluster.get(leader, "awaited"), Some(Vec::new()));
+    assert_eq!(cluster.get(leader, "abandoned"), None);
+}
