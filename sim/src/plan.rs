@@ -331,6 +331,16 @@ impl Plan {
         plan
     }
 
+    /// A step must not lose its response at random. Unless the profile has faults, it must not find its member down or
+    /// its revision compacted either.
+    pub fn leave_faults_to_script(&mut self) {
+        self.clients.reply_lost = 0.0;
+        if self.profile == Profile::NoFaults {
+            self.crashes.restart_ns.1 = self.crashes.restart_ns.1.min(SECOND);
+            self.settings.auto_compaction = None;
+        }
+    }
+
     /// Adjusts the bounds that the checks use to the faults of the script.
     pub fn allow_for_script(&mut self) {
         for step in &self.script {

@@ -24,7 +24,7 @@ use holdfast_scenarios::{Joining, Known};
 
 use crate::check;
 use crate::marks::Mark;
-use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile, SECOND};
+use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
 use incident::{IncidentTable, Variation};
 use settings::{Nodes, NodesFormat};
 
@@ -237,17 +237,11 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
         (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
         (plan.greed, plan.timing.work_unit_ns) = (None, 0);
     }
-    if is_scripted && profile == Profile::NoFaults {
-        // A step must not find its member down, or its revision compacted, at random.
-        plan.crashes.restart_ns.1 = plan.crashes.restart_ns.1.min(SECOND);
-        plan.settings.auto_compaction = None;
+    if is_scripted {
+        plan.leave_faults_to_script();
     }
     settings::settings(&mut plan, f)?;
     metadata.incident = IncidentTable::read(f, &mut plan, variation)?;
-    if is_scripted {
-        // A script determines the faults, so a response that it expects must not be lost at random.
-        plan.clients.reply_lost = 0.0;
-    }
     settings::workloads(&mut plan, f, is_scripted)?;
     f.each("fault", |f| faults::fault(&mut plan, f))?;
     let is_recorded = f.has("exact");

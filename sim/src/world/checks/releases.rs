@@ -25,14 +25,12 @@ impl Checks {
         if !status.leads || record.term != status.term {
             return;
         }
-        // The leader proposed the entry between these two indexes, as it may have waited for the disk. It could not
+        // The entry may have waited for the disk since `applied_when_written`. When proposing it, the leader could not
         // wait for members that it had not learned about yet, or that it knew to be removed.
-        let applied = machines[m].process.as_ref().expect("it is running").node.gauges().applied;
-        let configs = &self.configs;
-        let current = configs.members_at(applied);
-        let mut members = configs.members_at(status.applied_when_written).into_iter();
+        let current = &machines[m].process.as_ref().expect("it is running").node.state().members;
+        let mut members = self.configs.members_at(status.applied_when_written).into_iter();
         let lagging = members.find(|id| {
-            current.contains(id)
+            current.get(*id).is_some()
                 && machines.number_of(*id).is_some_and(|m| self.members[m].supported_version_max < version)
         });
         if let Some(lagging) = lagging.and_then(|id| machines.number_of(id)) {

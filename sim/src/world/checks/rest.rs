@@ -92,6 +92,10 @@ fn misjudged_log(plan: &MemberPlan, machine: &Machine, process: &Process) -> Opt
             disk.list(LOG)
         ));
     }
+    if let Some(file) = files(".tmp").find(|name| name.starts_with(LOG) && disk.counts.refused_for_space == 0)
+    {
+        return Some(format!("keeps the file {file}"));
+    }
     // A spare file may have been under way when the last segments were reclaimed.
     let spare_count = files(".spare").count();
     (spare_count > plan.layout.spares_max + 1).then(|| format!("keeps {spare_count} spare segments"))

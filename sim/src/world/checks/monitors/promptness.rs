@@ -1,11 +1,15 @@
-//! A member answers a read at once if it needs no other member and has work left. It asks for no turn without work.
+//! A member answers a read at once if it needs no other member and has work left. It asks for no turn without work,
+//! and does none for clients that have gone.
+
+use std::collections::BTreeMap;
 
 use holdfast_core::base::WaiterId;
 use holdfast_core::boundary::{Effect, Input};
-use holdfast_core::request::Request;
+use holdfast_core::request::{RangeRequest, Request};
 
 use super::{After, Before, Monitor, Verdict, require};
 use crate::describe;
+use crate::world::environment::op_of;
 
 /// Some steps count no work and have no effect, such as the next `Ready` of raft-rs. No more of them follow each other.
 const VAIN_TURNS_MAX: u32 = 20;
@@ -18,6 +22,8 @@ pub struct Promptness {
     reads_alone: bool,
     /// The number of successive turns that have done nothing but ask for another one.
     vain_count: u32,
+    /// The turn in which each open put or range was abandoned.
+    abandoned: BTreeMap<WaiterId, u64>,
 }
 
 impl Monitor for Promptness {
@@ -27,12 +33,31 @@ impl Monitor for Promptness {
         {
             self.reads.push(waiter);
         } else if let Input::Abandon { waiter } = input {
+            let op = &before.env.history.ops[op_of(*waiter)];
+            let turn = before.env.counts.turns;
+            let is_open = op.arrived.is_some_and(|arrived| arrived.turn < turn) && op.response.is_none();
+            // A linearizable read may stay in its round.
+            if is_open
+                && matches!(
+                    op.request,
+                    Request::Put(_) | Request::Range(RangeRequest { serializable: true, .. })
+                )
+            {
+                self.abandoned.insert(*waiter, turn);
+            }
             self.reads.retain(|read| read != waiter);
         }
     }
 
-    fn on_effect(&mut self, _: &After<'_>, effect: &Effect) -> Verdict {
+    fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
         if let Effect::Reply { waiter, .. } = effect {
+            let is_awaited = self.abandoned.get(waiter).is_none_or(|turn| *turn == after.env.counts.turns);
+            require!(
+                "leftover",
+                is_awaited,
+                "has kept the abandoned {}",
+                describe::request(after.request(*waiter))
+            );
             self.reads.retain(|read| read != waiter);
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! A leader logs what followers forward, and acts on what they have acknowledged. A follower accepts no entries
-//! while it has too many to apply.
+//! A leader logs what followers forward, acts on what they have acknowledged, and steps down without them. A follower
+//! accepts no entries while it has too many to apply.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,35 @@ use crate::world::faults::forgeries::FORGED;
 pub struct Replication {
     /// The last entry that each follower has acknowledged in this term.
     acknowledged: BTreeMap<MemberId, u64>,
+    /// The ticks since the leader was elected or the members changed, and the tick of each member's last message.
+    ticks: u64,
+    heard_at: BTreeMap<MemberId, u64>,
     /// Whether this turn may send appends that are older than an acknowledgement.
     may_be_outdated: bool,
     /// The number of entries that the forwarded proposals of this turn must become.
     forwarded_count: u64,
     /// The last promotion of this turn, with what its learner had acknowledged.
     promotion: Option<(WaiterId, u64)>,
+}
+
+impl Replication {
+    /// A leader counts its followers once in each election timeout. A transfer of its leadership restarts that timer.
+    fn check_quorum(&mut self, after: &After<'_>) -> Verdict {
+        if !after.has_led() || after.may_drop || after.has_changed_members(after.before.applied) {
+            self.ticks = 0;
+            self.heard_at.clear();
+        } else if after.turn.has_tick {
+            self.ticks += 1;
+            let node = after.turn.node;
+            let ticks_max = 2 * u64::from(after.env.plan.settings.election_ticks);
+            let is_heard =
+                |id| id == node.id() || self.ticks - self.heard_at.get(&id).unwrap_or(&0) <= ticks_max;
+            let voters = || node.state().members.voters();
+            let has_quorum = 2 * voters().filter(|voter| is_heard(voter.id)).count() > voters().count();
+            require!("election", has_quorum, "leads for two election timeouts without a quorum");
+        }
+        Ok(())
+    }
 }
 
 impl Monitor for Replication {
@@ -34,6 +57,7 @@ impl Monitor for Replication {
         }
         match input {
             Input::Peer { from, message: PeerMessage::Raft(message) } => {
+                self.heard_at.insert(*from, self.ticks);
                 let is_valid = message.term == gauges.term
                     && message.priority != FORGED
                     && message.to == before.node.id().0;
@@ -90,6 +114,7 @@ impl Monitor for Replication {
         self.promotion = None;
         self.may_be_outdated = self.may_be_outdated && turn.node.queues().messages > 0;
         check_backlog(after)?;
+        self.check_quorum(after)?;
         if !after.has_led() {
             self.acknowledged.clear();
         } else if !after.may_drop {

@@ -135,10 +135,16 @@ impl Monitor for Streams {
         }
         let node = after.turn.node;
         let count = self.watcher_count();
-        let (_, watcher_count, _) = node.watch_counts();
+        let (_, watcher_count, lagging_count) = node.watch_counts();
         let is_counted = watcher_count == count && node.watched_ranges().count() as u64 == count;
         require!("report", is_counted, "reports {watcher_count} watchers, not {count}");
         let held_bytes = node.event_memory().held_bytes;
+        if after.turn.is_idle && lagging_count > 0 && after.plan.client_memory_bytes.is_none() {
+            let lacks_credit =
+                |stream: &Stream| stream.unread_bytes() >= after.plan.limits.watch_credit_bytes;
+            let has_reason = self.open.values().any(lacks_credit) || after.holds("delayed inputs");
+            require!("watch", has_reason, "lets a watcher lag although all streams have credit");
+        }
         let is_right = held_bytes == self.unread_bytes() || after.holds("delayed inputs");
         require!(
             "report",
