@@ -85,10 +85,13 @@ pub fn recover_disk(disk: &SimDisk, version_max: u32) -> Result<Recovered, Recov
     Recovered::read_from(&listing(disk), version_max, &mut source(disk))
 }
 
-/// Compares what recovery has found on the disk of a machine with what the other files show.
-fn check_not_older(Machine { disk, directory, .. }: &Machine, found: Option<&Found>) -> Result<(), Loss> {
-    let watermark = directory.watermark.map(|mark| mark.encode());
-    let served_epoch = directory.past_size.map(|past| past.epoch);
+/// Compares what recovery has found on a disk with its watermark, and with the last run that has served clients.
+pub fn check_not_older(
+    disk: &SimDisk,
+    found: Option<&Found>,
+    watermark: Option<Vec<u8>>,
+    served_epoch: Option<u64>,
+) -> Result<(), Loss> {
     recover::check_not_older(found, EarlierRuns::new(watermark.as_deref(), served_epoch), &mut source(disk))
 }
 
@@ -144,7 +147,10 @@ impl World {
             Err(error) => return self.refuse(m, error.to_string()),
         };
         let found = recovered.found.as_ref();
-        if let Err(loss) = check_not_older(&self.machines[m], found) {
+        let Machine { disk, directory, .. } = &self.machines[m];
+        let watermark = directory.watermark.map(|mark| mark.encode());
+        if let Err(loss) = check_not_older(disk, found, watermark, directory.past_size.map(|past| past.epoch))
+        {
             return self.refuse(m, loss.to_string());
         }
         copy_disk(&self.env, &mut self.machines, m);
