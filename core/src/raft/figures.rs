@@ -53,11 +53,11 @@ impl Consensus {
     }
 
     /// Whether this member can serve linearizable reads from what it has applied: the entry `applied` of term
-    /// `applied_term`. Only a sole voter can: no other member has acknowledged writes that are not applied here, so a
+    /// `applied_term`. Only a sole member can, since even a learner may show clients what is not applied here. Such a
     /// read need not wait for later entries, for instance for a DeleteRange of a million keys. `conf_committed`
     /// excludes entries that other members, or an earlier run of this one, may have acknowledged.
     pub fn can_read_alone(&self, applied: LogIndex, applied_term: Term) -> bool {
-        self.is_sole_voter() && applied_term == self.term() && applied >= self.conf_committed
+        self.is_alone() && applied_term == self.term() && applied >= self.conf_committed
     }
 
     /// The configuration as of the last applied entry.
