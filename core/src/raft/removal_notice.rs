@@ -31,7 +31,7 @@ pub(super) struct RemovalNotice {
     /// Whether no member was known to lead. This one may then be the only member that knows of the commit: a leader
     /// that removed itself, and was started again before it had notified the others.
     was_leaderless: bool,
-    /// Whether it has also voted for itself, as such a leader has. It no longer knows which members have the entry, so
+    /// Whether its vote or its term is also that of such a leader. It no longer knows which members have the entry, so
     /// it cannot ask for confirmations, and stays for as long as a leader that receives none.
     may_have_led: bool,
 }
@@ -42,7 +42,10 @@ impl RemovalNotice {
         let term = consensus.term_of(index).unwrap_or_default();
         if !consensus.is_leader() {
             let was_leaderless = consensus.leader().is_none();
-            let may_have_led = was_leaderless && consensus.raw.raft.vote == consensus.config.id.0;
+            let raft = &consensus.raw.raft;
+            // The only other voter may have deposed it before it could send the commit, and cannot win without it.
+            let may_be_deposed = raft.term > term.0 && consensus.conf().voters.len() == 2;
+            let may_have_led = was_leaderless && (raft.vote == consensus.config.id.0 || may_be_deposed);
             return RemovalNotice {
                 index,
                 term,
