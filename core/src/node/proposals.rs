@@ -58,7 +58,7 @@ struct Queued {
     leader_of: Option<Term>,
     /// It was already proposed to a leader, so it may be in a log: it can time out, but not be refused.
     is_repeat: bool,
-    /// `None`: it has not been forwarded.
+    /// `None`: it has not been forwarded to the current leader.
     forwarded: Option<Forwarded>,
 }
 
@@ -68,6 +68,8 @@ enum Forwarded {
     At(Instant),
     /// It is late. Unless it is in the log up to this index, it counts as lost.
     DueBy(LogIndex),
+    /// The same leader has been sent a second copy. More would swell the log if this member merely lags.
+    Twice,
 }
 
 /// A command that a client wants to have applied.
@@ -224,6 +226,7 @@ impl Proposals {
     /// After a change of leader: queues everything that clients wait for once more.
     pub fn repeat(&mut self) {
         self.repeat_if(|_| true);
+        self.queued.iter_mut().for_each(|queued| queued.forwarded = None);
     }
 
     /// On each tick: queues the commands once more that were lost on their way to the leader, or that it has dropped.
@@ -363,9 +366,13 @@ impl Proposals {
         let Some(leader) = leader.filter(|_| !self.queued.is_empty()) else { return };
         let queued = std::mem::take(&mut self.queued);
         let commands = queued.iter().map(|queued| queued.proposal.clone()).collect();
-        let forwarded = Some(Forwarded::At(turn.now));
-        self.in_flight
-            .extend(queued.into_iter().map(|queued| (queued.counter, Queued { forwarded, ..queued })));
+        for queued in queued {
+            let forwarded = match queued.forwarded {
+                Some(Forwarded::DueBy(_)) => Forwarded::Twice,
+                _ => Forwarded::At(turn.now),
+            };
+            self.in_flight.insert(queued.counter, Queued { forwarded: Some(forwarded), ..queued });
+        }
         turn.send(leader, PeerMessage::Forward { commands });
     }
 

@@ -199,7 +199,8 @@ impl Checks {
             Request::LeaseKeepAlive { .. } => {
                 env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns
             }
-            // A forwarded proposal is repeated after two election timeouts.
+            // A forwarded proposal is repeated once, after two election timeouts.
+            _ if pace.forwards.iter().filter(is_lost).count() > 1 => true,
             _ => pace
                 .forwards
                 .iter()
