@@ -6,7 +6,7 @@ use super::Turn;
 use super::proposals::ClientCommand;
 use crate::admit::{Admitted, needs_quorum};
 use crate::auth::{Auth, AuthEvent, Tokens, token_index, token_prefix};
-use crate::base::{Instant, LogIndex, StreamId, WaiterId};
+use crate::base::{Instant, LogIndex, StreamId, Term, WaiterId};
 use crate::boundary::{Effect, Input, StreamOp, WatchCreate};
 use crate::command::{Action, AuthChange};
 use crate::holdings::Holdings;
@@ -20,8 +20,9 @@ use crate::status::Status;
 /// Authentication data of one member. Not replicated.
 pub(super) struct Authentication {
     tokens: Tokens,
-    /// Logins in entries up to this one belong to an earlier run of the member, whose tokens are lost.
-    tokens_from: LogIndex,
+    /// Logins in entries up to this one belong to an earlier run of the member, whose tokens are lost. The term
+    /// counts first, because a later leader may overwrite the end of the log with new logins.
+    tokens_from: (Term, LogIndex),
     /// Credentials of watch streams whose client has sent some.
     streams: BTreeMap<StreamId, Credentials>,
     /// The tokens of linearizable reads. The entries for which such a read waits may assign or revoke its token.
@@ -46,7 +47,7 @@ struct Login {
 }
 
 impl Authentication {
-    pub fn new(token_ttl_ns: u64, tokens_from: LogIndex) -> Authentication {
+    pub fn new(token_ttl_ns: u64, tokens_from: (Term, LogIndex)) -> Authentication {
         Authentication {
             tokens: Tokens::new(token_ttl_ns),
             tokens_from,
@@ -58,12 +59,12 @@ impl Authentication {
     }
 
     /// Updates the tokens after an applied entry.
-    pub fn on_event(&mut self, event: AuthEvent, index: LogIndex, now: Instant) {
+    pub fn on_event(&mut self, event: AuthEvent, entry: (Term, LogIndex), now: Instant) {
         match event {
             AuthEvent::None => {}
             AuthEvent::UserRevoked(user) => self.tokens.revoke(&user),
             AuthEvent::Disabled => self.tokens.clear(),
-            AuthEvent::Login { user, token } if index > self.tokens_from => {
+            AuthEvent::Login { user, token } if entry > self.tokens_from => {
                 self.tokens.assign(token, user, now);
             }
             AuthEvent::Login { .. } => {}

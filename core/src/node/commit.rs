@@ -61,6 +61,7 @@ impl Node {
         if let Some(leadership) = &mut self.leadership {
             leadership.on_lease_change(&change, id.counter, turn.now);
         }
+        self.cluster.connect(turn, &self.consensus, self.machine.replay.mispredicted(&self.machine.state));
         match change {
             Change::None | Change::Granted { .. } | Change::Checkpointed { .. } => {}
             Change::Revoked { .. } => {
@@ -84,7 +85,7 @@ impl Node {
                 turn.note(Note::Alarm { member, alarm, is_raised });
             }
             Change::Version(version) => turn.note(Note::StateVersion { version }),
-            Change::Auth(event) => self.requests.authentication.on_event(event, index, turn.now),
+            Change::Auth(event) => self.requests.authentication.on_event(event, (term, index), turn.now),
         }
         if id.member != self.config.id() {
             return;

@@ -226,7 +226,7 @@ impl Node {
         let auto_compactor = config.auto_compaction.map(compactor);
         Ok(Node {
             phase: Phase::Starting { proposed_at: None },
-            requests: Requests::new(&config, epoch, consensus.last_index(), seed),
+            requests: Requests::new(&config, epoch, &consensus, seed),
             consensus,
             machine: StateMachine::new(state, replay, &config),
             cluster: ClusterView::new(&config),

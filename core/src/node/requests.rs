@@ -10,7 +10,7 @@ use super::quota::is_full;
 use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, is_linearizable_read, raise_alarm};
-use crate::base::{Instant, LeaseId, LogIndex, MemberId, WaiterId};
+use crate::base::{Instant, LeaseId, MemberId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::command::Action;
 use crate::holdings::Holdings;
@@ -58,13 +58,15 @@ pub(super) enum HashResult {
 }
 
 impl Requests {
-    /// `epoch` identifies this run of the member. `last_index`: the end of the log at its start.
-    pub fn new(config: &Config, epoch: u64, last_index: LogIndex, seed: u64) -> Requests {
+    /// `epoch` identifies this run of the member.
+    pub fn new(config: &Config, epoch: u64, consensus: &Consensus, seed: u64) -> Requests {
+        let last_index = consensus.last_index();
+        let last_term = consensus.term_of(last_index).unwrap_or_default();
         Requests {
             proposals: Proposals::new(config.id(), epoch),
             reads: Reads::default(),
             pending: Pending::default(),
-            authentication: Authentication::new(config.auth_token_ttl_ns, last_index),
+            authentication: Authentication::new(config.auth_token_ttl_ns, (last_term, last_index)),
             hash_results: Vec::new(),
             renewals: Vec::new(),
             rng: ChaCha8Rng::seed_from_u64(seed),

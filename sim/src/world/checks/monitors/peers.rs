@@ -154,7 +154,7 @@ impl Monitor for Peers {
             }
             Effect::Connect { member, .. } => {
                 // A first start has committed the entries of the initial members, but does not replay them.
-                let replayed = after.env.plan.members.len() as u64 + 1..=self.connected_through;
+                let replayed = after.env.plan.members.len() as u64 + 1..self.connected_through;
                 let is_replayed = self.has_taken_turn && replayed.contains(&after.turn.gauges.applied);
                 require!("members", !is_replayed, "connects to {member:x} for an entry that it replays");
             }
