@@ -140,6 +140,10 @@ impl World {
         self.convert_directory(m);
         let is_member = self.checks.configs.member_table().get(self.machines[m].id).is_some();
         self.env.marks.hit_if(Mark::JoinedBeforeAdded, joins && !is_member);
+        if self.checks.is_forced(m) {
+            // It would apply unflushed entries, which the checks take as committed although no client sees them.
+            self.machines[m].disk.lose_power();
+        }
         damage_at_rest(&mut self.env, &mut self.machines, m);
         let recovered = match recover_disk(&self.machines[m].disk, self.env.plan.member(m).state_version) {
             Ok(recovered) => recovered,

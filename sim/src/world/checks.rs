@@ -251,6 +251,7 @@ impl Checks {
     /// Records and checks the state of a member after a turn.
     pub fn observe_turn(&mut self, env: &mut Environment, machines: &Machines, m: usize) {
         self.note_work(machines, m);
+        self.note_state_version(machines, m);
         self.note_state_size(env, machines, m);
         self.note_revision(env, machines, m);
         self.note_beyond_quota(env, machines, m);

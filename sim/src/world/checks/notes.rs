@@ -38,7 +38,8 @@ impl Noted {
                 known.map(|(known, _)| known) == before && known != self.leader
             }
             Note::Alarm { member, alarm, is_raised: true } => {
-                self.alarms.insert((member, alarm)) || has_new_state
+                // The end of a replay reports all alarms, also those of an earlier snapshot.
+                self.alarms.insert((member, alarm)) || has_new_state || turn.was_replaying
             }
             Note::Alarm { member, alarm, is_raised: false } => {
                 self.alarms.remove(&(member, alarm)) || has_new_state

@@ -96,7 +96,8 @@ impl Checks {
         if state.kv.bytes() < quota || state.alarms.contains(&(machines[m].id, Alarm::NoSpace)) {
             quota_use.alarm_due_since = None;
         } else if has_grown && applied + 1 == state.applied.0 && !process.node.is_replaying() {
-            let entry = env.history.log.get(applied as usize);
+            // A snapshot may have advanced the state by just this entry.
+            let entry = env.history.log.get(applied as usize).filter(|_| self.logs[m].base().0 <= applied);
             if entry.is_some_and(|entry| matches!(entry.command, ModelCommand::Request(Request::Put(_)))) {
                 quota_use.alarm_due_since.get_or_insert(env.clock.now_ns);
             }

@@ -40,7 +40,14 @@ impl Checks {
         }
     }
 
-    /// Records the state version of a member.
+    /// Records the version after a turn. A member does not report one that it replays, which a forced start may be the
+    /// first to apply.
+    pub fn note_state_version(&mut self, machines: &Machines, m: usize) {
+        let state = machines[m].process.as_ref().expect("it has just taken a turn").node.state();
+        self.versions.state_version = self.versions.state_version.max(state.version);
+    }
+
+    /// Records the state version that a member reports.
     pub fn observe_version(&mut self, env: &mut Environment, version: u32) {
         self.versions.state_version = self.versions.state_version.max(version);
         env.marks.hit_if(Mark::StateVersionRaised, self.versions.began_mixed);

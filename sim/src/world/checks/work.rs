@@ -135,7 +135,9 @@ impl Checks {
         let key_units_max =
             work_max.min(member.sizes.first_slice_work_max.min(member.sizes.slice_work_max).into());
         let units = match (&env.history.ops[op].request, result) {
-            (Request::Hash, Ok(_)) => {
+            (Request::Hash, Ok(_))
+                if !env.history.log[arrival.applied as usize..].iter().any(is_compaction) =>
+            {
                 let longest_units = 1 + self.load.request_bytes_max / BYTES_PER_UNIT;
                 arrival.data_bytes / BYTES_PER_UNIT * key_units_max.min(longest_units) / longest_units
             }
@@ -206,4 +208,8 @@ fn copied_items(response: &Response) -> u64 {
         _ => 0,
     };
     count as u64
+}
+
+fn is_compaction(entry: &LogEntry) -> bool {
+    matches!(entry.command, ModelCommand::Request(Request::Compact(_)) | ModelCommand::AutoCompaction { .. })
 }

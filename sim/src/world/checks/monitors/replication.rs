@@ -96,6 +96,7 @@ impl Monitor for Replication {
             require!("busy", is_needed, "sends entry {} to a member that has acknowledged it", first.index);
         }
         if let Effect::Reply { waiter, result: Err(Status::LearnerNotReady) } = effect
+            && after.has_led()
             && let Some((_, index)) = self.promotion.filter(|(asker, _)| asker == waiter)
         {
             let last = after.turn.gauges.last_index;
