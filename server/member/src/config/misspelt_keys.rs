@@ -2,8 +2,6 @@
 //!
 //! etcd ignores such keys, so users do not notice that a quota or a TLS setting is missing.
 
-use std::collections::BTreeSet;
-
 use super::flags::{FILE_ONLY, FLAGS};
 use super::suggest::{self, did_you_mean, nearest};
 use super::table::{FILE_ONLY_UNSUPPORTED, find as find_flag};
@@ -11,36 +9,48 @@ use super::yaml::{Entry, Node};
 
 /// Prefix of top-level keys that are not reported. Docker Compose and others use them to define values for `<<`.
 const EXTENSION: &str = "x-";
+/// The search ends after so many findings, since each one is compared with all known keys.
+const FOUND_MAX: usize = 100;
+/// Only so much of a key is shown and compared. All known keys are shorter.
+const KEY_BYTES_MAX: usize = 100;
 
 /// Returns the unknown keys with their line numbers and suggestions, in the order of the file.
 pub fn find(root: &Node) -> Vec<(usize, String)> {
     let paths = FLAGS.iter().chain(FILE_ONLY).map(|flag| flag.file_key).chain(FILE_ONLY_UNSUPPORTED);
     let known: Vec<&'static str> = paths.filter(|path| !path.is_empty()).collect();
-    let mut found = BTreeSet::new();
+    let mut found = Vec::new();
     visit(root.entries(), "", &known, &mut found);
-    found.into_iter().collect()
+    found.sort();
+    found.dedup();
+    found
 }
 
 /// `section`: path of the section that contains these entries, with a `/` at its end; empty at the top level.
-fn visit(entries: &[Entry], section: &str, known: &[&'static str], found: &mut BTreeSet<(usize, String)>) {
+fn visit(entries: &[Entry], section: &str, known: &[&'static str], found: &mut Vec<(usize, String)>) {
     // The previous entry, if it is a section without entries: the entries after it may be wrongly indented.
     let mut empty_section: Option<&Entry> = None;
     for (at, entry) in entries.iter().enumerate() {
-        let key = entry.key.to_lowercase();
+        if found.len() >= FOUND_MAX {
+            return;
+        }
+        let shown = &entry.key[..entry.key.floor_char_boundary(KEY_BYTES_MAX)];
+        let key = shown.to_lowercase();
         let path = format!("{section}{key}");
         let subsection = format!("{path}/");
         if known.contains(&path.as_str()) {
-            let is_repeated = |later: &&Entry| later.key.to_lowercase() == key && !later.is_merged;
-            if let Some(later) = entries[at + 1..].iter().find(is_repeated).filter(|_| !entry.is_merged) {
+            let is_repeated = |later: &&Entry| later.key.eq_ignore_ascii_case(&key) && !later.is_merged;
+            if !entry.is_merged
+                && let Some(later) = entries[at + 1..].iter().find(is_repeated)
+            {
                 let text = format!("{}: has no effect, because line {} repeats it", entry.key, later.line);
-                found.insert((entry.line, text));
+                found.push((entry.line, text));
             }
         } else if known.iter().any(|known| known.starts_with(&subsection)) {
             empty_section = Some(entry).filter(|entry| entry.value.is_null());
             visit(entry.value.entries(), &subsection, known, found);
         } else if !(section.is_empty() && key.starts_with(EXTENSION)) {
             let advice = advice(&key, section, empty_section, known);
-            found.insert((entry.line, format!("{}: unknown{advice}", entry.key)));
+            found.push((entry.line, format!("{shown}: unknown{advice}")));
         }
     }
 }

@@ -14,7 +14,10 @@ fn normalize(name: &str) -> String {
 /// The name that differs from `unknown` in the fewest letters; `None` if it differs in too many.
 pub fn nearest_spelling<'a>(unknown: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let unknown = normalize(unknown);
-    let letters_max = (1 + unknown.chars().count() / 6).min(3);
+    let len = unknown.chars().count();
+    let letters_max = (1 + len / 6).min(3);
+    // A comparison takes the product of both lengths.
+    let names = names.filter(|name| name.chars().count().abs_diff(len) <= letters_max);
     let distances = names.map(|name| (strsim::osa_distance(&unknown, &normalize(name)), name));
     distances
         .filter(|(letters, _)| *letters <= letters_max)
