@@ -9,8 +9,10 @@
 //! Source: etcd 3.7.4 `server/etcdserver/apply/`, with the checks in the same order.
 
 mod from_etcd;
+mod preview;
 
 pub(crate) use from_etcd::check_ranges as check_ranges_for_etcd;
+pub(crate) use preview::members_after;
 
 use std::collections::VecDeque;
 

@@ -16,6 +16,7 @@ mod command;
 mod permission;
 mod rights;
 mod tokens;
+mod usage;
 
 pub use backup::{AuthBackup, UserBackup};
 pub use change::AuthEvent;
@@ -43,6 +44,8 @@ pub struct Auth {
     users: BTreeMap<String, User>,
     /// Permissions by role, sorted by key.
     roles: BTreeMap<String, Vec<Permission>>,
+    /// The memory of both.
+    allocated_bytes: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -67,7 +70,13 @@ pub struct Principal<'a> {
 impl Auth {
     /// Without users and roles, disabled, at revision 1.
     pub fn new() -> Auth {
-        Auth { is_enabled: false, revision: 1, users: BTreeMap::new(), roles: BTreeMap::new() }
+        Auth {
+            is_enabled: false,
+            revision: 1,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            allocated_bytes: 0,
+        }
     }
 
     pub fn is_enabled(&self) -> bool {

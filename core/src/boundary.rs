@@ -36,6 +36,7 @@ use crate::base::{
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::entry_report::EntryReport;
+use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
 use crate::status::Status;
@@ -145,6 +146,22 @@ pub enum FurtherInput {
     /// it is used, a stream receives the next events only after it has returned all credit. A revision with many events
     /// waits until it fits, or until no other one exceeds the budget.
     EventBudget(u64),
+    /// Before the first turn: the memory in bytes that the process may have. The node refuses the writes, watchers and
+    /// responses that would not fit, see [`memory`](crate::memory).
+    MemoryLimit(u64),
+    /// The memory outside of the node has changed.
+    ProgramMemory(ProgramMemory),
+    /// Before the first turn: the node compacts when its data nears the quota or the memory limit, and disarms its
+    /// NOSPACE alarm when it has room. Unlike the other inputs, this one makes it propose entries.
+    FreeSpace {
+        /// History of this age is always kept.
+        retention_ns: u64,
+    },
+    /// Before the first turn: the program responds to [`FurtherOutput::ReadCheckpoint`]. The node then does not hold
+    /// two states when it receives a snapshot.
+    ReadsCheckpoints,
+    /// The bytes that [`FurtherOutput::ReadCheckpoint`] has requested, or why they cannot be read.
+    CheckpointRead(Result<Bytes, String>),
     /// Before the first turn: asks for [`FurtherOutput::LeaseEnded`].
     ReportEndedLeases,
     /// Before the first turn: asks for `FurtherOutput::EntryApplied`.
@@ -172,6 +189,31 @@ pub enum FurtherOutput {
     /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
     /// [`Input::Abandon`] for it.
     ResponseHeld(WaiterId),
+    /// This reply has been held for [`UNREAD_NS`], and other requests wait for memory. Unless its client is still
+    /// receiving it, the program should drop it. It is reported on each tick.
+    UnreadResponse(WaiterId),
+    /// This stream has returned no credit for [`UNREAD_NS`], and other streams wait for memory. Unless its client is
+    /// still receiving events, the program should close it. It is reported on each tick.
+    UnreadStream(StreamId),
+    /// Read a part of a checkpoint file, and pass [`FurtherInput::CheckpointRead`] before the next turn.
+    ReadCheckpoint {
+        /// [`checkpoint_file`](crate::checkpoint::files::checkpoint_file) makes the name of the file from it.
+        index: LogIndex,
+        /// The position of the first byte.
+        offset: u64,
+        /// The number of bytes.
+        len: u64,
+    },
+    /// After [`FurtherInput::FreeSpace`], the node proposes a compaction.
+    #[non_exhaustive]
+    FreeingSpace {
+        /// The new compact revision.
+        revision: Revision,
+        /// How much the size of the data is expected to fall.
+        freed_bytes: u64,
+        /// The number of the proposal in this run of the member.
+        counter: u64,
+    },
     /// This member has applied the end of a lease. Entries that it replays after a restart are not reported, and
     /// neither are leases that a snapshot lacks.
     LeaseEnded(Box<EndedLease>),
@@ -179,6 +221,9 @@ pub enum FurtherOutput {
     #[doc(hidden)]
     EntryApplied(Box<EntryReport>),
 }
+
+/// How long a client may hold memory without reading while others wait for it. Their requests outlast this time.
+pub const UNREAD_NS: u64 = 2_000_000_000;
 
 /// A lease that has expired, or that a client has revoked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -394,7 +439,8 @@ pub struct Limits {
     /// A new checkpoint is written when the log since the last one takes more bytes on disk than this and than the data
     /// itself.
     pub checkpoint_log_bytes_min: u64,
-    /// Bytes of applied entries that stay in memory for followers, also after a restart.
+    /// Bytes of applied entries that stay in memory for followers, also after a restart. Beyond 8 MiB, they take at
+    /// most twice the size of the data.
     pub log_tail_bytes_max: u64,
     /// Like `log_tail_bytes_max`, but while a connected follower still needs the entries. A follower that lags further
     /// receives the whole state instead. With the lower limit alone, a slow follower would receive the state again and

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::base::{Key, KeyRange, LeaseId, LogIndex};
+use crate::footprint::{self, entry_bytes};
 use crate::status::Status;
 
 /// The longest TTL that a client can request, in seconds.
@@ -25,6 +26,18 @@ pub const CHECKPOINT_INTERVAL_NS: u64 = 300 * NS_PER_S;
 pub const STREAM_RENEWALS_MAX: usize = 8_192;
 
 const NS_PER_S: u64 = 1_000_000_000;
+
+/// The memory of a lease without keys.
+pub(crate) const LEASE_BYTES: u64 = entry_bytes::<LeaseId, Lease>();
+/// The memory of its deadline on a leader.
+pub(crate) const DEADLINE_BYTES: u64 = 104;
+/// What any member may need for it later: a deadline, and a copy each for a checkpoint, two snapshots and a backup.
+pub(crate) const LEASE_RESERVE_BYTES: u64 =
+    DEADLINE_BYTES + HOLDER_BYTES + 4 * size_of::<LeaseRecord>() as u64;
+/// What the program's timeline keeps about the client that renews a lease.
+const HOLDER_BYTES: u64 = 176;
+/// The first node of a set of keys, without the entry of its first key.
+const KEY_SET_BYTES: u64 = 168;
 
 /// The TTL that a client gets, in seconds. A requested TTL below the minimum, even a negative one, is raised. Errors:
 /// `LeaseTtlTooLarge`, the client's fault. As in etcd, this is checked before the lease id.
@@ -41,6 +54,11 @@ pub fn ttl_min_s(election_ticks: u64, heartbeat_ns: u64) -> i64 {
     i64::try_from(least_ns.div_ceil(NS_PER_S)).expect("2^64 ns are 1.8e10 s")
 }
 
+/// The memory of a key in the list of its lease.
+fn attachment_bytes(key: &[u8]) -> u64 {
+    entry_bytes::<Key, ()>() + footprint::key_bytes(key)
+}
+
 /// The granted leases, and the keys attached to each. Part of the replicated state.
 /// Invariant: a key is attached to at most one lease. Callers detach it before they attach it to another one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +66,8 @@ pub struct Leases {
     by_id: BTreeMap<LeaseId, Lease>,
     /// A deleted range whose keys are being detached. They already count as detached.
     hidden: Option<KeyRange>,
+    /// The sum of `attachment_bytes`, and the first nodes of the sets.
+    key_bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,13 +159,36 @@ impl Leases {
     /// Attaches a key. Returns false if there is no such lease.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) -> bool {
         let Some(lease) = self.by_id.get_mut(&id) else { return false };
-        lease.keys.insert(Key::from(key));
+        if lease.keys.is_empty() {
+            self.key_bytes += KEY_SET_BYTES;
+        }
+        if lease.keys.insert(Key::from(key)) {
+            self.key_bytes += attachment_bytes(key);
+        }
         true
     }
 
     /// Detaches a key. Returns false if it was not attached to this lease.
     pub fn detach(&mut self, id: LeaseId, key: &[u8]) -> bool {
-        self.by_id.get_mut(&id).is_some_and(|lease| lease.keys.remove(key))
+        self.take_key(id, |keys| keys.take(key)).is_some()
+    }
+
+    /// Detaches the key that `take` removes.
+    fn take_key(&mut self, id: LeaseId, take: impl FnOnce(&mut BTreeSet<Key>) -> Option<Key>) -> Option<Key> {
+        let keys = &mut self.by_id.get_mut(&id)?.keys;
+        let key = take(keys)?;
+        self.key_bytes -= attachment_bytes(&key);
+        if keys.is_empty() {
+            // An emptied set keeps its first node.
+            *keys = BTreeSet::new();
+            self.key_bytes -= KEY_SET_BYTES;
+        }
+        Some(key)
+    }
+
+    /// The memory of the leases and their lists of keys.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.len() as u64 * LEASE_BYTES + self.key_bytes
     }
 
     /// Leaves the keys of a deleted range out of all listings, until they are detached and the range is `None` again.
@@ -166,10 +209,10 @@ impl Leases {
     pub fn take_first_key(&mut self, id: LeaseId) -> Option<Key> {
         if self.hidden.is_none() {
             // This compares no keys.
-            return self.by_id.get_mut(&id)?.keys.pop_first();
+            return self.take_key(id, BTreeSet::pop_first);
         }
         let key = self.first_key(id)?.clone();
-        self.by_id.get_mut(&id)?.keys.take(&key)
+        self.take_key(id, |keys| keys.take(&key))
     }
 
     /// The smallest key of a lease.
@@ -199,7 +242,11 @@ impl Leases {
 
     /// Removes a lease and returns the keys that are still attached, ascending; `None` if there is no such lease.
     pub fn remove(&mut self, id: LeaseId) -> Option<BTreeSet<Key>> {
-        self.by_id.remove(&id).map(|lease| lease.keys)
+        let keys = self.by_id.remove(&id)?.keys;
+        if !keys.is_empty() {
+            self.key_bytes -= KEY_SET_BYTES + keys.iter().map(|key| attachment_bytes(key)).sum::<u64>();
+        }
+        Some(keys)
     }
 
     /// Ids, ascending (negative ones first).

@@ -67,6 +67,7 @@ pub mod boundary;
 pub mod checkpoint;
 pub mod cluster_version;
 pub mod disk;
+pub mod memory;
 pub mod node;
 pub mod peer;
 pub mod recover;
@@ -133,6 +134,7 @@ pub mod work;
 
 mod byte_queue;
 mod earlier_names;
+mod footprint;
 mod keyset;
 #[cfg(test)]
 mod kv_fixture;

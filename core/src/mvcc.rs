@@ -24,6 +24,7 @@ mod packed;
 mod record;
 mod slot;
 mod sorted;
+mod usage;
 mod walk;
 
 #[cfg(test)]
@@ -43,6 +44,7 @@ use index::{Index, IndexPosition};
 pub(crate) use record::Point;
 use record::Rev;
 pub use record::{Record, RecordRef, ValueRef};
+pub(crate) use usage::{copy_bytes, put_bytes};
 use walk::{Walk, WalkItem};
 
 /// The store.
@@ -55,6 +57,7 @@ pub struct Mvcc {
     history: History,
     compaction: Compaction,
     deletion: Option<Deletion>,
+    usage: usage::Usage,
     /// The last finished main revision.
     revision: Revision,
     /// Number of changes in the open revision; `None` if none is open.
@@ -88,6 +91,7 @@ impl Mvcc {
             history: History::default(),
             compaction: Compaction::finished(Revision(compact_revision)),
             deletion: None,
+            usage: usage::Usage::default(),
             revision: Revision(revision),
             open: None,
         }
@@ -301,7 +305,7 @@ impl Mvcc {
         self.index.live() - self.deletion.as_ref().map_or(0, Deletion::missing_count)
     }
 
-    /// Estimated memory of all records, including old revisions.
+    /// The size of all records for the quota, including old revisions.
     pub fn bytes(&self) -> u64 {
         self.history.bytes()
     }
@@ -330,7 +334,9 @@ impl Mvcc {
         } else {
             self.index.insert(position, record.key, change, &self.history)
         }
-        before.map(|before| self.record(before))
+        let before = before.map(|before| self.history.get(before.rev()).expect("the key had a record"));
+        self.usage.add(record, before.as_ref());
+        before
     }
 
     fn record(&self, change: Change) -> RecordRef<'_> {

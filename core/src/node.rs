@@ -35,6 +35,7 @@ mod checkpointing;
 mod clients;
 mod cluster;
 mod commit;
+mod decoding;
 mod etcd_move;
 mod figures;
 mod further;
@@ -43,12 +44,14 @@ mod incoming;
 mod integrity;
 mod lead;
 mod leases;
+mod memory;
 mod open;
 mod peers;
 mod pending;
 mod proposals;
 mod publish;
 mod quota;
+mod relief;
 mod replay;
 mod requests;
 mod state_machine;
@@ -87,6 +90,8 @@ pub struct Node {
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
     etcd_move: EtcdMove,
+    memory: memory::Memory,
+    relief: Option<relief::Relief>,
     /// Of the last turn, until the program takes them.
     outputs: VecDeque<FurtherOutput>,
 }
@@ -104,15 +109,20 @@ impl Node {
         let turn = &mut Turn::new(now, self.config.request_timeout_ns(), &mut effects.list);
         turn.sizes = self.sizes;
         self.work = TurnWork::default();
+        self.divide_memory(now);
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
-        // 2. Pass each input to the part that it concerns, in order of arrival.
+        // 2. Install a snapshot that has been read, and pass each input to the part that it concerns, in order.
+        if self.checkpoint.is_loading() {
+            self.install(turn);
+        }
         for input in inputs.drain(..) {
             if !turn.is_halted {
                 self.route_input(turn, input);
             }
         }
         self.requests.drop_abandoned(turn);
+        self.load_snapshot(turn);
         if !turn.is_halted {
             // 3. If this member leads, append the new commands to its log.
             self.log_proposals(turn);
@@ -241,7 +251,10 @@ impl Node {
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
+        self.outputs.extend(self.watch.unread_streams(turn.now).into_iter().map(FurtherOutput::UnreadStream));
         self.watch.resume_waiting();
+        self.outputs
+            .extend(self.requests.reads.jobs.unread_responses(turn.now).map(FurtherOutput::UnreadResponse));
         self.requests.expire(turn, &View::new(&self.config, &self.machine, &self.consensus), &self.cluster);
         self.transfer_from_stalled_disk(turn);
         if let Some(leadership) = &mut self.leadership {
@@ -254,6 +267,9 @@ impl Node {
         self.integrity.tick(turn, view, &self.cluster, &mut self.requests);
         if let Some(compactor) = &mut self.auto_compactor {
             compactor.tick(turn, view, &mut self.requests.proposals);
+        }
+        if let Some(relief) = &mut self.relief {
+            self.outputs.extend(relief.tick(turn, view, &mut self.requests.proposals));
         }
         self.halt_if_removed(turn);
     }
@@ -273,6 +289,9 @@ impl Node {
 
     fn read(&mut self, turn: &mut Turn<'_>) {
         self.requests.send_leader_requests(turn, &self.machine.state, &mut self.consensus);
+        if self.checkpoint.is_loading() {
+            return;
+        }
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         let deadlines = self.leadership.as_mut().map(|leadership| &mut leadership.deadlines);
         self.requests.execute_reads(turn, view, deadlines);
@@ -282,7 +301,9 @@ impl Node {
     fn deliver(&mut self, turn: &mut Turn<'_>) {
         let mut out = Vec::new();
         let state = &self.machine.state;
-        work::count(&mut self.work.watching, self.config.limits.work_max, |work| {
+        // Without work, the hub reads no keys, and still responds to the operations of streams.
+        let work_max = if self.checkpoint.is_loading() { 0 } else { self.config.limits.work_max };
+        work::count(&mut self.work.watching, work_max, |work| {
             self.watch.step(turn.now, &state.kv, state.applied_term.0, work, &mut out);
         });
         turn.effects.extend(out.into_iter().map(|(stream, response)| Effect::Deliver { stream, response }));
@@ -296,6 +317,9 @@ impl Node {
 
     /// Continues a compaction. If there is none, responds to the clients that wait for its end.
     fn compact(&mut self, turn: &mut Turn<'_>) {
+        if self.checkpoint.is_loading() {
+            return;
+        }
         let may_remove = self.may_remove_history();
         work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
             self.machine.compact(turn, work, may_remove);
@@ -323,8 +347,8 @@ impl Node {
     }
 
     fn has_work(&self) -> bool {
-        // While a snapshot is being installed, applying waits for the disk: more turns would not help.
-        let may_apply = !self.consensus.is_installing() && self.consensus.removed_at().is_none();
+        // While applying waits for the disk, more turns would not help.
+        let may_apply = self.may_apply();
         // A membership change waits until the previous one is applied, and the work for leases until a transfer of
         // leadership has ended: more turns would not help either.
         let may_change = !self.consensus.has_open_change();
@@ -395,6 +419,12 @@ impl Node {
     /// Whether an entry is partly applied: `state` then contains changes that its applied index does not cover yet.
     pub fn is_applying(&self) -> bool {
         self.machine.is_applying()
+    }
+
+    /// Whether `state` lacks its keys and leases, because those of a snapshot are being read from the disk. This
+    /// happens only after [`FurtherInput::ReadsCheckpoints`](crate::FurtherInput::ReadsCheckpoints).
+    pub fn is_loading(&self) -> bool {
+        self.checkpoint.is_loading()
     }
 
     /// Whether the node is still repeating the work of earlier runs. The duration of its turns is then no measure for

@@ -135,6 +135,11 @@ impl RangeRun {
         self.sorter.held_bytes()
     }
 
+    /// What these keys have allocated.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.sorter.allocated_bytes()
+    }
+
     /// Continues for about `work` keys. Returns the response when it is complete; the caller fills in the header.
     pub fn step(&mut self, mvcc: &Mvcc, work: &mut u32) -> Option<RangeResponse> {
         if self.phase == Phase::Fetch {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::MemberId;
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::footprint::entry_bytes;
 
 /// Maximum number of counters that are remembered individually for a member. A proposal that so many later ones have
 /// overtaken is treated as a repeat.
@@ -58,6 +59,12 @@ impl AppliedRequests {
             window.floor = window.above.pop_first().expect("the set is not empty");
         }
         true
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        let above_count: usize = self.members.values().map(|window| window.above.len()).sum();
+        self.members.len() as u64 * entry_bytes::<MemberId, Window>()
+            + above_count as u64 * entry_bytes::<u64, ()>()
     }
 
     /// Whether no proposal has been recorded.

@@ -44,8 +44,9 @@ pub struct StateEncoder {
     writer: Writer,
     index: LogIndex,
     revision: Revision,
-    /// Header, meta, members, auth and leases, copied at the start.
-    head: Option<Bytes>,
+    /// What is left of the header, meta, members, auth and leases, which were copied at the start.
+    head: Bytes,
+    has_begun: bool,
     /// The next history record to write.
     next: (Revision, u32),
     record_bytes_max: usize,
@@ -70,26 +71,42 @@ impl StateEncoder {
         if state.versions != Versions::default() {
             writer.record(kind::VERSIONS, &encode_versions(&state.versions), &mut head);
         }
-        let leases: Vec<_> = state.leases.iter(None).collect();
-        for batch in leases.chunks(sizes.record_leases_max as usize) {
-            writer.record(kind::LEASES, &encode_leases(batch), &mut head);
+        // One more byte for each lease is enough for the headers of their records.
+        head.reserve(state.leases.len() * (size_of::<LeaseRecord>() + 1));
+        let mut leases = state.leases.iter(None).peekable();
+        while leases.peek().is_some() {
+            let batch: Vec<_> = leases.by_ref().take(sizes.record_leases_max as usize).collect();
+            writer.record(kind::LEASES, &encode_leases(&batch), &mut head);
         }
         StateEncoder {
             writer,
             index: state.applied,
             revision: state.kv.current(),
-            head: Some(head.freeze()),
+            head: head.freeze(),
+            has_begun: false,
             next: (Revision(0), 0),
             record_bytes_max: sizes.record_bytes_max as usize,
             finished: false,
         }
     }
 
-    /// The next step to perform. Contains about `bytes_max` bytes of history, or ends the file.
+    /// The next step to perform. Contains about `bytes_max` bytes, or ends the file.
     pub fn next_step(&mut self, kv: &Mvcc, bytes_max: usize) -> CheckpointStep {
         assert!(!self.finished, "`End` was the last step");
-        if let Some(bytes) = self.head.take() {
-            return CheckpointStep::Begin { index: self.index, bytes };
+        if !self.head.is_empty() {
+            // Connections copy each chunk, so many leases are not sent in one.
+            let len_max = bytes_max.max(self.record_bytes_max);
+            let bytes = if self.head.len() > len_max {
+                self.head.split_to(len_max)
+            } else {
+                std::mem::take(&mut self.head)
+            };
+            let is_first = !std::mem::replace(&mut self.has_begun, true);
+            return if is_first {
+                CheckpointStep::Begin { index: self.index, bytes }
+            } else {
+                CheckpointStep::Piece { bytes }
+            };
         }
         let mut chunk = BytesMut::with_capacity(bytes_max + self.record_bytes_max);
         while chunk.len() < bytes_max {
@@ -186,6 +203,8 @@ pub struct StateDecoder {
     last: Option<(Revision, u32)>,
     /// Whether the previous history record was not full, and so was the last one.
     has_all_history: bool,
+    /// If not, keys and leases are only checked, and users are skipped.
+    keeps_data: bool,
 }
 
 /// How much of a state the first records of a checkpoint contain.
@@ -204,7 +223,17 @@ pub enum Decoded {
 impl StateDecoder {
     /// `version_max`: the newest supported state version.
     pub fn new(version_max: u32) -> StateDecoder {
-        StateDecoder { version_max, state: None, last: None, has_all_history: false }
+        StateDecoder { version_max, state: None, last: None, has_all_history: false, keeps_data: true }
+    }
+
+    /// Like `new`, but the resulting state has no keys, leases and users.
+    pub(crate) fn without_data(version_max: u32) -> StateDecoder {
+        StateDecoder { keeps_data: false, ..StateDecoder::new(version_max) }
+    }
+
+    /// What has been decoded so far.
+    pub(crate) fn state(&self) -> Option<&State> {
+        self.state.as_ref()
     }
 
     /// Adds a record. Errors: it is invalid, or not the next one. Since its checksum was correct, it comes from a newer
@@ -217,6 +246,7 @@ impl StateDecoder {
         match (kind, &mut self.state) {
             (kind::META, state @ None) => *state = Some(decode_meta(&mut d, self.version_max)?),
             (kind::MEMBERS, Some(state)) => decode_members(&mut d, state)?,
+            (kind::AUTH, Some(_)) if !self.keeps_data => return Ok(()),
             (kind::AUTH, Some(state)) => state.auth = decode_auth(&mut d)?,
             (kind::VERSIONS, Some(state)) => {
                 let cluster = decode_version(&mut d)?;
@@ -231,7 +261,9 @@ impl StateDecoder {
                     if state.leases.exists(id) {
                         return Err(DecodeError("a lease occurs twice"));
                     }
-                    state.leases.restore(LeaseRecord { id, ttl_s, remaining_s, granted });
+                    if self.keeps_data {
+                        state.leases.restore(LeaseRecord { id, ttl_s, remaining_s, granted });
+                    }
                 }
             }
             (kind::META, Some(_)) => return Err(DecodeError("a second meta record")),
@@ -251,7 +283,9 @@ impl StateDecoder {
                 return Err(DecodeError("history is out of order"));
             }
             self.last = Some(at);
-            state.kv.restore_record(&record);
+            if self.keeps_data {
+                state.kv.restore_record(&record);
+            }
         }
         self.has_all_history = !is_full;
         Ok(())
@@ -299,6 +333,10 @@ impl LeaseKeyLoader {
     pub fn new(state: State) -> LeaseKeyLoader {
         let is_done = state.leases.is_empty();
         LeaseKeyLoader { state, resume: None, is_done }
+    }
+
+    pub(crate) fn state(&self) -> &State {
+        &self.state
     }
 
     /// Attaches all keys in one call.

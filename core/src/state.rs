@@ -7,8 +7,11 @@ use std::collections::BTreeSet;
 use crate::auth::{Auth, encode_auth};
 use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
+use crate::footprint::entry_bytes;
+use crate::lease::LEASE_RESERVE_BYTES;
 use crate::lease::{LeaseRecord, Leases};
 use crate::members::Members;
+use crate::memory::MemoryAccount;
 use crate::mvcc::{HashRun, Mvcc};
 use crate::seen::AppliedRequests;
 
@@ -35,6 +38,11 @@ pub(crate) const FIRST_STATE_VERSION: u32 = 1;
 
 /// Why a member stops if it does not support the state version of the cluster.
 pub const STATE_IS_NEWER: &str = "the data was written by a newer release; upgrade this member";
+
+/// The memory of an alarm. An operator can raise one for any id.
+pub(crate) const ALARM_BYTES: u64 = entry_bytes::<(MemberId, Alarm), ()>();
+/// Users and roles are one record of a checkpoint or a snapshot, which exists in several copies on its way.
+pub(crate) const METADATA_COPIES: u64 = 3;
 
 /// The replicated state machine.
 pub struct State {
@@ -90,6 +98,26 @@ impl State {
     /// Whether any member has an alarm of this kind.
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
         self.alarms.iter().any(|(_, raised)| *raised == alarm)
+    }
+
+    /// The parts of the account that belong to the state.
+    pub fn memory(&self) -> MemoryAccount {
+        let store_bytes = self.kv.allocated_bytes();
+        let history_per_mille = self.kv.history_bytes() * 1000 / self.kv.bytes().max(1);
+        let history_bytes = store_bytes * history_per_mille / 1000;
+        let metadata_bytes = self.auth.allocated_bytes()
+            + self.seen.allocated_bytes()
+            + self.alarms.len() as u64 * ALARM_BYTES;
+        MemoryAccount {
+            key_bytes: store_bytes - history_bytes,
+            history_bytes,
+            lease_bytes: self.leases.allocated_bytes(),
+            metadata_bytes,
+            reserve_bytes: self.kv.tombstone_bytes()
+                + self.leases.len() as u64 * LEASE_RESERVE_BYTES
+                + METADATA_COPIES * metadata_bytes,
+            ..MemoryAccount::default()
+        }
     }
 
     /// Starts the hash that a client receives for a revision.

@@ -21,6 +21,8 @@ mod lagging;
 mod memory;
 mod progress;
 
+pub use create::WATCHER_WITHOUT_MEMORY;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -61,6 +63,9 @@ pub struct WatchHub {
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<u64, Watcher>,
     next_watcher: u64,
+    /// The memory of the watchers, and that beyond which new ones are refused.
+    watcher_bytes: u64,
+    pub(crate) watcher_bytes_max: u64,
     /// The synced watchers, and the events of the revision at `position` that have been found so far.
     groups: Groups,
     /// The next change that has to be matched with the synced watchers.
@@ -86,6 +91,8 @@ struct Stream {
     credit_bytes: i64,
     /// The events whose credit has not been returned.
     unread_bytes: u64,
+    /// The first tick with little memory at which it had unread events, unless it has returned credit since.
+    unread_since: Option<Instant>,
     /// Internal ids of the watchers, by the client's ids.
     ids: BTreeMap<i64, u64>,
     next_auto_id: i64,
@@ -132,6 +139,8 @@ impl WatchHub {
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
             next_watcher: 0,
+            watcher_bytes: 0,
+            watcher_bytes_max: u64::MAX,
             groups: Groups::default(),
             position: (Revision(0), 0),
             future: BTreeSet::new(),
@@ -173,6 +182,7 @@ impl WatchHub {
         self.streams.entry(id).or_insert_with(|| Stream {
             credit_bytes,
             unread_bytes: 0,
+            unread_since: None,
             ids: BTreeMap::new(),
             next_auto_id: 0,
             blocked: BTreeSet::new(),
@@ -257,7 +267,7 @@ impl WatchHub {
 
     /// Matches changes from `position` on with the synced watchers, revision by revision.
     fn match_changes(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
-        let limits = self.batch_limits(u32::MAX);
+        let limits = self.batch_limits(u32::MAX, &self.pass.groups);
         while self.position.0 <= store.current() && *work > 0 && !self.groups.is_empty() {
             let (main, sub) = self.position;
             let mut is_complete = true;
@@ -269,9 +279,9 @@ impl WatchHub {
                 }
                 *work -= 1;
                 next_sub = record.sub + 1;
-                for (id, _) in self.groups.collect(record, store, limits, work) {
-                    self.make_lagging(id, main);
-                    self.runnable.push_back(id);
+                for evicted in self.groups.collect(record, store, limits, work) {
+                    self.make_lagging(evicted.id, main);
+                    self.on_evicted(&evicted, term);
                 }
             }
             self.position = (main, next_sub);
@@ -322,13 +332,22 @@ impl WatchHub {
         true
     }
 
-    fn batch_limits(&self, revisions_max: u32) -> BatchLimits {
+    /// `others`: the groups that collect events beside those that receive these limits.
+    fn batch_limits(&self, revisions_max: u32, others: &Groups) -> BatchLimits {
         let total_bytes_max =
             self.config.credit_bytes.saturating_mul(self.sizes.collected_credits_max.into());
         let total_events_max = COLLECTED_EVENTS_MIN.max(total_bytes_max / size_of::<Event>() as u64);
         let events_max = if self.memory.is_short() { self.sizes.revision_events_max } else { u32::MAX };
         let bytes_max = self.sizes.batch_bytes_max.into();
-        BatchLimits { revisions_max, events_max, bytes_max, total_events_max, total_bytes_max }
+        let allocated_bytes_max = self.memory.collectable_bytes(others.allocated_bytes());
+        BatchLimits {
+            revisions_max,
+            events_max,
+            bytes_max,
+            total_events_max,
+            total_bytes_max,
+            allocated_bytes_max,
+        }
     }
 
     /// Makes watchers synced whose start revision the hub has reached.
@@ -359,6 +378,7 @@ impl WatchHub {
     /// Removes a watcher everywhere.
     fn forget(&mut self, id: u64) {
         let watcher = self.watchers.remove(&id).expect("the watcher exists");
+        self.watcher_bytes -= memory::watcher_bytes(&watcher.key.start, &watcher.key.range_end);
         match watcher.state {
             WatcherState::Synced => self.groups.leave(id, &watcher.key),
             WatcherState::Compacted => {}

@@ -11,7 +11,7 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_api::server_info::VERSION_KEY;
+use holdfast_api::server_info::{MEMORY_KEY, VERSION_KEY};
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
 use holdfast_client::{CallError, ChannelError, Client, tls};
@@ -30,6 +30,8 @@ pub struct Probe {
     pub is_holdfast: bool,
     /// `None`: the member does not follow etcd.
     pub equality: Option<Equality>,
+    /// What its memory is used for, if that is short.
+    pub memory_shortage: Option<String>,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
     pub certificate_end_s: Option<i64>,
     /// `None`: the server does not send its time.
@@ -97,14 +99,15 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
     let (status, seen) = join!(status(client, &endpoint, tls.clone(), within), seen);
     let (certificate_end_s, clock) = seen.unwrap_or_default();
     let is_holdfast = status.as_ref().is_ok_and(|response| response.metadata().contains_key(VERSION_KEY));
-    let header =
-        status.as_ref().ok().and_then(|response| response.metadata().get(equality::HEADER)?.to_str().ok());
-    let equality = header.map(Equality::parse);
+    let header = |key: &str| status.as_ref().ok()?.metadata().get(key)?.to_str().ok();
+    let equality = header(equality::HEADER).map(Equality::parse);
+    let memory_shortage = header(MEMORY_KEY).map(str::to_owned);
     Probe {
         endpoint,
         status: status.map(Response::into_inner),
         is_holdfast,
         equality,
+        memory_shortage,
         certificate_end_s,
         clock,
     }

@@ -28,6 +28,8 @@ use self::gate::Gate;
 use self::lease_witness::LeaseWitness;
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
+use crate::connection_memory::ConnectionMemory;
+use crate::readers::{Holder, Reader, Readers};
 use crate::request_memory::RequestMemory;
 use crate::tokens::SignedTokens;
 
@@ -109,6 +111,10 @@ struct Shared {
     /// `None`: the node creates and verifies its own tokens.
     signed_tokens: Option<Arc<dyn SignedTokens>>,
     request_memory: RequestMemory,
+    connection_memory: ConnectionMemory,
+    readers: Readers,
+    /// What the memory is used for, while it is short.
+    memory_shortage: Mutex<Option<String>>,
 }
 
 impl CoreHandle {
@@ -127,7 +133,18 @@ impl CoreHandle {
         let changed = Notify::new();
         let next_id = AtomicU64::new(1);
         let request_memory = RequestMemory::default();
-        let shared = Shared { inbound, next_id, state, changed, identity, signed_tokens, request_memory };
+        let shared = Shared {
+            inbound,
+            next_id,
+            state,
+            changed,
+            identity,
+            signed_tokens,
+            request_memory,
+            connection_memory: ConnectionMemory::default(),
+            readers: Readers::default(),
+            memory_shortage: Mutex::default(),
+        };
         (
             CoreHandle {
                 shared: Arc::new(shared),
@@ -173,6 +190,25 @@ impl CoreHandle {
     /// The budget for large requests. It has no limit at first.
     pub fn request_memory(&self) -> &RequestMemory {
         &self.shared.request_memory
+    }
+
+    /// The account of the ports that have it in their `ConnectionLimit`. It has no limit at first.
+    pub fn connection_memory(&self) -> &ConnectionMemory {
+        &self.shared.connection_memory
+    }
+
+    /// The clients of large responses and of watch streams.
+    pub fn readers(&self) -> &Readers {
+        &self.shared.readers
+    }
+
+    /// Records a text about the use of the memory for responses to Status. `None`: the memory is not short.
+    pub fn set_memory_shortage(&self, text: Option<String>) {
+        *self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock") = text;
+    }
+
+    pub(crate) fn memory_shortage(&self) -> Option<String> {
+        self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock").clone()
     }
 
     /// Replaces a signed token with its user. An invalid token is passed on unchanged, and the node refuses it.
@@ -239,7 +275,7 @@ impl CoreHandle {
 
     /// Creates the value that stands for the memory of the response to `waiter`.
     pub fn hold(&self, waiter: WaiterId) -> HeldMemory {
-        HeldMemory { _release: Arc::new(Release { inbound: self.shared.inbound.clone(), waiter }) }
+        HeldMemory { release: Arc::new(Release { shared: Arc::clone(&self.shared), waiter }) }
     }
 
     /// Sends a request without waiting for its response. If the request fails, the caller does not notice.
@@ -406,19 +442,32 @@ impl Drop for AbandonOnDrop<'_> {
 /// The memory of a large response. It counts against the node's budget until the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct HeldMemory {
-    _release: Arc<Release>,
+    release: Arc<Release>,
+}
+
+impl HeldMemory {
+    /// Names the client that loses the response if it does not read.
+    pub(crate) fn read_by(&self, reader: &Reader) {
+        self.release.shared.readers.add(Holder::Response(self.release.waiter), reader);
+    }
+
+    #[cfg(not(madsim))]
+    pub(crate) fn reader(&self) -> Option<Reader> {
+        self.release.shared.readers.get(Holder::Response(self.release.waiter))
+    }
 }
 
 #[derive(Debug)]
 struct Release {
-    inbound: mpsc::UnboundedSender<Inbound>,
+    shared: Arc<Shared>,
     waiter: WaiterId,
 }
 
 impl Drop for Release {
     fn drop(&mut self) {
+        self.shared.readers.remove(Holder::Response(self.waiter));
         // If the core loop is gone, so is its budget.
-        self.inbound.send(Inbound::Abandon { waiter: self.waiter }).ok();
+        self.shared.inbound.send(Inbound::Abandon { waiter: self.waiter }).ok();
     }
 }
 
@@ -436,6 +485,11 @@ impl WatchHandle {
         self.core_handle.send(Inbound::Stream { stream: self.stream, op }).ok();
     }
 
+    /// Names the client that loses the stream if it does not read.
+    pub(crate) fn read_by(&self, reader: &Reader) {
+        self.core_handle.readers().add(Holder::Stream(self.stream), reader);
+    }
+
     /// Returns the next response, or `None` when the core loop is gone.
     pub async fn recv(&mut self) -> Option<WatchResponse> {
         self.responses.recv().await
@@ -449,6 +503,7 @@ impl WatchHandle {
 
 impl Drop for WatchHandle {
     fn drop(&mut self) {
+        self.core_handle.readers().remove(Holder::Stream(self.stream));
         self.send(StreamOp::Close);
     }
 }

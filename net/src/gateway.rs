@@ -31,7 +31,6 @@ use bytes::{Bytes, BytesMut};
 use call::Caller;
 use futures_util::StreamExt;
 use futures_util::future::{self, TryFutureExt};
-use holdfast_api::tls::Remote;
 use holdfast_core::request::{AuthRequest, AuthResponse, Request, Response as CoreResponse};
 use http::header::{
     CONNECTION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
@@ -228,9 +227,7 @@ where
                 let mut call = http::Request::new(body);
                 *call.method_mut() = Verb::POST;
                 *call.headers_mut() = websocket::call_headers(request.headers());
-                if let Some(remote) = request.extensions().get::<Remote>() {
-                    call.extensions_mut().insert(*remote);
-                }
+                *call.extensions_mut() = call::passed_extensions(&request);
                 self.respond_in_json(&path, call).await
             };
             websocket::serve(socket, bytes_max, is_client_streaming, respond).await;

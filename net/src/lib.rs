@@ -10,6 +10,8 @@
 pub mod background;
 pub mod backup;
 mod batcher;
+#[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport has no connections"))]
+pub mod connection_memory;
 pub mod core_handle;
 #[cfg(not(madsim))]
 mod earlier_names;
@@ -22,6 +24,8 @@ pub mod journal;
 #[cfg_attr(madsim, path = "listen/simulated.rs")]
 pub mod listen;
 pub mod peer;
+#[cfg_attr(madsim, path = "readers/simulated.rs")]
+pub mod readers;
 pub mod request_memory;
 pub mod service;
 pub mod tokens;

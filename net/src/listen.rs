@@ -4,6 +4,7 @@
 pub mod authority;
 mod connection_limit;
 mod cork;
+mod counted_body;
 mod delayed_end;
 mod header_block;
 mod http1;

@@ -176,8 +176,10 @@ pub struct Shared {
     pub etcd: Option<Arc<crate::from_etcd::EtcdPeers>>,
     #[doc(hidden)]
     pub round_trips: RoundTrips,
-    /// A permit for each byte of `RECEIVED_BYTES_MAX`.
+    /// A permit for each byte of `queue_bytes_max`.
     received_bytes: Arc<Semaphore>,
+    /// `RECEIVED_BYTES_MAX`, or less under a memory limit.
+    queue_bytes_max: usize,
 }
 
 impl Shared {
@@ -201,6 +203,7 @@ impl Shared {
             etcd: None,
             round_trips: RoundTrips::default(),
             received_bytes,
+            queue_bytes_max: RECEIVED_BYTES_MAX,
         }
     }
 
@@ -243,10 +246,21 @@ impl Shared {
         self.roster.borrow().removed.contains(&member)
     }
 
-    /// Waits until a message of `bytes` fits within `RECEIVED_BYTES_MAX`, and reserves its share.
+    /// Lowers the memory for received messages, and for those to each member. It must precede all clones.
+    pub fn limit_queues(&mut self, bytes_max: usize) {
+        self.queue_bytes_max = bytes_max.clamp(1, RECEIVED_BYTES_MAX);
+        self.received_bytes = Arc::new(Semaphore::new(self.queue_bytes_max));
+    }
+
+    /// Creates the queues for the messages to one member.
+    pub fn new_outboxes(&self) -> Outboxes {
+        Outboxes::within(self.queue_bytes_max)
+    }
+
+    /// Waits until a message of `bytes` fits beside the other received ones, and reserves its share.
     pub(crate) async fn reserve_bytes(&self, bytes: usize) -> OwnedSemaphorePermit {
         let permits =
-            u32::try_from(bytes.clamp(1, RECEIVED_BYTES_MAX)).expect("the limit is less than 4 GiB");
+            u32::try_from(bytes.clamp(1, self.queue_bytes_max)).expect("the limit is less than 4 GiB");
         let permit = Arc::clone(&self.received_bytes).acquire_many_owned(permits).await;
         permit.expect("the semaphore is never closed")
     }

@@ -51,6 +51,7 @@ pub use watch::WatchService;
 pub use crate::core_handle::gate::Gate;
 pub use crate::core_handle::lease_witness::{LeaseUse, LeaseWitness, RenewalStream};
 use crate::core_handle::{CoreHandle, HeldMemory, Origin};
+use crate::readers::Reader;
 
 /// A message may be longer than `--max-request-bytes` by this number of bytes.
 /// Source: etcd 3.7.4 server/config/config.go (grpcOverheadBytes).
@@ -90,6 +91,9 @@ async fn call_core_holding(
             .await
             .unwrap_or((Err(holdfast_core::status::Status::ContextDeadlineExceeded), None)),
     };
+    if let Some(held) = &held {
+        held.read_by(&Reader::of(extensions));
+    }
     Ok((response.map_err(refusal)?, held))
 }
 

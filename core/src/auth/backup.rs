@@ -55,7 +55,7 @@ impl Auth {
         for UserBackup { name, password_hash, no_password, roles } in backup.users {
             auth.restore_user(name, password_hash, no_password, roles);
         }
-        auth
+        auth.counted()
     }
 
     /// A copy with only the user `name`, whose permissions without a key start at the first key. `None`: the user has

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::usage::Subject;
 use super::{Auth, AuthChange, Permission, ROOT, Secret, User, rights};
 use crate::status::Status;
 
@@ -24,6 +25,14 @@ pub enum AuthEvent {
 impl Auth {
     /// Applies a change that `check_admin` has allowed. If it is refused, nothing changes. Errors: the client's fault.
     pub fn apply(&mut self, change: AuthChange) -> Result<AuthEvent, Status> {
+        let subject = Subject::of(&change);
+        self.allocated_bytes -= self.bytes_of(&subject);
+        let result = self.apply_uncounted(change);
+        self.allocated_bytes += self.bytes_of(&subject);
+        result
+    }
+
+    fn apply_uncounted(&mut self, change: AuthChange) -> Result<AuthEvent, Status> {
         match change {
             AuthChange::Enable => self.enable()?,
             AuthChange::Disable => return Ok(self.disable()),

@@ -49,5 +49,5 @@ pub fn decode_auth(d: &mut Decoder) -> Result<Auth, DecodeError> {
         let roles = (0..len).map(|_| d.string()).collect::<Result<_, _>>()?;
         auth.restore_user(name, hash, no_password, roles);
     }
-    Ok(auth)
+    Ok(auth.counted())
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::Secret;
 use crate::base::{Instant, LogIndex};
+use crate::footprint::{block_bytes, entry_bytes};
 
 /// Number of letters at the start of a token.
 pub const TOKEN_PREFIX_LETTERS: usize = 16;
@@ -20,6 +21,7 @@ const LETTERS: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXY
 pub struct Tokens {
     ttl_ns: u64,
     by_token: BTreeMap<Secret, Token>,
+    allocated_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -28,15 +30,25 @@ struct Token {
     until: Instant,
 }
 
+impl Token {
+    fn allocated_bytes(&self) -> u64 {
+        /// The text of a token, and the counters that share it with the response.
+        const TEXT_BYTES: u64 = 64;
+        entry_bytes::<Secret, Token>() + TEXT_BYTES + block_bytes(self.user.len())
+    }
+}
+
 impl Tokens {
     /// `ttl_ns`: time from the last use on this member (`--auth-token-ttl`).
     pub fn new(ttl_ns: u64) -> Tokens {
-        Tokens { ttl_ns, by_token: BTreeMap::new() }
+        Tokens { ttl_ns, by_token: BTreeMap::new(), allocated_bytes: 0 }
     }
 
     pub fn assign(&mut self, token: Secret, user: String, now: Instant) {
         let until = now.plus_ns(self.ttl_ns);
-        self.by_token.insert(token, Token { user, until });
+        let entry = Token { user, until };
+        self.allocated_bytes += entry.allocated_bytes();
+        self.by_token.insert(token, entry);
     }
 
     /// The user of a token. This counts as a use, and extends its lifetime.
@@ -58,17 +70,35 @@ impl Tokens {
 
     /// Removes all tokens of a user.
     pub fn revoke(&mut self, user: &str) {
-        self.by_token.retain(|_, token| token.user != user);
+        self.retain(|token| token.user != user);
     }
 
     /// Removes all tokens.
     pub fn clear(&mut self) {
-        self.by_token.clear();
+        self.retain(|_| false);
     }
 
     /// Removes expired tokens.
     pub fn expire(&mut self, now: Instant) {
-        self.by_token.retain(|_, token| token.until > now);
+        self.retain(|token| token.until > now);
+    }
+
+    /// If the tokens take more memory, removes the half that has been unused for longest. Their clients log in again.
+    pub(crate) fn limit(&mut self, bytes_max: u64) {
+        while self.allocated_bytes > bytes_max {
+            let mut ends: Vec<Instant> = self.by_token.values().map(|token| token.until).collect();
+            let (_, median, _) = ends.select_nth_unstable((self.by_token.len() - 1) / 2);
+            self.expire(*median);
+        }
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.allocated_bytes
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Token) -> bool) {
+        self.by_token.retain(|_, token| is_kept(token));
+        self.allocated_bytes = self.by_token.values().map(Token::allocated_bytes).sum();
     }
 
     /// The number of tokens that `expire` would remove.

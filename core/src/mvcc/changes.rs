@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::record::{Point, Rev};
 use crate::base::Revision;
+use crate::footprint::list_bytes;
 
 /// One change: its revision, and whether the key existed afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +55,16 @@ impl Changes {
     /// The newest change before `point`, if the key existed after it.
     pub fn live_at(&self, point: Point) -> Option<Change> {
         self.at(point).filter(|change| change.live)
+    }
+
+    /// The memory of its allocations.
+    pub fn allocated_bytes(&self) -> u64 {
+        match self {
+            Changes::One(_) => 0,
+            Changes::Many(list) => {
+                size_of::<VecDeque<Change>>() as u64 + list_bytes::<Change>(list.capacity())
+            }
+        }
     }
 
     /// Adds the newest change.

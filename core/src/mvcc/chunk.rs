@@ -4,6 +4,7 @@ use super::record::{RecordRef, Rev};
 use super::slot::{Distance, Slot, SlotState};
 use super::{estimate, packed};
 use crate::base::Value;
+use crate::footprint::{SHARING_BYTES, block_bytes, list_bytes};
 
 /// Maximum length of the encoded records in a chunk. Only a longer record has a chunk of its own. The allocator has a
 /// size class for it, so that nothing is lost to rounding.
@@ -21,7 +22,7 @@ const REMOVED_RECORDS_MAX: usize = CHUNK_RECORDS_MAX / 8;
 
 /// Estimated memory of a record besides its encoding and a shared value: its slot, its part of the index, and unused
 /// capacity.
-const RECORD_OVERHEAD_BYTES: usize = 48;
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 48;
 
 /// Records in order of their revisions, some of them removed.
 /// Shape: strictly ascending, each within a `Distance` of the first.
@@ -31,6 +32,8 @@ pub(super) struct Chunk {
     bytes: Vec<u8>,
     /// Long values, which readers share.
     shared: Vec<Value>,
+    /// Their memory.
+    shared_bytes: u64,
     removed_count: usize,
     removed_bytes: usize,
     /// Revisions of the first and the last slot, stored here to find a chunk without reading its slots.
@@ -46,6 +49,22 @@ impl Chunk {
             bytes: Vec::with_capacity(bytes),
             ..Chunk::default()
         }
+    }
+
+    /// Frees the capacity of a chunk that receives no more records, if that is worth a copy.
+    pub fn close(&mut self) {
+        if self.bytes.capacity() - self.bytes.len() > REMOVED_BYTES_MAX {
+            // With `shrink_to_fit`, the allocator would keep a block whose greater half is still used.
+            self.bytes = self.bytes.clone();
+        }
+    }
+
+    /// The memory of its allocations.
+    pub fn allocated_bytes(&self) -> u64 {
+        list_bytes::<Slot>(self.slots.capacity())
+            + block_bytes(self.bytes.capacity())
+            + list_bytes::<Value>(self.shared.capacity())
+            + self.shared_bytes
     }
 
     /// Number of records that have not been removed.
@@ -97,6 +116,9 @@ impl Chunk {
         self.push_slot(record.rev(), state);
         let end_max = self.bytes.len() + packed::len_max(record);
         packed::encode(record, &mut self.bytes, &mut self.shared);
+        if state == SlotState::Shared {
+            self.shared_bytes += value_bytes(&record.value);
+        }
         assert!(self.bytes.len() <= end_max, "a record fits into the space that was reserved for it");
     }
 
@@ -160,7 +182,9 @@ impl Chunk {
         let mut memory_bytes = self.memory_bytes(at);
         if state == SlotState::Shared {
             let number = packed::shared_number(self.encoded(at));
-            memory_bytes += std::mem::take(&mut self.shared[number]).len() as u64;
+            let value = std::mem::take(&mut self.shared[number]);
+            memory_bytes += value.len() as u64;
+            self.shared_bytes -= value_bytes(&value);
         }
         Some(memory_bytes)
     }
@@ -189,6 +213,7 @@ impl Chunk {
     }
 
     fn take_records(&mut self, mut from: Chunk) {
+        self.shared_bytes += from.shared_bytes;
         for at in 0..from.slots.len() {
             let state = from.slots[at].state();
             if state == SlotState::Removed {
@@ -213,8 +238,9 @@ impl Chunk {
         assert!(self.slots.len() <= CHUNK_RECORDS_MAX, "a chunk has a limited number of records");
         assert!(self.slots.len() == 1 || self.bytes.capacity() <= CHUNK_BYTES_MAX, "a long record is alone");
         let shared_count = kept().filter(|at| self.slots[*at].state() == SlotState::Shared).count();
-        let held_count = self.shared.iter().filter(|value| !value.is_empty()).count();
-        assert_eq!(held_count, shared_count, "a long value is freed with its record");
+        let held = || self.shared.iter().filter(|value| !value.is_empty());
+        assert_eq!(held().count(), shared_count, "a long value is freed with its record");
+        assert_eq!(held().map(|value| value_bytes(value)).sum::<u64>(), self.shared_bytes);
         kept().map(|at| self.memory_bytes(at)).sum()
     }
 
@@ -266,6 +292,11 @@ impl Chunk {
         }
         estimate::position(guess, self.slots.len(), |at| self.slots[at].distance() < wanted)
     }
+}
+
+/// The memory of a value that readers share.
+fn value_bytes(value: &[u8]) -> u64 {
+    block_bytes(value.len()) + SHARING_BYTES
 }
 
 /// The records of a chunk, in order.

@@ -160,6 +160,7 @@ impl Mvcc {
         let Mvcc { index, history, compaction, .. } = self;
         let mut removed: Vec<Rev> = Vec::new();
         let mut emptied = None;
+        let mut freed_bytes = 0;
         let keys = index.leaf_mut(position);
         let mut slot = position.slot();
         let end = keys.len().min(position.slot() + count_max);
@@ -168,7 +169,9 @@ impl Mvcc {
             let before = removed.len();
             // A step may end within a key that has a long history.
             let removed_max = before + (*work).max(1) as usize;
+            freed_bytes += keys[slot].allocated_bytes();
             keys[slot].trim(target, removed_max, &mut removed);
+            freed_bytes -= keys[slot].allocated_bytes();
             *work = work.saturating_sub((removed.len() - before) as u32);
             if keys[slot].is_obsolete(target) {
                 removed.push(keys[slot].newest().rev());
@@ -182,6 +185,7 @@ impl Mvcc {
         }
         let after = slot == end;
         let key = Key::from(history.key_of(&keys[slot - usize::from(after)]));
+        index.allocated_bytes -= freed_bytes;
         if let Some(slot) = emptied {
             index.remove(&position.with_slot(slot), history);
         }

@@ -11,6 +11,8 @@ use crate::base::{Key, KeyRange, Revision};
 
 /// Keys that are found before their tombstones are written.
 const BATCH_KEYS_MAX: u32 = 1024;
+/// Bytes of keys after which such a batch ends.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// A deleted range with keys that have no tombstone yet.
 /// Invariant: exactly these keys of the range are live in the index. They receive consecutive revisions, in key order.
@@ -58,7 +60,17 @@ impl Mvcc {
         {
             let count = deletion.missing_count.min(BATCH_KEYS_MAX).min(*work);
             let tombstones = deletion.tombstones_from(deletion.next, self).take(count as usize);
-            for key in tombstones.map(|tombstone| Key::from(tombstone.key)).collect::<Vec<_>>() {
+            let mut keys = Vec::new();
+            let mut bytes = 0;
+            for tombstone in tombstones {
+                keys.push(Key::from(tombstone.key));
+                bytes += tombstone.key.len();
+                if bytes >= BATCH_BYTES {
+                    break;
+                }
+            }
+            let count = keys.len() as u32;
+            for key in keys {
                 let position = self.index.locate(&key, &self.history);
                 let before = self.add(&position, &RecordRef::tombstone(deletion.next, &key));
                 visit(before.expect("the key was live in the index"));

@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::chunk::{Chunk, Records};
 use super::estimate;
 use super::record::{RecordRef, Rev};
+use crate::footprint::list_bytes;
 
 /// How far away a chunk can be that is joined with another one. There are only empty ones between them.
 const JOIN_DISTANCE_MAX: usize = 8;
@@ -31,14 +32,30 @@ pub(super) struct History {
     empty_count: usize,
     /// A revision in each chunk that waits for `pack`.
     sparse: BTreeSet<Rev>,
-    /// Estimated memory of all records.
+    /// The size of all records for the quota.
     bytes: u64,
+    /// The sum of `Chunk::allocated_bytes`.
+    chunk_bytes: u64,
 }
 
 impl History {
-    /// Estimated memory of all records.
+    /// The size of all records for the quota.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The memory of its allocations.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.chunk_bytes + list_bytes::<(Chunk, Rev)>(self.chunks.capacity())
+    }
+
+    /// Changes a chunk, and counts its memory again.
+    fn change<T>(&mut self, at: usize, change: impl FnOnce(&mut Chunk) -> T) -> T {
+        let chunk = &mut self.chunks[at];
+        self.chunk_bytes -= chunk.allocated_bytes();
+        let result = change(chunk);
+        self.chunk_bytes += chunk.allocated_bytes();
+        result
     }
 
     /// Adds the newest record, or the next one in a gap.
@@ -51,13 +68,17 @@ impl History {
         let newest = self.chunks[..end].iter().rev().find_map(Chunk::last);
         assert!(newest.is_none_or(|newest| newest < rev), "revisions ascend");
         if !self.chunks[..end].last().is_some_and(|last| last.has_space(record)) {
-            self.chunks.insert(end, self.chunks[..end].last().map_or_else(Chunk::default, Chunk::successor));
+            self.chunks.insert(end, Chunk::default());
+            if let Some(full) = end.checked_sub(1) {
+                let successor = self.chunks[full].successor();
+                self.change(full, Chunk::close);
+                self.change(end, |chunk| *chunk = successor);
+            }
             self.starts.insert(end, rev);
             end += 1;
         }
-        let chunk = &mut self.chunks[end - 1];
-        chunk.push(record);
-        self.bytes += chunk.last_memory_bytes();
+        self.change(end - 1, |chunk| chunk.push(record));
+        self.bytes += self.chunks[end - 1].last_memory_bytes();
     }
 
     /// Begins a chunk for the records from `rev` on, so that earlier ones can still be added. At least one has to be,
@@ -87,7 +108,7 @@ impl History {
     pub fn remove(&mut self, rev: Rev) -> bool {
         let Some(at) = self.chunk_at(rev) else { return false };
         let was_sparse = self.chunks[at].is_sparse();
-        let Some(bytes) = self.chunks[at].remove(rev) else { return false };
+        let Some(bytes) = self.change(at, |chunk| chunk.remove(rev)) else { return false };
         self.bytes -= bytes;
         if self.chunks[at].record_count() == 0 {
             self.pack_chunk(at);
@@ -113,7 +134,7 @@ impl History {
     }
 
     fn pack_chunk(&mut self, at: usize) {
-        self.chunks[at].pack(Chunk::default());
+        self.change(at, |chunk| chunk.pack(Chunk::default()));
         self.join(at);
     }
 
@@ -149,9 +170,9 @@ impl History {
             let pairs = [before.map(|before| (before, at)), after.map(|after| (at, after))];
             let fit = |(front, back): &(usize, usize)| self.chunks[*front].has_space_for(&self.chunks[*back]);
             let Some((front, back)) = pairs.into_iter().flatten().find(fit) else { return };
-            let mut joined = std::mem::take(&mut self.chunks[front]);
-            joined.pack(std::mem::take(&mut self.chunks[back]));
-            self.chunks[back] = joined;
+            let mut joined = self.change(front, std::mem::take);
+            joined.pack(self.change(back, std::mem::take));
+            self.change(back, |chunk| *chunk = joined);
             let start = self.starts[front];
             self.starts[front..=back].fill(start);
         }
@@ -188,6 +209,7 @@ impl History {
             self.bytes,
             "it does not depend on what was removed"
         );
+        assert_eq!(self.chunks.iter().map(Chunk::allocated_bytes).sum::<u64>(), self.chunk_bytes);
         let used: Vec<_> = self.chunks.iter().map(Chunk::record_count).filter(|count| *count > 0).collect();
         let last_is_empty = self.chunks.last().is_some_and(|last| last.record_count() == 0);
         assert_eq!(used.len() + self.empty_count + usize::from(last_is_empty), self.chunks.len());

@@ -20,6 +20,8 @@ pub(super) struct Index {
     height: usize,
     /// The way to the key that was changed last. The next one is often near it.
     last_steps: [u16; HEIGHT_MAX],
+    /// The sum of `entry_bytes` and `Changes::allocated_bytes` over all keys.
+    pub allocated_bytes: u64,
 }
 
 /// The position of a key in the index, or where it would be. Valid until the index changes.
@@ -45,6 +47,11 @@ impl IndexPosition {
     }
 }
 
+/// The memory of a key in the index: its entry in a leaf, and its share of the two keys that each leaf has a copy of.
+fn entry_bytes(key: &[u8]) -> u64 {
+    28 + key.len() as u64 / 48
+}
+
 impl Default for Index {
     fn default() -> Index {
         let root = Child {
@@ -53,7 +60,7 @@ impl Default for Index {
             main_max: Revision(0),
             node: Node::Leaf(Sorted::default()),
         };
-        Index { root, height: 0, last_steps: [0; HEIGHT_MAX] }
+        Index { root, height: 0, last_steps: [0; HEIGHT_MAX], allocated_bytes: 0 }
     }
 }
 
@@ -130,7 +137,11 @@ impl Index {
                     child = &mut children.items_mut()[usize::from(step)];
                 }
                 Node::Leaf(keys) => {
-                    return keys.items_mut()[position.slot()].push(change);
+                    let changes = &mut keys.items_mut()[position.slot()];
+                    self.allocated_bytes -= changes.allocated_bytes();
+                    changes.push(change);
+                    self.allocated_bytes += changes.allocated_bytes();
+                    return;
                 }
             }
         }
@@ -139,6 +150,7 @@ impl Index {
     /// Adds a key that is not in the index, with its first change.
     pub fn insert(&mut self, position: &IndexPosition, key: &[u8], change: Change, history: &History) {
         assert!(!position.found, "the key is not in the index yet");
+        self.allocated_bytes += entry_bytes(key);
         self.last_steps = position.steps;
         let steps = &position.steps[..self.height];
         let slot = position.slot();
@@ -166,6 +178,7 @@ impl Index {
 
     /// Removes a key, whose newest change must be a tombstone.
     pub fn remove(&mut self, position: &IndexPosition, history: &History) {
+        self.allocated_bytes -= entry_bytes(history.key_of(self.changes(position)));
         self.root.remove(&position.steps[..self.height], position.slot(), history);
         if let Node::Inner(children) = &mut self.root.node
             && children.len() == 1

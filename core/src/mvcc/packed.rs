@@ -8,7 +8,7 @@ use crate::base::{LeaseId, Value};
 
 /// Values up to this size are part of the encoding, and are copied for readers. Longer ones have an allocation that
 /// readers share: `Bytes` then adds a counter of 32 bytes that lasts as long as the value.
-const PACKED_VALUE_MAX: usize = 512;
+pub(super) const PACKED_VALUE_MAX: usize = 512;
 
 /// Maximum length of everything except the key and the value: lease, three numbers, and that of a shared value.
 const HEAD_LEN_MAX: usize = 9 + 3 * 10 + 4;
@@ -22,6 +22,16 @@ pub(super) fn is_shared(record: &RecordRef) -> bool {
 pub(super) fn len_max(record: &RecordRef) -> usize {
     let packed = if is_shared(record) { 0 } else { record.value.len() };
     HEAD_LEN_MAX + record.key.len() + packed
+}
+
+/// The length of a record's encoding, with its value even if that is shared.
+pub(super) fn len(record: &RecordRef) -> usize {
+    let numbers =
+        [record.main.wrapping_sub(record.create) as u64, record.version as u64, record.key.len() as u64];
+    let numbers_len: u32 = numbers.iter().map(|number| number.checked_ilog2().unwrap_or(0) / 7 + 1).sum();
+    let lease_len = if record.lease == LeaseId(0) { 1 } else { 9 };
+    let shared_len = if is_shared(record) { size_of::<u32>() } else { 0 };
+    lease_len + numbers_len as usize + record.key.len() + shared_len + record.value.len()
 }
 
 /// Appends a record to `bytes`, and its value to `shared` if readers share it.

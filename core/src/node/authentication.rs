@@ -19,7 +19,7 @@ use crate::status::Status;
 
 /// Authentication data of one member. Not replicated.
 pub(super) struct Authentication {
-    tokens: Tokens,
+    pub tokens: Tokens,
     /// Logins in entries up to this one belong to an earlier run of the member, whose tokens are lost. The term
     /// counts first, because a later leader may overwrite the end of the log with new logins.
     tokens_from: (Term, LogIndex),

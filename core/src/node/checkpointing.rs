@@ -8,6 +8,7 @@ use super::{Config, Turn};
 use crate::base::{Instant, LogIndex, Lsn};
 use crate::boundary::{CheckpointStep, Effect, Note};
 use crate::holdings::Holdings;
+use crate::memory::MemoryAccount;
 use crate::raft::Consensus;
 use crate::snapshot::StateEncoder;
 use crate::state::State;
@@ -18,6 +19,8 @@ const CHECKPOINT_RETRY_NS: u64 = 10_000_000_000;
 /// The checkpoint being written, and the newest one on the disk.
 pub(super) struct Checkpointing {
     pub writing: Writing,
+    /// Whether the program reads checkpoint files for the node.
+    pub may_read: bool,
     /// A step has been returned as `Effect::Checkpoint` and is not completed yet.
     is_step_pending: bool,
     /// Index of the newest finished checkpoint. Log entries up to it are dropped when the next one is finished.
@@ -51,6 +54,7 @@ impl Checkpointing {
     pub fn new(newest: LogIndex, now: Instant) -> Checkpointing {
         Checkpointing {
             writing: Writing::Nothing,
+            may_read: false,
             is_step_pending: false,
             newest,
             log_bytes: 0,
@@ -89,6 +93,18 @@ impl Checkpointing {
         match &mut self.writing {
             Writing::Incoming(incoming) | Writing::Aborting { next: Some(incoming), .. } => Some(incoming),
             _ => None,
+        }
+    }
+
+    /// Whether the member has dropped its keys and leases, and reads those of a snapshot from its file.
+    pub fn is_loading(&self) -> bool {
+        matches!(&self.writing, Writing::Incoming(incoming) if incoming.is_loading())
+    }
+
+    /// Counts the snapshot that is being received.
+    pub fn add_memory(&self, account: &mut MemoryAccount) {
+        if let Writing::Incoming(incoming) | Writing::Aborting { next: Some(incoming), .. } = &self.writing {
+            incoming.add_memory(account);
         }
     }
 
@@ -245,6 +261,7 @@ impl Checkpointing {
         let Checkpointing {
             writing,
             is_step_pending,
+            may_read: _,
             newest: _,
             log_bytes: _,
             state_bytes: _,

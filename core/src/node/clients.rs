@@ -1,9 +1,11 @@
 //! Passes the requests and the watch streams of clients to the parts that serve them.
 
+use super::memory::Refusal;
 use super::pending::{Event, PendingInput};
 use super::proposals::ClientCommand;
 use super::{Node, Turn, View};
 use crate::admit::Admitted;
+use crate::auth::Identity;
 use crate::base::{Instant, StreamId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::peer::Caller;
@@ -19,16 +21,18 @@ impl Node {
         credentials: &Credentials,
         request: Request,
     ) {
+        let admitted = self.admit(turn, credentials, request);
         let view = &View::new(&self.config, &self.machine, &self.consensus);
         let requests = &mut self.requests;
         let caller = Caller::Local(waiter);
         let deadline = turn.deadline;
-        let (admitted, identity) = match requests.admit(turn, view, credentials, request) {
+        let (admitted, identity) = match admitted {
             Ok(admitted) => admitted,
-            Err(Status::NoSpace) if !view.state.follows_etcd() => {
-                return requests.refuse_for_space(turn, view, caller);
+            Err(Refusal::Full) if view.state.follows_etcd() => {
+                return turn.reply(caller, Err(Status::NoSpace));
             }
-            Err(status) => return turn.reply(caller, Err(status)),
+            Err(Refusal::Full) => return requests.refuse_for_space(turn, view, caller),
+            Err(Refusal::OfRequest(status)) => return turn.reply(caller, Err(status)),
         };
         if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
             return turn.reply(caller, Err(status));
@@ -60,6 +64,21 @@ impl Node {
             Admitted::Defragment => {
                 requests.pending.wait(caller, Event::Defragmented, Ok(Response::Defragment), None);
             }
+        }
+    }
+
+    /// Checks the request of a client, and returns how to serve it, and its user.
+    fn admit(
+        &mut self,
+        turn: &Turn<'_>,
+        credentials: &Credentials,
+        request: Request,
+    ) -> Result<(Admitted, Option<Identity>), Refusal> {
+        let view = &View::new(&self.config, &self.machine, &self.consensus);
+        match self.requests.admit(turn, view, credentials, request) {
+            Ok(admitted) => self.promise_memory(turn.now, &admitted.0).map(|()| admitted),
+            Err(Status::NoSpace) => Err(Refusal::Full),
+            Err(status) => Err(Refusal::OfRequest(status)),
         }
     }
 

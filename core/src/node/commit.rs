@@ -1,10 +1,12 @@
 //! Applies committed entries and received snapshots, and updates what depends on them: waiting callers, lease
 //! deadlines, connections.
 
+use super::relief::Relief;
 use super::{Node, Turn};
 use crate::apply::{Applied, Change};
 use crate::base::{Instant, LogIndex};
 use crate::boundary::{FurtherOutput, Note};
+use crate::checkpoint::files::checkpoint_file;
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::txn::Ranges;
 
@@ -32,8 +34,7 @@ impl Node {
                 self.config.id(),
                 self.consensus.last_index(),
             );
-            // A received snapshot will replace the state: applying earlier entries would be useless.
-            if self.consensus.is_installing() || self.consensus.removed_at().is_some() {
+            if !self.may_apply() {
                 break;
             }
             let committed = &mut self.consensus.output.committed;
@@ -53,15 +54,28 @@ impl Node {
         }
     }
 
+    /// Before a received snapshot replaces the state, applying earlier entries would be useless. And a member that
+    /// catches up or replays its log must not apply writes for which only an unfinished compaction makes room.
+    pub(super) fn may_apply(&self) -> bool {
+        let machine = &self.machine;
+        let awaits_compaction = machine.state.kv.is_compacting()
+            && !machine.is_applying()
+            && (!self.consensus.is_leader() || self.is_replaying())
+            && machine.quota.is_overfull(&machine.state);
+        !awaits_compaction && !self.consensus.is_installing() && self.consensus.removed_at().is_none()
+    }
+
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
         self.outputs.extend(self.machine.take_report(&applied).map(FurtherOutput::EntryApplied));
         let Applied { index, term, id, result, change } = applied;
-        self.consensus.on_applied(index, term, self.config.keep());
+        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
         if let Some(leadership) = &mut self.leadership {
             leadership.on_lease_change(&change, id.counter, turn.now);
         }
-        self.cluster.connect(turn, &self.consensus, self.machine.replay.mispredicted(&self.machine.state));
+        if id.member == self.config.id() && id.epoch == self.requests.epoch() {
+            self.memory.applied_counter = self.memory.applied_counter.max(id.counter);
+        }
         match change {
             Change::None | Change::Granted { .. } | Change::Checkpointed { .. } => {}
             Change::Revoked { .. } => {
@@ -107,6 +121,18 @@ impl Node {
 
     /// Replaces the state with a leader's, once the log durably records that it starts after it.
     pub(super) fn install(&mut self, turn: &mut Turn<'_>) {
+        if !self.consensus.has_durable_snapshot() {
+            return;
+        }
+        if self
+            .checkpoint
+            .incoming()
+            .is_some_and(|incoming| incoming.begin_load(self.config.state_version_max))
+        {
+            self.machine.drop_data();
+            // Reads that have begun share long values with the dropped keys.
+            self.requests.reads.on_state_replaced();
+        }
         let Some(state) = self.checkpoint.take_installed(&mut self.consensus) else { return };
         let (index, term) = (state.applied, state.applied_term);
         if self.machine.state.follows_etcd() {
@@ -117,14 +143,31 @@ impl Node {
             self.cluster.on_removed(member);
         }
         self.machine.replace_state(*state);
-        self.consensus.on_applied(index, term, self.config.keep());
+        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
         self.requests.reads.on_state_replaced();
         self.requests.authentication.on_state_replaced();
         self.watch.on_store_replaced(&self.machine.state.kv);
+        self.relief.iter_mut().for_each(Relief::on_state_replaced);
         turn.note(Note::SnapshotInstalled { index });
         self.detect_newer_run(turn);
         self.phase.on_state_replaced(turn, &self.config, &self.machine.state, self.requests.epoch());
         self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());
+    }
+
+    /// Continues to read a received snapshot from its file. If that fails, only a start can tell what the disk has.
+    pub(super) fn load_snapshot(&mut self, turn: &mut Turn<'_>) {
+        let Some(incoming) = self.checkpoint.incoming().filter(|incoming| incoming.is_loading()) else {
+            return;
+        };
+        // One chunk is the work of a turn, as when it is sent.
+        self.work.maintaining += 1;
+        match incoming.continue_load(self.config.limits.checkpoint_piece_bytes_max) {
+            Ok(request) => self.outputs.extend(request),
+            Err(why) => turn.halt(format!(
+                "cannot read the received snapshot {}: {why}",
+                checkpoint_file(incoming.index())
+            )),
+        }
     }
 
     /// Stops this member if the state contains a proposal of a later run of it: the disk was replaced by an older one,

@@ -1,6 +1,7 @@
 //! The inputs and outputs with which the boundary grows.
 
 use super::figures::EMPTY_BYTES;
+use super::relief::Relief;
 use super::{Node, PastSize};
 use crate::base::{LogIndex, WaiterId};
 use crate::boundary::{Effect, FurtherInput, FurtherOutput};
@@ -18,6 +19,15 @@ impl Node {
                 self.requests.reads.jobs.limit_memory(bytes, self.config.request_timeout_ns());
             }
             FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
+            FurtherInput::MemoryLimit(bytes) => self.memory.limit_bytes = Some(bytes),
+            FurtherInput::ProgramMemory(program) => self.memory.program = program,
+            FurtherInput::FreeSpace { retention_ns } => self.relief = Some(Relief::new(retention_ns)),
+            FurtherInput::ReadsCheckpoints => self.checkpoint.may_read = true,
+            FurtherInput::CheckpointRead(result) => {
+                if let Some(incoming) = self.checkpoint.incoming() {
+                    incoming.on_read(result);
+                }
+            }
             FurtherInput::ReportEndedLeases => self.machine.describe_ended_leases(),
             FurtherInput::ReportAppliedEntries => self.machine.report_entries(),
             FurtherInput::ComparedWithEtcd(difference) => self.etcd_move.difference = difference,

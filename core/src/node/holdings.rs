@@ -25,6 +25,9 @@ impl Node {
             work: _,
             auto_compactor: _,
             etcd_move: _,
+            relief: _,
+            // Its promises end with the proposals.
+            memory: _,
             outputs: _,
         } = self;
         let mut held = Holdings::default();

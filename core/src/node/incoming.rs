@@ -4,6 +4,10 @@
 //! Order: (1) the whole file is on disk under its final name; (2) Raft accepts the snapshot; (3) the log records this
 //! durably; (4) the state is replaced, and Raft's acknowledgement is sent. After a crash at any point, recovery finds
 //! either the old data or the received state (`LogStart::OlderThanCheckpoint`).
+//!
+//! Two states may not fit into memory. So a member with much data only checks the chunks. It drops its own data after
+//! (3), and then reads the file. If it dropped the data earlier, a failed transfer would leave it with a log that
+//! could elect it, and without a state to lead with.
 
 use std::collections::VecDeque;
 
@@ -11,15 +15,19 @@ use bytes::Bytes;
 use raft::eraftpb::Message;
 
 use super::checkpointing::{Checkpointing, Writing};
+use super::decoding::Decoding;
 use super::transfer::ALREADY_APPLIED;
 use super::{Config, Turn};
 use crate::base::{LogIndex, MemberId};
+use crate::boundary::FurtherOutput;
 use crate::boundary::{CheckpointStep, Effect, Note};
-use crate::checkpoint::{Fault, Header, Reader, Record};
+use crate::checkpoint::Header;
 use crate::conf::conf_state;
+use crate::disk::round_up;
+use crate::memory::MemoryAccount;
 use crate::peer::{PeerMessage, SnapshotChunk};
 use crate::raft::Consensus;
-use crate::snapshot::{LeaseKeyLoader, StateDecoder};
+use crate::snapshot::StateDecoder;
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::Identity;
 
@@ -34,7 +42,11 @@ pub(super) struct SnapshotReceiver {
     /// Number of the next chunk to accept, and the accepted ones that have not been written yet.
     next: u64,
     waiting: VecDeque<Chunk>,
-    stage: Stage,
+    decoding: Decoding,
+    load: Load,
+    /// The length of the accepted chunks.
+    file_bytes: u64,
+    /// From the last chunk, until it is passed to Raft.
     announcement: Option<Box<Message>>,
     /// More chunks have been written that are not acknowledged yet.
     acknowledge: bool,
@@ -49,24 +61,29 @@ struct Chunk {
     is_last: bool,
 }
 
-enum Stage {
-    Reading(Box<(Reader, StateDecoder)>),
-    Attaching(Box<LeaseKeyLoader>),
-    Complete(Box<State>),
-    /// Raft has accepted the snapshot; the log does not record it durably yet.
-    Announced(Box<State>),
-    Done,
+/// When the keys and leases of the state are decoded.
+enum Load {
+    /// While the chunks arrive.
+    AtOnce,
+    /// From the file, when the log records the snapshot.
+    Later,
+    /// The file is being read. `chunk`: what the program has passed for `offset`.
+    Running { offset: u64, chunk: Option<Result<Bytes, String>> },
 }
 
 impl SnapshotReceiver {
-    fn begin(from: MemberId, chunk: &SnapshotChunk, version_max: u32) -> SnapshotReceiver {
+    fn begin(from: MemberId, chunk: &SnapshotChunk, version_max: u32, load: Load) -> SnapshotReceiver {
+        let new_decoder =
+            if matches!(load, Load::Later) { StateDecoder::without_data } else { StateDecoder::new };
         SnapshotReceiver {
             from,
             transfer: chunk.transfer,
             index: chunk.index,
             next: 0,
             waiting: VecDeque::new(),
-            stage: Stage::Reading(Box::new((Reader::new(), StateDecoder::new(version_max)))),
+            decoding: Decoding::new(new_decoder(version_max)),
+            load,
+            file_bytes: 0,
             announcement: None,
             acknowledge: false,
             is_ending: false,
@@ -80,25 +97,14 @@ impl SnapshotReceiver {
 
     /// Accepts the next chunk. Errors: it is not part of a checkpoint for this member.
     fn take(&mut self, chunk: SnapshotChunk, identity: Identity) -> Result<(), &'static str> {
-        let Stage::Reading(reading) = &mut self.stage else { return Err("chunks after the last one") };
-        let (reader, decoder) = &mut **reading;
-        let mut restore = |record: Record| decoder.record(record.kind, record.bytes).map_err(|e| e.0);
-        reader.feed(&chunk.bytes, &mut restore).map_err(|fault| match fault {
-            Fault::Content { what: STATE_IS_NEWER, .. } => STATE_IS_NEWER,
-            _ => "a chunk is damaged",
-        })?;
+        self.decoding.feed(&chunk.bytes)?;
+        self.file_bytes += chunk.bytes.len() as u64;
         let is_last = chunk.last.is_some();
         self.waiting.push_back(Chunk { bytes: chunk.bytes, is_first: chunk.number == 0, is_last });
         self.next += 1;
         if let Some(announcement) = chunk.last {
-            let Stage::Reading(reading) = std::mem::replace(&mut self.stage, Stage::Done) else {
-                unreachable!("checked above")
-            };
-            let (reader, decoder) = *reading;
-            let header = reader.finish().map_err(|_| "the file does not end with the last chunk")?;
+            let header = self.decoding.end_file()?;
             self.check(&header, &announcement, identity)?;
-            let loader = decoder.attach(&header).map_err(|error| error.0)?;
-            self.stage = Stage::Attaching(Box::new(loader));
             self.announcement = Some(announcement);
         }
         Ok(())
@@ -118,7 +124,7 @@ impl SnapshotReceiver {
     /// The number of chunks to acknowledge. The last one is acknowledged only when Raft gets the announcement.
     fn acknowledged(&self) -> u64 {
         let passed_to_disk = self.next - self.waiting.len() as u64;
-        let has_all = !matches!(self.stage, Stage::Reading(_));
+        let has_all = !self.decoding.is_reading();
         passed_to_disk.min(self.next - u64::from(has_all))
     }
 
@@ -152,17 +158,58 @@ impl SnapshotReceiver {
 
     /// Whether another turn would make progress without a new input.
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty() || matches!(self.stage, Stage::Attaching(_))
+        !self.waiting.is_empty() || self.is_loading() || matches!(self.decoding, Decoding::Attaching(_))
     }
 
     /// Whether chunks are missing that may never come, since the member has got as far by other means.
     pub fn is_overtaken(&self, applied: LogIndex) -> bool {
-        matches!(self.stage, Stage::Reading(_)) && self.index <= applied
+        self.decoding.is_reading() && self.index <= applied
     }
 
-    /// Whether the file is on disk and the state is decoded.
+    /// Whether the state is being read from the file.
+    pub fn is_loading(&self) -> bool {
+        matches!(self.load, Load::Running { .. })
+    }
+
+    pub fn add_memory(&self, account: &mut MemoryAccount) {
+        account.snapshot_bytes += self.decoding.allocated_bytes();
+        account.transfer_bytes += self.waiting.iter().map(|chunk| chunk.bytes.len() as u64).sum::<u64>();
+    }
+
+    /// Begins to read the file, if its data has been left out. Returns whether it does.
+    pub fn begin_load(&mut self, version_max: u32) -> bool {
+        let is_due = matches!(self.load, Load::Later);
+        if is_due {
+            self.decoding = Decoding::new(StateDecoder::new(version_max));
+            self.load = Load::Running { offset: 0, chunk: None };
+        }
+        is_due
+    }
+
+    /// The program has read the requested chunk of the file.
+    pub fn on_read(&mut self, result: Result<Bytes, String>) {
+        if let Load::Running { chunk, .. } = &mut self.load {
+            *chunk = Some(result);
+        }
+    }
+
+    /// Decodes the chunk that was read, and requests the next one. Errors: the file is not what was written.
+    pub fn continue_load(&mut self, chunk_bytes_max: usize) -> Result<Option<FurtherOutput>, String> {
+        let Load::Running { offset, chunk } = &mut self.load else { return Ok(None) };
+        if let Some(bytes) = chunk.take().transpose()? {
+            self.decoding.feed(&bytes)?;
+            *offset += bytes.len() as u64;
+            if *offset >= self.file_bytes {
+                self.decoding.end_file()?;
+            }
+        }
+        let len = self.file_bytes.saturating_sub(*offset).min(round_up(chunk_bytes_max.max(1) as u64));
+        Ok((len > 0).then_some(FurtherOutput::ReadCheckpoint { index: self.index, offset: *offset, len }))
+    }
+
+    /// Whether the file is on disk and the state is decoded, and Raft does not know yet.
     fn is_complete(&self) -> bool {
-        self.is_on_disk && matches!(self.stage, Stage::Complete(_))
+        self.announcement.is_some() && self.is_on_disk && matches!(self.decoding, Decoding::Complete(_))
     }
 }
 
@@ -174,7 +221,7 @@ impl Checkpointing {
         from: MemberId,
         chunk: SnapshotChunk,
         config: &Config,
-        applied: LogIndex,
+        state: &State,
     ) {
         let ack = |next| Effect::Send {
             to: from,
@@ -182,7 +229,7 @@ impl Checkpointing {
         };
         let newest = self.incoming().map_or(0, |incoming| incoming.transfer);
         if chunk.number == 0 && chunk.transfer > newest {
-            if chunk.index <= applied {
+            if chunk.index <= state.applied {
                 return turn.effects.push(ack(ALREADY_APPLIED));
             }
             // A checkpoint that is about to finish is not aborted. The sender repeats the chunk.
@@ -190,7 +237,9 @@ impl Checkpointing {
                 return;
             }
             turn.note(Note::SnapshotReceiving { from, index: chunk.index });
-            self.begin_incoming(SnapshotReceiver::begin(from, &chunk, config.state_version_max));
+            let has_much_data = state.memory().used_bytes() > config.limits.checkpoint_piece_bytes_max as u64;
+            let load = if self.may_read && has_much_data { Load::Later } else { Load::AtOnce };
+            self.begin_incoming(SnapshotReceiver::begin(from, &chunk, config.state_version_max, load));
         }
         let identity = config.identity;
         let is_current =
@@ -214,12 +263,7 @@ impl Checkpointing {
     /// Raft.
     pub fn receive(&mut self, turn: &mut Turn<'_>, consensus: &mut Consensus, work: &mut u32) {
         let Writing::Incoming(incoming) = &mut self.writing else { return };
-        if let Stage::Attaching(loader) = &mut incoming.stage
-            && loader.step(work)
-            && let Stage::Attaching(loader) = std::mem::replace(&mut incoming.stage, Stage::Done)
-        {
-            incoming.stage = Stage::Complete(Box::new(loader.into_state()));
-        }
+        incoming.decoding.step(work);
         if incoming.is_complete() {
             return self.announce(turn, consensus);
         }
@@ -239,7 +283,7 @@ impl Checkpointing {
         let announcement = incoming.announcement.take().expect("the last chunk contained it");
         let message = PeerMessage::SnapshotAck { transfer: incoming.transfer, next: incoming.next };
         turn.send(incoming.from, message);
-        let Stage::Complete(state) = std::mem::replace(&mut incoming.stage, Stage::Done) else {
+        let Decoding::Complete(state) = &incoming.decoding else {
             unreachable!("the caller has checked the stage")
         };
         // If the log has caught up meanwhile, or the message is invalid, the file stays as an additional checkpoint.
@@ -248,17 +292,17 @@ impl Checkpointing {
             Ok(false) => return,
             Err(error) => return turn.refuse(incoming.from, error),
         }
-        incoming.stage = Stage::Announced(state);
         self.writing = Writing::Incoming(incoming);
     }
 
     /// Takes the received state, once the log durably records that it starts after it.
     pub fn take_installed(&mut self, consensus: &mut Consensus) -> Option<Box<State>> {
+        self.incoming().filter(|incoming| matches!(incoming.decoding, Decoding::Complete(_)))?;
         let (index, term) = consensus.take_installed()?;
         let Writing::Incoming(incoming) = std::mem::replace(&mut self.writing, Writing::Nothing) else {
             unreachable!("Raft only accepts snapshots that are complete here")
         };
-        let Stage::Announced(state) = incoming.stage else { unreachable!("the state was announced to Raft") };
+        let Decoding::Complete(state) = incoming.decoding else { unreachable!("checked above") };
         assert_eq!((state.applied, state.applied_term), (index, term), "the announced state");
         Some(state)
     }
@@ -280,7 +324,7 @@ mod tests {
             bytes: Bytes::new(),
             last: None,
         };
-        let mut incoming = SnapshotReceiver::begin(MemberId(3), &chunk(0), STATE_VERSION);
+        let mut incoming = SnapshotReceiver::begin(MemberId(3), &chunk(0), STATE_VERSION, Load::AtOnce);
         for number in 0..2 {
             incoming.take(chunk(number), identity).expect("the chunk is valid");
         }

@@ -12,13 +12,14 @@ use super::publish::Phase;
 use super::replay::Replay;
 use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
+use crate::apply::members_after;
 use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
 use crate::boundary::Limits;
 use crate::check::RequestLimits;
 use crate::cluster_version::ClusterVersion;
 use crate::command::CommandHeader;
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
-use crate::members::{Bootstrap, Members};
+use crate::members::Bootstrap;
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
 use crate::sizes::Sizes;
@@ -101,9 +102,13 @@ impl Config {
         self.identity.member_id
     }
 
-    pub(super) fn keep(&self) -> Keep {
+    /// A log that is much larger than the state costs more than the snapshot that it would save.
+    pub(super) fn keep(&self, state: &State) -> Keep {
+        /// So many bytes hold ten times the 5,000 small entries that etcd keeps.
+        const SHORT_TAIL_BYTES: u64 = 8 << 20;
         let Limits { log_tail_bytes_max, log_lag_bytes_max, .. } = self.limits;
-        Keep { tail_bytes_max: log_tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
+        let tail_bytes_max = log_tail_bytes_max.min(SHORT_TAIL_BYTES.max(2 * state.kv.bytes()));
+        Keep { tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
     }
 
     pub(super) fn election_timeout_ns(&self) -> u64 {
@@ -221,7 +226,7 @@ impl Node {
             progress_interval_ns: config.watch_progress_ns,
         };
         let mut consensus = Consensus::open(raft_config, raft_boot, seed);
-        consensus.on_applied(state.applied, state.applied_term, config.keep());
+        consensus.on_applied(state.applied, state.applied_term, config.keep(&state));
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
         Ok(Node {
@@ -236,6 +241,8 @@ impl Node {
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
             etcd_move: Default::default(),
+            memory: Default::default(),
+            relief: None,
             outputs: VecDeque::new(),
             config,
             sizes: Sizes::default(),
@@ -368,27 +375,9 @@ fn replay_of(state: &State, boot: &RaftBoot) -> Replay {
     }
     let committed = boot.hard.commit;
     let last = boot.entries.last().map_or(boot.truncated.0, |entry| entry.index);
-    let members = members_after(&state.members, &boot.entries, committed);
+    let committed_count = boot.entries.partition_point(|entry| entry.index <= committed);
+    let members = members_after(state, &boot.entries[..committed_count]);
     Replay::new(committed, last, members.iter().cloned().collect(), state.version)
-}
-
-/// The members after the membership changes in `entries` up to `last` are applied to `members`.
-fn members_after<'a>(
-    members: &Members,
-    entries: impl IntoIterator<Item = &'a wal::Entry>,
-    last: LogIndex,
-) -> Members {
-    let mut members = members.clone();
-    let entries = entries.into_iter().take_while(|entry| entry.index <= last);
-    for entry in entries.filter(|entry| entry.kind == wal::EntryKind::Conf) {
-        // An undecodable entry is reported with its index when it is applied, and stops the member.
-        if let Ok(command) = ConfCommand::decode(entry.data.clone())
-            && command.check(&members).is_ok()
-        {
-            command.apply(&mut members);
-        }
-    }
-    members
 }
 
 /// Turns the data of one member into a cluster of one: treats the whole log as committed, and appends committed changes
@@ -399,7 +388,7 @@ fn members_after<'a>(
 /// acknowledged may take effect.
 /// Source: etcd 3.7.4 server/etcdserver/bootstrap.go (NewConfigChangeEntries).
 fn force_new_cluster(id: MemberId, state: &State, boot: &mut RaftBoot) -> Result<(), BootError> {
-    let members = members_after(&state.members, &boot.entries, LogIndex(u64::MAX));
+    let members = members_after(state, &boot.entries);
     if members.is_removed(id) {
         return Err(BootError::Removed { member_id: id });
     }

@@ -60,7 +60,7 @@ impl Node {
             PeerMessage::SnapshotChunk(_)
                 if self.consensus.is_installing() || self.consensus.removed_at().is_some() => {}
             PeerMessage::SnapshotChunk(chunk) => {
-                self.checkpoint.on_chunk(turn, from, chunk, &self.config, self.machine.state.applied);
+                self.checkpoint.on_chunk(turn, from, chunk, &self.config, &self.machine.state);
             }
             PeerMessage::SnapshotAck { transfer, next } => {
                 if let Some(leadership) = &mut self.leadership {

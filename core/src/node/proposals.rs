@@ -193,6 +193,12 @@ impl Proposals {
         self.counter + 1
     }
 
+    /// Whether the proposal with this counter waits for a leader or for its result.
+    pub fn contains(&self, counter: u64) -> bool {
+        self.in_flight.contains_key(&counter)
+            || self.queued.binary_search_by_key(&counter, |queued| queued.counter).is_ok()
+    }
+
     pub fn len(&self) -> usize {
         self.queued.len() + self.in_flight.len()
     }

@@ -14,6 +14,8 @@ const RETRY_NS: u64 = 1_000_000_000;
 pub(super) struct Quota {
     /// Maximum size of the data since the last defragmentation.
     pub size_bytes: u64,
+    /// The memory that the state may have, as of the start of the turn. `None`: there is no limit.
+    pub data_bytes_max: Option<u64>,
     /// Set if an applied entry has exceeded the quota, until the alarm is in the state.
     due: Option<DueAlarm>,
 }
@@ -21,23 +23,25 @@ pub(super) struct Quota {
 /// The alarm that a member has to raise because an applied entry exceeded its quota.
 #[derive(Clone, Copy, Debug)]
 struct DueAlarm {
-    /// Size of the data after that entry.
+    /// Size of the data after that entry; `u64::MAX` if only the memory was exceeded.
     bytes: u64,
     proposed_at: Option<Instant>,
 }
 
 impl Quota {
     pub fn new(size_bytes: u64) -> Quota {
-        Quota { size_bytes, due: None }
+        Quota { size_bytes, data_bytes_max: None, due: None }
     }
 
     /// An entry was applied that needs `needed_bytes`, whichever member proposed it. It takes effect on every member
     /// even if it exceeds the quota, which only raises the alarm.
     /// Source: etcd 3.7.4 server/etcdserver/apply/quota.go, server/etcdserver/server.go (applyEntryNormal).
-    pub fn on_applied(&mut self, needed_bytes: u64, quota_bytes: Option<u64>, data_bytes: u64) {
-        if needed_bytes > 0 && quota_bytes.is_some_and(|quota| needed_bytes >= quota) {
+    pub fn on_applied(&mut self, needed_bytes: u64, quota_bytes: Option<u64>, state: &State) {
+        let exceeds_quota = quota_bytes.is_some_and(|quota| needed_bytes >= quota);
+        if needed_bytes > 0 && (exceeds_quota || self.lacks_memory(state)) {
+            let bytes = if exceeds_quota { state.kv.bytes() } else { u64::MAX };
             let proposed_at = self.due.and_then(|due| due.proposed_at);
-            self.due = Some(DueAlarm { bytes: data_bytes, proposed_at });
+            self.due = Some(DueAlarm { bytes, proposed_at });
         }
     }
 
@@ -53,7 +57,7 @@ impl Quota {
     ) {
         let Some(due) = self.due else { return };
         let has_space = state.kv.bytes() < due.bytes.min(quota_bytes.unwrap_or(u64::MAX));
-        if has_space || is_full(state, member) {
+        if (has_space && !self.lacks_memory(state)) || is_full(state, member) {
             self.due = None;
         } else if due.proposed_at.is_none_or(|at| turn.now.since_ns(at) >= RETRY_NS) {
             self.due = Some(DueAlarm { proposed_at: Some(turn.now), ..due });
@@ -61,8 +65,17 @@ impl Quota {
         }
     }
 
+    /// Whether the state is so far beyond its memory that the entries in flight before an alarm do not explain it.
+    pub fn is_overfull(&self, state: &State) -> bool {
+        self.data_bytes_max.is_some_and(|bytes_max| state.memory().data_bytes() >= bytes_max + bytes_max / 8)
+    }
+
+    fn lacks_memory(&self, state: &State) -> bool {
+        self.data_bytes_max.is_some_and(|bytes_max| state.memory().data_bytes() >= bytes_max)
+    }
+
     pub fn add_holdings(&self, held: &mut Holdings) {
-        let Quota { due, size_bytes: _ } = self;
+        let Quota { due, size_bytes: _, data_bytes_max: _ } = self;
         held.flag("due alarm", due.is_some());
     }
 }

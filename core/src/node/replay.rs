@@ -14,8 +14,6 @@ pub(super) struct Replay {
     /// Last entry that was known to be committed at the start. `members` are the members after this entry.
     committed: LogIndex,
     members: Vec<Member>,
-    /// Whether the first turn has taken them.
-    are_taken: bool,
     /// The state version at the start.
     version: u32,
     stage: Stage,
@@ -35,14 +33,7 @@ enum Stage {
 
 impl Replay {
     pub fn new(committed: LogIndex, last: LogIndex, members: Vec<Member>, version: u32) -> Replay {
-        Replay {
-            committed,
-            members,
-            are_taken: false,
-            version,
-            stage: Stage::Applying { last },
-            reported_size: None,
-        }
+        Replay { committed, members, version, stage: Stage::Applying { last }, reported_size: None }
     }
 
     /// The replay of a run that starts without a log.
@@ -52,19 +43,7 @@ impl Replay {
 
     /// The members after the last entry that is known to be committed, for the first turn.
     pub fn take_members(&mut self) -> Vec<Member> {
-        if std::mem::replace(&mut self.are_taken, true) { Vec::new() } else { self.members.clone() }
-    }
-
-    /// When that entry has just been applied: the members whose URLs the first turn did not have. Only applying the log
-    /// shows which of its changes are repeats.
-    pub fn mispredicted<'a>(&self, state: &'a State) -> Vec<&'a Member> {
-        if state.applied != self.committed {
-            return Vec::new();
-        }
-        let is_known = |member: &Member| {
-            self.members.iter().any(|known| known.id == member.id && known.peer_urls == member.peer_urls)
-        };
-        state.members.iter().filter(|member| !is_known(member)).collect()
+        std::mem::take(&mut self.members)
     }
 
     /// Whether the connections already include the membership change at this index.

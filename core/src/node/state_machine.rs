@@ -10,6 +10,8 @@ use crate::base::{Instant, Revision};
 use crate::boundary::{EndedLease, Note};
 use crate::entry_report::EntryReport;
 use crate::holdings::Holdings;
+use crate::lease::Leases;
+use crate::mvcc::Mvcc;
 use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
@@ -24,7 +26,7 @@ pub(super) struct StateMachine {
     /// The hashes of the data at compactions.
     pub hashes: CompactionHashes,
     pub replay: Replay,
-    quota: Quota,
+    pub quota: Quota,
 }
 
 impl StateMachine {
@@ -53,12 +55,8 @@ impl StateMachine {
             let run = self.state.hash_of_compaction(Revision(revision), Revision(before));
             self.hashes.begin_with(revision, before, run);
         }
-        if matches!(applied.result, Some(Ok(_))) {
-            self.quota.on_applied(
-                self.applier.needed_bytes(),
-                self.quota_bytes(config),
-                self.state.kv.bytes(),
-            );
+        if matches!(applied.result, Some(Ok(_))) && self.replay.is_done() {
+            self.quota.on_applied(self.applier.needed_bytes(), config.admit.quota_bytes, &self.state);
         }
         Ok(Some((applied, self.applier.take_ranges())))
     }
@@ -96,6 +94,15 @@ impl StateMachine {
         self.applier.reset();
         self.hashes.clear();
         self.track_size();
+    }
+
+    /// Frees the keys and the leases, to make room for those of a snapshot. Nothing may read them until
+    /// `replace_state`.
+    pub fn drop_data(&mut self) {
+        self.state.kv = Mvcc::restore(self.state.kv.revision(), self.state.kv.compact_revision());
+        self.state.leases = Leases::new();
+        self.applier.reset();
+        self.hashes.clear();
     }
 
     pub fn read_context(&self, now: Instant) -> ReadContext<'_> {

@@ -182,6 +182,12 @@ impl SnapshotSenders {
         canceled.for_each(|(member, _)| consensus.report_snapshot(member, false));
     }
 
+    /// The memory of the chunks that have not been acknowledged.
+    pub fn allocated_bytes(&self) -> u64 {
+        let senders = self.by_member.values().filter_map(|transfer| transfer.sender.as_ref());
+        senders.flat_map(|sender| &sender.window).map(|chunk| chunk.bytes.len() as u64).sum()
+    }
+
     pub fn add_holdings(&self, held: &mut Holdings) {
         let SnapshotSenders { by_member } = self;
         held.count("transfers of snapshots", by_member.len());

@@ -75,6 +75,16 @@ impl Consensus {
         self.durability.held_messages()
     }
 
+    /// The memory of all entries.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.raw.store().allocated_bytes()
+    }
+
+    /// Whether `take_installed` would return a snapshot.
+    pub fn has_durable_snapshot(&self) -> bool {
+        matches!(self.install, super::Install::Durable { .. })
+    }
+
     /// Bytes of entries up to `applied` that are in memory.
     pub fn tail_bytes(&self, applied: LogIndex) -> u64 {
         self.raw.store().bytes_through(applied.0)

@@ -4,11 +4,18 @@
 
 use std::collections::VecDeque;
 
+use bytes::BytesMut;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
+use crate::footprint::list_bytes;
+
 /// Memory that an entry takes besides its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 96;
+/// The queue of entries does not shrink while it is about this short.
+const ENTRIES_CAPACITY: usize = 1024;
+/// Consecutive entries share an allocation of up to this length, which is freed with the last of them.
+const SHARED_BYTES: usize = 16 << 10;
 
 /// Log entries after `truncated`, the hard state, and the configuration.
 /// Invariant: `entries[i].index == truncated.0 + 1 + i`.
@@ -54,7 +61,8 @@ impl RaftStorage {
     }
 
     /// Appends entries, after removing all existing ones from the first new index on.
-    pub fn append(&mut self, entries: Vec<Entry>) {
+    pub fn append(&mut self, mut entries: Vec<Entry>) {
+        own_data(&mut entries);
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.truncated.0, "raft-rs overwrites no truncated entry");
         let keep = (first.index - self.truncated.0 - 1) as usize;
@@ -67,6 +75,12 @@ impl RaftStorage {
             self.bytes += cost(&entry);
             self.entries.push_back(entry);
         }
+    }
+
+    pub fn allocated_bytes(&self) -> u64 {
+        let data_bytes = self.bytes - self.entries.len() as u64 * ENTRY_OVERHEAD_BYTES;
+        // An eighth is lost to the sizes of blocks, and to their counters.
+        data_bytes + data_bytes / 8 + list_bytes::<Entry>(self.entries.capacity())
     }
 
     /// Whether the entries take more memory than `bytes_max`.
@@ -92,6 +106,9 @@ impl RaftStorage {
             self.bytes -= cost(first);
             self.entries.pop_front();
         }
+        if self.entries.capacity() > 4 * self.entries.len().max(ENTRIES_CAPACITY) {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
     }
 
     fn last(&self) -> u64 {
@@ -105,6 +122,26 @@ impl RaftStorage {
     pub fn assert_invariants(&self) {
         assert!(self.entries.back().is_none_or(|last| last.index == self.last()), "the log has no gap");
         assert_eq!(self.entries.is_empty(), self.bytes == 0, "the size counts each entry once");
+    }
+}
+
+/// Copies the data of entries. As a slice, each would keep the whole buffer in which it has arrived or was read.
+fn own_data(entries: &mut [Entry]) {
+    let is_short = |len: &usize| *len <= SHARED_BYTES / 8;
+    let mut remaining_bytes: usize = entries.iter().map(|entry| entry.data.len()).filter(is_short).sum();
+    let mut buffer = BytesMut::new();
+    for entry in entries {
+        let len = entry.data.len();
+        if !is_short(&len) {
+            entry.data = entry.data.to_vec().into();
+            continue;
+        }
+        if buffer.capacity() < len {
+            buffer = BytesMut::with_capacity(remaining_bytes.min(SHARED_BYTES));
+        }
+        buffer.extend_from_slice(&entry.data);
+        entry.data = buffer.split().freeze();
+        remaining_bytes -= len;
     }
 }
 

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::base::{KeyValue, Value};
+use crate::mvcc::copy_bytes;
 use crate::mvcc::{RecordRef, ValueRef};
 use crate::request::{RangeRequest, SortOrder, SortTarget};
 use crate::work::{is_long, spend_bytes};
@@ -60,6 +61,8 @@ pub(super) struct Sorter {
     sorted: VecDeque<KeyValue>,
     /// The memory of the keys in both.
     held_bytes: u64,
+    /// The same as the allocator counts it, without the values that they share with the store.
+    allocated_bytes: u64,
     /// The most bytes that one comparison reads. Any operation on the heap may compare the longest keys.
     compared_bytes_max: u64,
 }
@@ -74,6 +77,7 @@ impl Sorter {
             heap: BinaryHeap::new(),
             sorted: VecDeque::new(),
             held_bytes: 0,
+            allocated_bytes: 0,
             compared_bytes_max: 0,
         }
     }
@@ -83,6 +87,7 @@ impl Sorter {
         let Some(order) = self.order else {
             if self.sorted.len() < self.limit {
                 self.held_bytes += KV_OVERHEAD_BYTES + record.bytes();
+                self.allocated_bytes += allocated_bytes(&record);
                 self.sorted.push_back(record.to_kv());
             }
             return;
@@ -90,11 +95,14 @@ impl Sorter {
         self.compared_bytes_max = self.compared_bytes_max.max(order.compared_bytes(&record));
         if self.heap.len() < self.limit {
             self.held_bytes += KV_OVERHEAD_BYTES + record.bytes();
+            self.allocated_bytes += allocated_bytes(&record);
             return self.heap.push(Ranked { order, kv: record.to_kv() });
         }
         let mut last = self.heap.peek_mut().expect("a limit is at least 1");
         if order.compare(&record, &last.record()).is_lt() {
             self.held_bytes = self.held_bytes - last.record().bytes() + record.bytes();
+            self.allocated_bytes =
+                self.allocated_bytes - allocated_bytes(&last.record()) + allocated_bytes(&record);
             last.kv = record.to_kv();
         }
     }
@@ -116,6 +124,10 @@ impl Sorter {
         self.held_bytes
     }
 
+    pub fn allocated_bytes(&self) -> u64 {
+        self.allocated_bytes
+    }
+
     /// Continues after the last `push`, until it returns the sorted response.
     pub fn step(&mut self, work: &mut u32) -> Option<Vec<KeyValue>> {
         // A deque without spare room ends up starting at its allocation, so it becomes a vector without a copy.
@@ -135,6 +147,11 @@ impl Sorter {
         }
         Some(std::mem::take(&mut self.sorted).into())
     }
+}
+
+/// A list that grows has its old and its new allocation for a moment, and the heap is copied into the response.
+fn allocated_bytes(record: &RecordRef) -> u64 {
+    2 * size_of::<Ranked>() as u64 + copy_bytes(record.key, &record.value)
 }
 
 /// A key that is ordered as in the response.

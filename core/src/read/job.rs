@@ -141,6 +141,18 @@ impl Job {
         }
     }
 
+    /// What the response has allocated so far.
+    pub fn allocated_bytes(&self) -> u64 {
+        match self {
+            Job::Query(QueryJob { run: Run::Range(run), .. }) => run.allocated_bytes(),
+            Job::Query(QueryJob { run: Run::Txn(run), .. }) => run.ranges().allocated_bytes(),
+            // The keys of a lease are encoded in one piece.
+            Job::Query(QueryJob { run: Run::Keys(run), .. }) => 2 * run.bytes,
+            Job::Query(_) => self.held_bytes().0,
+            Job::Write(job) => job.ranges.allocated_bytes(),
+        }
+    }
+
     /// What the last step has copied without counting its work, because it could not be split.
     pub fn copied_bytes(&self) -> u64 {
         match self {

@@ -28,6 +28,8 @@ pub(crate) struct Jobs {
     work_done: u64,
     /// `None`: responses may take any amount of memory.
     memory: Option<Memory>,
+    /// The memory that the rest of the member leaves for responses. `None`: it has no limit.
+    pub spare_bytes: Option<u64>,
     /// Reads that wait for memory.
     waiting: FairQueue<Waiting>,
     /// How long a read waits for memory while no other one receives any.
@@ -94,6 +96,15 @@ impl Jobs {
 
     pub fn memory_use(&self) -> MemoryUse {
         self.memory.as_ref().map(|memory| memory.usage(self.waiting.len() as u64)).unwrap_or_default()
+    }
+
+    pub fn allocated_bytes(&self) -> u64 {
+        self.memory.as_ref().map_or(0, Memory::allocated_bytes)
+    }
+
+    /// The responses that keep others waiting, because their clients do not read them.
+    pub fn unread_responses(&self, now: Instant) -> impl Iterator<Item = WaiterId> {
+        self.memory.iter().filter(|_| !self.waiting.is_empty()).flat_map(move |memory| memory.unread(now))
     }
 
     /// Whether the response to this waiter has been returned, and still counts against the budget.
@@ -180,13 +191,16 @@ impl Jobs {
         if let (Some(memory), Caller::Local(waiter)) = (&mut self.memory, job.caller()) {
             let (bytes, largest_bytes) = job.held_bytes();
             let is_returned = matches!(progress, Progress::Done(Ok(_)));
+            let allocated_bytes = job.allocated_bytes();
+            let exceeds_spare =
+                self.spare_bytes.is_some_and(|spare| memory.exceeds_spare(allocated_bytes, spare));
             if !is_returned && !matches!(progress, Progress::More) {
                 memory.release(waiter);
-            } else if memory.is_too_large(bytes - largest_bytes) {
+            } else if exceeds_spare || memory.is_too_large(bytes - largest_bytes) {
                 memory.release(waiter);
                 let status = status_without_memory(&job);
                 return Some((job, Progress::Done(Err(status))));
-            } else if !memory.try_hold(waiter, Hold { bytes, is_returned }) {
+            } else if !memory.try_hold(waiter, Hold { bytes, is_returned, since: now, allocated_bytes }) {
                 job.restart();
                 self.waiting.push(waiter.client(), Waiting { job, waiter, since: now, reached_bytes: bytes });
                 return None;
@@ -222,7 +236,16 @@ impl Jobs {
     }
 
     pub fn add_holdings(&self, held: &mut Holdings) {
-        let Jobs { queues, memory, waiting, sizes: _, work_done: _, patience_ns: _, advanced_at: _ } = self;
+        let Jobs {
+            queues,
+            memory,
+            waiting,
+            spare_bytes: _,
+            sizes: _,
+            work_done: _,
+            patience_ns: _,
+            advanced_at: _,
+        } = self;
         held.count("queues of running reads", queues.iter().filter(|queue| !queue.is_empty()).count());
         held.flag("queue of reads that wait for memory", !waiting.is_empty());
         if let Some(memory) = memory {

@@ -2,10 +2,13 @@
 //!
 //! A response may take half of what the others have left, so there is room for smaller ones. One response at a time is
 //! exempt from the budget. It is therefore never too small for a list, and readers cannot all wait for each other.
+//! But it has to fit into the member's spare memory, and it is lost if its client does not read it while others wait.
 
 use std::collections::BTreeMap;
 
+use crate::base::Instant;
 use crate::base::WaiterId;
+use crate::boundary::UNREAD_NS;
 use crate::holdings::Holdings;
 use crate::status::Status;
 
@@ -47,6 +50,10 @@ pub(super) struct Hold {
     pub bytes: u64,
     /// Whether the response is complete. It is then held by the program.
     pub is_returned: bool,
+    /// When it has reached this size.
+    pub since: Instant,
+    /// Unlike `bytes`, this leaves out the values that it shares with the store.
+    pub allocated_bytes: u64,
 }
 
 impl Memory {
@@ -105,6 +112,24 @@ impl Memory {
     pub fn release(&mut self, waiter: WaiterId) {
         self.exempt.take_if(|(exempt, _)| *exempt == waiter);
         self.held_bytes -= self.holds.remove(&waiter).map_or(0, |hold| hold.bytes);
+    }
+
+    /// The responses that the program has held for too long.
+    pub fn unread(&self, now: Instant) -> impl Iterator<Item = WaiterId> {
+        let holds = self.holds.iter().map(|(waiter, hold)| (*waiter, *hold)).chain(self.exempt);
+        holds
+            .filter(move |(_, hold)| hold.is_returned && now.since_ns(hold.since) >= UNREAD_NS)
+            .map(|(waiter, _)| waiter)
+    }
+
+    pub fn allocated_bytes(&self) -> u64 {
+        self.held_bytes + self.exempt.map_or(0, |(_, hold)| hold.allocated_bytes)
+    }
+
+    /// Whether a response is larger than the budget could ever allow, and than the spare memory beside the budget.
+    pub fn exceeds_spare(&self, allocated_bytes: u64, spare_bytes: u64) -> bool {
+        allocated_bytes
+            > spare_bytes.saturating_sub(self.held_bytes).max(self.budget_bytes / 2).max(SMALL_BYTES_MAX)
     }
 
     pub fn usage(&self, waiting_count: u64) -> MemoryUse {

@@ -81,6 +81,8 @@ pub(crate) struct Ranges {
     /// The memory of all results, and that of the largest.
     results_bytes: u64,
     result_bytes_max: u64,
+    /// What all results have allocated.
+    allocated_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -109,6 +111,11 @@ impl Ranges {
         self.result_bytes_max.max(self.current_bytes())
     }
 
+    /// What the keys that have been read have allocated.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.allocated_bytes + self.current.as_ref().map_or(0, |run| run.allocated_bytes())
+    }
+
     fn current_bytes(&self) -> u64 {
         self.current.as_ref().map_or(0, |run| run.held_bytes())
     }
@@ -127,6 +134,7 @@ impl Ranges {
             // An empty range visits no key, but has searched for one.
             *work = (*work).min(before.saturating_sub(1));
             self.results_bytes += run.held_bytes();
+            self.allocated_bytes += run.allocated_bytes();
             self.result_bytes_max = self.result_bytes_max.max(run.held_bytes());
             self.results.push(result);
             self.current = None;

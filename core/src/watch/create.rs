@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::memory::watcher_bytes;
 use super::{GroupKey, WatchHub, Watcher, WatcherState};
 use crate::base::{Instant, KeyRange, Revision, StreamId, Term, WatchId};
 use crate::boundary::{WatchCreate, WatchResponse};
@@ -14,6 +15,9 @@ use crate::status::Status;
 /// Reasons for refusing a watcher. Source: etcd 3.7.4 server/storage/mvcc/watcher.go.
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
+/// etcd has no such reason. It has the form of those about permissions.
+pub const WATCHER_WITHOUT_MEMORY: &str = "rpc error: code = ResourceExhausted desc = holdfast: the member has no \
+    memory for more watchers (--memory-limit-bytes); cancel some, or use another member";
 
 impl WatchHub {
     /// Creates a watcher and confirms it, or responds that it is canceled, with the reason.
@@ -42,13 +46,15 @@ impl WatchHub {
             dropped_bytes: None,
             state: WatcherState::Future(Revision(0)),
             key: GroupKey {
-                start: if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key },
-                range_end: create.range_end,
+                // As slices, they would keep the buffer in which the request has arrived.
+                start: Bytes::copy_from_slice(if create.key.is_empty() { b"\0" } else { &create.key }),
+                range_end: Bytes::copy_from_slice(&create.range_end),
                 no_put: create.no_put,
                 no_delete: create.no_delete,
                 prev_kv: create.prev_kv,
             },
         };
+        self.watcher_bytes += watcher_bytes(&watcher.key.start, &watcher.key.range_end);
         self.watchers.insert(id, watcher);
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");
         stream.ids.insert(watch_id.0, id);
@@ -93,6 +99,9 @@ impl WatchHub {
         let start = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key.clone() };
         if KeyRange::new(start, create.range_end.clone()).is_empty() {
             return Err(EMPTY_RANGE);
+        }
+        if self.watcher_bytes + watcher_bytes(&create.key, &create.range_end) > self.watcher_bytes_max {
+            return Err(WATCHER_WITHOUT_MEMORY);
         }
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");
         if create.watch_id.0 == 0 {

@@ -9,6 +9,7 @@ use super::interval::Intervals;
 use crate::base::{KeyRange, KeyValue, Revision};
 use crate::boundary::{Event, EventKind};
 use crate::holdings::Holdings;
+use crate::mvcc::copy_bytes;
 use crate::mvcc::{Mvcc, RecordRef};
 use crate::work::spend_bytes;
 
@@ -53,6 +54,7 @@ struct Group {
 struct Batch {
     events: Vec<Event>,
     credit_bytes: u64,
+    allocated_bytes: u64,
     revisions: u32,
     /// The events of the last revision, and those of the one with the most.
     revision_events: u32,
@@ -63,6 +65,7 @@ struct Batch {
 struct Size {
     events: u64,
     credit_bytes: u64,
+    allocated_bytes: u64,
 }
 
 /// Bounds for batches. A batch contains whole revisions, so it can exceed them by one revision.
@@ -76,6 +79,17 @@ pub(super) struct BatchLimits {
     pub total_events_max: u64,
     /// Bytes in all batches, with which all of them count as full.
     pub total_bytes_max: u64,
+    /// The memory of all batches. Beyond half of it, only one group goes on, and beyond all of it, none.
+    pub allocated_bytes_max: u64,
+}
+
+/// A watcher whose batch was dropped to make room.
+pub(super) struct Evicted {
+    pub id: u64,
+    /// The first revision of the batch.
+    pub next: Revision,
+    /// If even the last group had no room: the memory that its batch had reached, and the revision that was too much.
+    pub overflow: Option<(u64, Revision)>,
 }
 
 /// A batch that has left the groups, with its watchers.
@@ -83,6 +97,7 @@ pub(super) struct Delivery {
     pub watchers: Vec<u64>,
     pub events: Arc<Vec<Event>>,
     pub credit_bytes: u64,
+    pub allocated_bytes: u64,
     /// The events of the revision that has the most.
     pub revision_events_max: u32,
 }
@@ -135,14 +150,14 @@ impl Groups {
     }
 
     /// Adds a change to the batches of the groups that watch it. Returns the watchers for whose events there is no
-    /// room, each with the first revision of its batch. The caller has to remove them.
+    /// room. The caller has to remove them.
     pub fn collect(
         &mut self,
         record: RecordRef,
         store: &Mvcc,
         limits: BatchLimits,
         work: &mut u32,
-    ) -> Vec<(u64, Revision)> {
+    ) -> Vec<Evicted> {
         let kind = if record.is_tombstone() { EventKind::Delete } else { EventKind::Put };
         let mut hits = std::mem::take(&mut self.hits);
         self.intervals.find_containing(record.key, &mut hits);
@@ -156,12 +171,18 @@ impl Groups {
             spend_bytes(work, event.credit_bytes());
             // The copies share their keys and values.
             for (id, event) in hits.iter().zip(std::iter::repeat_n(event, hits.len())) {
-                if self.size.events < limits.total_events_max || self.exempt.get_or_insert(*id) == id {
+                let has_room = self.size.events < limits.total_events_max
+                    && self.size.allocated_bytes < limits.allocated_bytes_max / 2;
+                let may_go_on = has_room || self.exempt.get_or_insert(*id) == id;
+                if may_go_on {
                     self.add_event(*id, event, limits);
-                } else {
+                }
+                if !may_go_on || self.size.allocated_bytes > limits.allocated_bytes_max {
+                    let batch = self.remove_batch(*id).unwrap_or_default();
                     let next =
-                        self.remove_batch(*id).map_or(record.main, |batch| batch.events[0].kv.mod_revision);
-                    evicted.extend(self.groups[id].watchers.iter().map(|watcher| (*watcher, Revision(next))));
+                        Revision(batch.events.first().map_or(record.main, |first| first.kv.mod_revision));
+                    let overflow = may_go_on.then_some((batch.allocated_bytes, record.revision()));
+                    evicted.extend(self.groups[id].watchers.iter().map(|&id| Evicted { id, next, overflow }));
                 }
             }
         }
@@ -181,6 +202,9 @@ impl Groups {
         batch.credit_bytes += event.credit_bytes();
         self.size.credit_bytes += event.credit_bytes();
         self.size.events += 1;
+        let allocated_bytes = allocated_bytes(&event);
+        batch.allocated_bytes += allocated_bytes;
+        self.size.allocated_bytes += allocated_bytes;
         batch.events.push(event);
         if batch.revisions >= limits.revisions_max
             || batch.events.len() >= limits.events_max as usize
@@ -194,6 +218,7 @@ impl Groups {
         let batch = self.batches.remove(&id)?;
         self.size.events -= batch.events.len() as u64;
         self.size.credit_bytes -= batch.credit_bytes;
+        self.size.allocated_bytes -= batch.allocated_bytes;
         self.exempt.take_if(|exempt| *exempt == id);
         self.full.remove(&id);
         Some(batch)
@@ -201,7 +226,14 @@ impl Groups {
 
     /// Whether all batches together have reached a limit.
     fn is_full(&self, limits: BatchLimits) -> bool {
-        self.size.events >= limits.total_events_max / 2 || self.size.credit_bytes >= limits.total_bytes_max
+        self.size.events >= limits.total_events_max / 2
+            || self.size.credit_bytes >= limits.total_bytes_max
+            || self.size.allocated_bytes >= limits.allocated_bytes_max / 8
+    }
+
+    /// The memory of all batches.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.size.allocated_bytes
     }
 
     /// Whether `take_full` would return a batch.
@@ -228,9 +260,16 @@ impl Groups {
     }
 
     fn take(&mut self, id: u64) -> Option<Delivery> {
-        let Batch { events, credit_bytes, revision_events_max, .. } = self.remove_batch(id)?;
+        let Batch { events, credit_bytes, allocated_bytes, revision_events_max, .. } =
+            self.remove_batch(id)?;
         let watchers = self.groups[&id].watchers.iter().copied().collect();
-        Some(Delivery { watchers, events: Arc::new(events), credit_bytes, revision_events_max })
+        Some(Delivery {
+            watchers,
+            events: Arc::new(events),
+            credit_bytes,
+            allocated_bytes,
+            revision_events_max,
+        })
     }
 
     pub fn watcher_count(&self) -> usize {
@@ -256,6 +295,12 @@ impl Groups {
         held.count("watched ranges", intervals.count());
         held.count("batches of events", batches.len());
     }
+}
+
+/// The memory of an event. A batch that grows has its old and its new allocation for a moment.
+fn allocated_bytes(event: &Event) -> u64 {
+    let copied = |kv: &KeyValue| copy_bytes(&kv.key, &kv.value);
+    2 * size_of::<Event>() as u64 + copied(&event.kv) + event.prev_kv.as_ref().map_or(0, copied)
 }
 
 /// The key before a change; `None` if it did not exist, or that revision is compacted.

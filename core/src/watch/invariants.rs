@@ -50,6 +50,7 @@ impl WatchHub {
             memory,
             streams,
             watchers,
+            watcher_bytes,
             groups,
             future,
             runnable,
@@ -62,10 +63,12 @@ impl WatchHub {
             sizes: _,
             rng: _,
             next_watcher: _,
+            watcher_bytes_max: _,
             position: _,
         } = self;
         held.count("watch streams", streams.len());
         held.count("watchers", watchers.len());
+        held.add("bytes of watchers", *watcher_bytes);
         held.count("future watchers", future.len());
         held.count("runnable watchers", runnable.len());
         held.add("lagging watchers", *lagging);

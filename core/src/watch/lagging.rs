@@ -71,7 +71,7 @@ impl WatchHub {
         let next = watcher.lagging_at();
         let stream = self.streams.get_mut(&watcher.stream).expect("each watcher has a stream");
         if next < store.compacted() {
-            self.cancel_compacted(id, store, term);
+            self.cancel_compacted(id, store.compacted(), "", term);
         } else if next >= self.position.0 {
             self.try_sync(id, next);
         } else if !self.memory.is_ready(stream) {
@@ -101,7 +101,7 @@ impl WatchHub {
     fn scan(&mut self, store: &Mvcc, term: Term, work: &mut u32) {
         let (main, sub) = self.pass.position;
         let end = self.pass.waiting_from(main.next()).map_or(self.position.0, |(next, _)| next);
-        let limits = self.batch_limits(self.config.revisions_max);
+        let limits = self.batch_limits(self.config.revisions_max, &self.groups);
         let mut stop = end;
         for record in store.history(main.0, sub).take_while(|record| record.main < end.0) {
             // A batch must contain whole revisions.
@@ -114,9 +114,9 @@ impl WatchHub {
             }
             *work -= 1;
             self.pass.position = (record.revision(), record.sub + 1);
-            for (id, next) in self.pass.groups.collect(record, store, limits, work) {
-                self.drop_from_pass(id, next);
-                self.runnable.push_back(id);
+            for evicted in self.pass.groups.collect(record, store, limits, work) {
+                self.drop_from_pass(evicted.id, evicted.next);
+                self.on_evicted(&evicted, term);
             }
         }
         self.pass.position = (stop, 0);
@@ -189,18 +189,19 @@ impl WatchHub {
             self.pass.groups.watchers().filter(|id| self.watchers[id].lagging_at() < compact_revision);
         for id in waiting.chain(picked_up).collect::<Vec<_>>() {
             self.pass.groups.leave(id, &self.watchers[&id].key);
-            self.cancel_compacted(id, store, term);
+            self.cancel_compacted(id, store.compacted(), "", term);
         }
     }
 
-    /// Cancels a watcher whose next revision is compacted. As in etcd, the response contains the compact revision, but
-    /// neither a reason nor the current revision.
-    fn cancel_compacted(&mut self, id: u64, store: &Mvcc, term: Term) {
+    /// Cancels a watcher that cannot receive the revisions before `first`. As in etcd, the response does not contain
+    /// the current revision, and it has no reason if they are compacted.
+    pub(super) fn cancel_compacted(&mut self, id: u64, first: Revision, reason: &'static str, term: Term) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         watcher.set_state(WatcherState::Compacted, &mut self.lagging);
         let response = WatchResponse {
             canceled: true,
-            compact_revision: store.compact_revision(),
+            compact_revision: first.0,
+            cancel_reason: reason,
             fragment: false,
             ..watcher.response(Revision(0), term, Arc::default())
         };

@@ -2,15 +2,32 @@
 //!
 //! Streams that are not read must neither exhaust the memory nor stop the others. So when half of the budget is used,
 //! each stream may have only one short batch unread, but that one always. A revision cannot be split. If it has many
-//! events, its watcher waits until they fit, or until no other stream exceeds the budget.
+//! events, its watcher waits until they fit, or until no other stream exceeds the budget. Nobody waits for long:
+//! a stream that is not read meanwhile is reported, and the program ends it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::groups::Delivery;
+use super::groups::Evicted;
 use super::{Stream, WatchHub};
 use crate::base::StreamId;
+use crate::base::{Instant, Term};
+use crate::boundary::UNREAD_NS;
+use crate::footprint::block_bytes;
 use crate::holdings::Holdings;
 use crate::read::MemoryUse;
+
+/// The memory of a watcher besides its keys, with a group of its own.
+const WATCHER_BYTES: u64 = 1100;
+/// A batch of this size never waits for spare memory. The stream itself costs about as much.
+const SMALL_BYTES: u64 = 4 << 10;
+/// Why a watcher is canceled as if its revision was compacted. All clients know how to recover from that.
+const REVISION_WITHOUT_MEMORY: &str = "holdfast: the member has no memory for the events of one revision \
+    (--memory-limit-bytes); read the keys again";
+
+pub(super) fn watcher_bytes(key: &[u8], range_end: &[u8]) -> u64 {
+    WATCHER_BYTES + block_bytes(key.len()) + block_bytes(range_end.len())
+}
 
 /// The unread events of all streams.
 pub(super) struct EventMemory {
@@ -19,13 +36,44 @@ pub(super) struct EventMemory {
     held_bytes: u64,
     /// The stream that has received a large revision beyond the budget, until it has read everything.
     exempt: Option<StreamId>,
+    /// The credit of that revision, and what it has allocated.
+    exempt_credit_bytes: u64,
+    exempt_bytes: u64,
+    /// The memory that the rest of the member leaves for events and responses, and what the latter have of it.
+    spare_bytes: u64,
+    response_bytes: u64,
     /// Lagging watchers with the size of their next batch, oldest first. Some may have been removed.
     pub waiting: VecDeque<(u64, u64)>,
 }
 
 impl EventMemory {
     pub fn unlimited() -> EventMemory {
-        EventMemory { budget_bytes: u64::MAX, held_bytes: 0, exempt: None, waiting: VecDeque::new() }
+        EventMemory {
+            budget_bytes: u64::MAX,
+            held_bytes: 0,
+            exempt: None,
+            exempt_credit_bytes: 0,
+            exempt_bytes: 0,
+            spare_bytes: u64::MAX,
+            response_bytes: 0,
+            waiting: VecDeque::new(),
+        }
+    }
+
+    /// The exempt revision leaves the budget to the others, since its client may read it slowly.
+    fn budgeted_bytes(&self) -> u64 {
+        self.held_bytes.saturating_sub(self.exempt.map_or(0, |_| self.exempt_credit_bytes))
+    }
+
+    /// Beyond the budget, credit mostly counts what streams share with each other and with the store.
+    fn allocated_bytes(&self) -> u64 {
+        self.budgeted_bytes().min(self.budget_bytes) + self.exempt.map_or(0, |_| self.exempt_bytes)
+    }
+
+    /// The memory for new batches, beside `collected_bytes` of others. There is always some for small revisions.
+    pub fn collectable_bytes(&self, collected_bytes: u64) -> u64 {
+        let taken_bytes = self.allocated_bytes() + self.response_bytes + collected_bytes;
+        self.spare_bytes.saturating_sub(taken_bytes).max(self.spare_bytes / 16)
     }
 
     pub fn is_short(&self) -> bool {
@@ -45,12 +93,18 @@ impl EventMemory {
         delivery: &Delivery,
         events_max: u32,
     ) -> bool {
-        let fits = self.held_bytes + delivery.credit_bytes <= self.budget_bytes;
+        let fits = self.budgeted_bytes() + delivery.credit_bytes <= self.budget_bytes;
         if !fits && delivery.revision_events_max > events_max {
             if self.exempt.is_some() {
                 return false;
             }
             self.exempt = Some(id);
+            self.exempt_credit_bytes = delivery.credit_bytes;
+            self.exempt_bytes = delivery.allocated_bytes;
+        } else if !fits && delivery.credit_bytes > SMALL_BYTES && self.budgeted_bytes() > self.spare_bytes / 3
+        {
+            // Each stream encodes its own copy.
+            return false;
         }
         self.held_bytes += delivery.credit_bytes;
         stream.unread_bytes += delivery.credit_bytes;
@@ -65,7 +119,16 @@ impl EventMemory {
     }
 
     pub fn add_holdings(&self, held: &mut Holdings) {
-        let EventMemory { held_bytes, exempt, waiting, budget_bytes: _ } = self;
+        let EventMemory {
+            held_bytes,
+            exempt,
+            waiting,
+            budget_bytes: _,
+            exempt_credit_bytes: _,
+            exempt_bytes: _,
+            spare_bytes: _,
+            response_bytes: _,
+        } = self;
         held.add("bytes of unread events", *held_bytes);
         held.flag("exemption of a stream", exempt.is_some());
         held.count("watchers that wait for memory", waiting.len());
@@ -75,6 +138,51 @@ impl EventMemory {
 impl WatchHub {
     pub(crate) fn limit_memory(&mut self, budget_bytes: u64) {
         self.memory.budget_bytes = budget_bytes;
+    }
+
+    pub(crate) fn set_spare_memory(&mut self, spare_bytes: u64, response_bytes: u64) {
+        self.memory.spare_bytes = spare_bytes;
+        self.memory.response_bytes = response_bytes;
+    }
+
+    pub(crate) fn watcher_bytes(&self) -> u64 {
+        self.watcher_bytes
+    }
+
+    /// The memory of the events that are being collected, or are unread.
+    pub(crate) fn event_bytes(&self) -> u64 {
+        self.memory.allocated_bytes() + self.groups.allocated_bytes() + self.pass.groups.allocated_bytes()
+    }
+
+    /// Lets a lagging watcher collect its batch again: at once, or when others have freed their memory. If the batch
+    /// had most of the spare memory, waiting would not help.
+    pub(super) fn on_evicted(&mut self, evicted: &Evicted, term: Term) {
+        match evicted.overflow {
+            None => self.runnable.push_back(evicted.id),
+            Some((bytes, revision)) if bytes > self.memory.spare_bytes / 4 * 3 => {
+                self.cancel_compacted(evicted.id, revision.next(), REVISION_WITHOUT_MEMORY, term);
+            }
+            Some(_) => self.memory.waiting.push_back((evicted.id, u64::MAX)),
+        }
+    }
+
+    /// On each tick, before `resume_waiting`: the streams that keep others waiting, because they are not read.
+    pub(crate) fn unread_streams(&mut self, now: Instant) -> Vec<StreamId> {
+        let mut unread = Vec::new();
+        if self.memory.waiting.is_empty() && !self.memory.is_short() {
+            return unread;
+        }
+        for (id, stream) in &mut self.streams {
+            if stream.unread_bytes > 0 && now.since_ns(*stream.unread_since.get_or_insert(now)) >= UNREAD_NS {
+                unread.push(*id);
+            }
+        }
+        let mut waiting = self.memory.waiting.iter().filter_map(|(id, _)| self.watchers.get(id));
+        if waiting.any(|watcher| unread.binary_search(&watcher.stream).is_err()) {
+            unread
+        } else {
+            Vec::new()
+        }
     }
 
     pub(crate) fn memory_use(&self) -> MemoryUse {
@@ -87,6 +195,7 @@ impl WatchHub {
         let stream = self.streams.get_mut(&id).expect("the first operation opens the stream");
         let bytes = bytes.min(stream.unread_bytes);
         stream.unread_bytes -= bytes;
+        stream.unread_since = None;
         self.memory.held_bytes -= bytes;
         if stream.unread_bytes == 0 && self.memory.exempt.take_if(|exempt| *exempt == id).is_some() {
             self.resume_waiting();
@@ -97,7 +206,7 @@ impl WatchHub {
     /// collect its batch again, so this is not done whenever some memory is freed, but on ticks and when an exemption
     /// ends.
     pub(crate) fn resume_waiting(&mut self) {
-        let mut free_bytes = self.memory.budget_bytes.saturating_sub(self.memory.held_bytes);
+        let mut free_bytes = self.memory.budget_bytes.saturating_sub(self.memory.budgeted_bytes());
         let mut may_exempt = self.memory.exempt.is_none();
         self.memory.waiting.retain(|&(id, bytes)| {
             if !self.watchers.contains_key(&id) {

@@ -18,7 +18,8 @@ const EXPIRED_MAX: usize = 4096;
 /// Invariant: each lease in `leases` exists, or is in `expired`. So clients cannot fill it with invented ids.
 #[derive(Debug)]
 pub struct Holders {
-    leases: HashMap<LeaseId, Holder>,
+    /// The boxes keep the table small, because it needs three times its memory at the moment when it grows.
+    leases: HashMap<LeaseId, Box<Holder>>,
     /// The latest leases that have expired, oldest first.
     expired: VecDeque<LeaseId>,
 }
@@ -44,6 +45,8 @@ struct Holder {
     forwarded: Option<(Id, i64)>,
     state: State,
 }
+
+const _: () = assert!(size_of::<Holder>() <= 128, "the core's reserve for a lease has room for its holder");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
@@ -83,7 +86,7 @@ impl Holders {
         };
         if holder.state == State::Expired && node.state().leases.exists(lease) {
             // Its id was granted again.
-            *holder = Holder::default();
+            **holder = Holder::default();
         }
         Some(holder)
     }
@@ -136,6 +139,9 @@ impl Holders {
     /// Returns the events for the end of a lease. A revocation that deletes no key has none.
     pub fn on_end(&mut self, ended: &EndedLease, now_ms: i64) -> impl Iterator<Item = Event> + use<> {
         let holder = self.leases.remove(&ended.id).unwrap_or_default();
+        if self.leases.capacity() > 8 * self.leases.len().max(EXPIRED_MAX) {
+            self.leases.shrink_to_fit();
+        }
         if ended.has_expired {
             self.remember_expiry(ended.id);
         }
@@ -154,7 +160,7 @@ impl Holders {
     }
 
     fn remember_expiry(&mut self, lease: LeaseId) {
-        self.leases.insert(lease, Holder { state: State::Expired, ..Holder::default() });
+        self.leases.insert(lease, Box::new(Holder { state: State::Expired, ..Holder::default() }));
         self.expired.push_back(lease);
         if self.expired.len() > EXPIRED_MAX
             && let Some(oldest) = self.expired.pop_front()
@@ -166,7 +172,7 @@ impl Holders {
 
     /// Forgets the leases that a snapshot has ended, and returns what was seen of their holders, ordered by lease.
     pub fn take_vanished(&mut self, node: &Node, now_ms: i64) -> Vec<Event> {
-        let has_vanished = |lease: &LeaseId, holder: &mut Holder| {
+        let has_vanished = |lease: &LeaseId, holder: &mut Box<Holder>| {
             holder.state != State::Expired && !node.state().leases.exists(*lease)
         };
         let vanished = self.leases.extract_if(has_vanished).filter(|(_, holder)| holder.has_client());

@@ -6,6 +6,7 @@ use holdfast_core::base::{Alarm, ClusterId, LeaseId, LogIndex, Lsn, MemberId, St
 use holdfast_core::boundary::{EtcdDifference, PastRevision, StreamOp, WatchCreate};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::memory::ProgramMemory;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, PastSize};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::recover::Listed;
@@ -146,6 +147,14 @@ impl Codec for FurtherInput {
             FurtherInput::ComparedWithEtcd(None) => e.0.extend_from_slice(&[5]),
             FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)) => e.0.extend_from_slice(&[6]),
             FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data)) => e.0.extend_from_slice(&[7]),
+            FurtherInput::MemoryLimit(bytes) => bytes.put(e.u8(8)),
+            FurtherInput::ProgramMemory(memory) => {
+                memory.other_bytes.put(e.u8(9).u64(memory.connection_bytes).u64(memory.buffer_bytes))
+            }
+            FurtherInput::FreeSpace { retention_ns } => retention_ns.put(e.u8(10)),
+            FurtherInput::ReadsCheckpoints => e.0.extend_from_slice(&[11]),
+            FurtherInput::CheckpointRead(Ok(bytes)) => bytes.put(e.u8(12)),
+            FurtherInput::CheckpointRead(Err(why)) => why.put(e.u8(13)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -161,6 +170,18 @@ impl Codec for FurtherInput {
             5 => Ok(FurtherInput::ComparedWithEtcd(None)),
             6 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members))),
             7 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data))),
+            8 => Codec::get(d).map(FurtherInput::MemoryLimit),
+            9 => {
+                let mut memory = ProgramMemory::default();
+                memory.connection_bytes = d.u64()?;
+                memory.buffer_bytes = d.u64()?;
+                memory.other_bytes = Codec::get(d)?;
+                Ok(FurtherInput::ProgramMemory(memory))
+            }
+            10 => Ok(FurtherInput::FreeSpace { retention_ns: Codec::get(d)? }),
+            11 => Ok(FurtherInput::ReadsCheckpoints),
+            12 => Ok(FurtherInput::CheckpointRead(Ok(Codec::get(d)?))),
+            13 => Ok(FurtherInput::CheckpointRead(Err(Codec::get(d)?))),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

@@ -8,6 +8,9 @@ use crate::clock::WallClock;
 /// etcd, so tools recognize the server by this key.
 pub const VERSION_KEY: &str = "holdfast-version";
 
+/// Key in the metadata of a status response while the memory of the member is short, with a text about its use.
+pub const MEMORY_KEY: &str = "holdfast-memory";
+
 /// Ids and settings that do not change while a member runs.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerInfo {

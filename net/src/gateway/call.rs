@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 use super::json::Method;
 use super::metadata::metadata;
 use super::write::{JsonWriter, PART_BYTES, json_bytes};
+use crate::connection_memory::Connection;
 use crate::listen::{LongText, LongTexts, Previews, whole_body};
 
 /// Length of the header of a gRPC frame: a flag and the length of the message.
@@ -24,7 +25,7 @@ const FRAME_HEADER_BYTES: usize = 5;
 /// The sender of an HTTP request, as the services see it.
 pub struct Caller {
     metadata: HeaderMap,
-    remote: Option<Remote>,
+    extensions: http::Extensions,
     /// Whether a long message is sent as one chunk or websocket frame, which begins with its length.
     needs_lengths: bool,
 }
@@ -32,10 +33,22 @@ pub struct Caller {
 impl Caller {
     /// Errors: a header that is no valid metadata.
     pub fn of<B>(request: &http::Request<B>) -> Result<Caller, Status> {
-        let remote = request.extensions().get::<Remote>().copied();
+        let extensions = passed_extensions(request);
         let needs_lengths = request.version() == http::Version::HTTP_11;
-        Ok(Caller { metadata: metadata(request.headers())?, remote, needs_lengths })
+        Ok(Caller { metadata: metadata(request.headers())?, extensions, needs_lengths })
     }
+}
+
+/// The extensions that the services receive. The user of a certificate is not among them.
+pub fn passed_extensions<B>(request: &http::Request<B>) -> http::Extensions {
+    let mut extensions = http::Extensions::new();
+    if let Some(remote) = request.extensions().get::<Remote>() {
+        extensions.insert(*remote);
+    }
+    if let Some(connection) = request.extensions().get::<Connection>() {
+        extensions.insert(connection.clone());
+    }
+    extensions
 }
 
 /// Calls a method. `frames` contains the requests as gRPC frames.
@@ -49,9 +62,7 @@ where
     *request.method_mut() = http::Method::POST;
     *request.uri_mut() = method.path.parse().expect("paths of methods are URIs");
     *request.headers_mut() = caller.metadata;
-    if let Some(remote) = caller.remote {
-        request.extensions_mut().insert(remote);
-    }
+    *request.extensions_mut() = caller.extensions;
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
     let Ok(response) = services.call(request).await;

@@ -124,7 +124,9 @@ pub async fn serve<F>(
 ) where
     F: Future<Output = http::Response<Body>>,
 {
+    // The default buffer of 128 KiB would take four times the memory of the connection.
     let config = WebSocketConfig::default()
+        .read_buffer_size(4 << 10)
         .max_message_size(Some(message_bytes_max))
         .max_frame_size(Some(message_bytes_max));
     let (reader, writer) = tokio::io::split(TokioIo::new(socket));

@@ -9,9 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::warn;
 
+use crate::connection_memory::{Charge, ConnectionMemory};
+
 /// A limit of connections; clones share it.
 #[derive(Clone, Debug)]
-pub struct ConnectionLimit(Arc<Permits>);
+pub struct ConnectionLimit {
+    permits: Arc<Permits>,
+    pub(super) memory: ConnectionMemory,
+}
 
 #[derive(Debug)]
 struct Permits {
@@ -24,16 +29,28 @@ struct Permits {
 /// A permit for one connection. It is taken before the connection is accepted, and released when its socket is closed.
 pub(super) type ConnectionPermit = OwnedSemaphorePermit;
 
+/// What a socket holds until it is closed.
+pub(super) struct Admission {
+    pub _permit: ConnectionPermit,
+    pub memory: Charge,
+}
+
 impl ConnectionLimit {
     pub fn new(connections_max: usize) -> ConnectionLimit {
         let connections_max = connections_max.min(Semaphore::MAX_PERMITS);
         let free = Arc::new(Semaphore::new(connections_max));
-        ConnectionLimit(Arc::new(Permits { free, connections_max, is_reported: AtomicBool::new(false) }))
+        let permits = Arc::new(Permits { free, connections_max, is_reported: AtomicBool::new(false) });
+        ConnectionLimit { permits, memory: ConnectionMemory::default() }
+    }
+
+    /// The same limit, for ports whose connections count in this account.
+    pub fn with_memory(&self, memory: &ConnectionMemory) -> ConnectionLimit {
+        ConnectionLimit { permits: Arc::clone(&self.permits), memory: memory.clone() }
     }
 
     /// Waits until the limit allows another connection.
     pub(super) async fn take(&self) -> ConnectionPermit {
-        let Permits { free, connections_max, is_reported } = &*self.0;
+        let Permits { free, connections_max, is_reported } = &*self.permits;
         match Arc::clone(free).try_acquire_owned() {
             Ok(permit) => {
                 // The next warning is logged only after a fifth of the connections have ended.

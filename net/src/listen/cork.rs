@@ -17,10 +17,12 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::connection_limit::ConnectionPermit;
+use super::connection_limit::Admission;
 
 /// Size of the buffer. A write that does not fit is passed on directly, after the buffered bytes.
 const BUFFERED_BYTES_MAX: usize = 16 << 10;
+/// A write of this length shows that the client reads responses, and not only answers to its pings.
+const LONG_WRITE_BYTES: usize = 4 << 10;
 
 /// The stream that the connection reads and writes.
 pub struct Corked<S>(Arc<Mutex<BufferedStream<S>>>);
@@ -45,21 +47,15 @@ struct BufferedStream<S> {
     blocked: Option<Pin<Box<Sleep>>>,
     /// Released when the socket is closed. That may be later than the end of the HTTP connection, for instance after an
     /// upgrade to a websocket.
-    _permit: Option<ConnectionPermit>,
+    admission: Option<Admission>,
 }
 
 impl<S: AsyncWrite + Unpin> Cork<S> {
     /// `write_timeout`: the connection ends if the client reads nothing for this long.
-    pub fn new(socket: S, write_timeout: Duration, permit: Option<ConnectionPermit>) -> (Cork<S>, Corked<S>) {
+    pub fn new(socket: S, write_timeout: Duration, admission: Option<Admission>) -> (Cork<S>, Corked<S>) {
         let buffered = BytesMut::new();
-        let stream = BufferedStream {
-            socket,
-            buffered,
-            is_corked: false,
-            write_timeout,
-            blocked: None,
-            _permit: permit,
-        };
+        let stream =
+            BufferedStream { socket, buffered, is_corked: false, write_timeout, blocked: None, admission };
         let stream = Arc::new(Mutex::new(stream));
         (Cork(Arc::clone(&stream)), Corked(stream))
     }
@@ -96,7 +92,10 @@ impl<S: AsyncWrite + Unpin> BufferedStream<S> {
                 written => self.buffered.advance(written),
             }
         }
-        Pin::new(&mut self.socket).poll_flush(cx)
+        // Most connections are idle, so they keep no buffer.
+        self.buffered = BytesMut::new();
+        let flushed = Pin::new(&mut self.socket).poll_flush(cx);
+        self.unless_closed(cx, flushed)
     }
 
     /// Writes a part of `bufs`, and starts the timeout if that is blocked.
@@ -108,12 +107,25 @@ impl<S: AsyncWrite + Unpin> BufferedStream<S> {
                 self.blocked.get_or_insert_with(|| Box::pin(sleep(self.write_timeout)));
             }
         }
-        written
+        if let (Poll::Ready(Ok(LONG_WRITE_BYTES..)), Some(admission)) = (&written, &self.admission) {
+            admission.memory.connection.on_long_write();
+        }
+        self.unless_closed(cx, written)
     }
 
     /// Ready when the client has read nothing for too long.
     fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.blocked.as_mut().map_or(Poll::Pending, |blocked| blocked.as_mut().poll(cx))
+    }
+}
+
+impl<S> BufferedStream<S> {
+    /// Turns a wait for the socket into an error, if the member has closed the connection to free memory.
+    fn unless_closed<T>(&self, cx: &Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        match (&polled, &self.admission) {
+            (Poll::Pending, Some(admission)) => admission.memory.connection.poll_closed(cx).map(Err),
+            _ => polled,
+        }
     }
 }
 
@@ -123,7 +135,13 @@ fn lock<T>(stream: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut lock(&self.0).socket).poll_read(cx, buf)
+        let mut stream = lock(&self.0);
+        let filled = buf.filled().len();
+        let read = Pin::new(&mut stream.socket).poll_read(cx, buf);
+        if let (Poll::Ready(_), Some(admission)) = (&read, &stream.admission) {
+            admission.memory.connection.on_read(buf.filled().len() - filled)?;
+        }
+        stream.unless_closed(cx, read)
     }
 }
 
@@ -140,6 +158,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
         let mut stream = lock(&self.0);
         let bytes = bufs.iter().map(|buf| buf.len()).sum();
         if stream.is_corked && stream.buffered.len() + bytes <= BUFFERED_BYTES_MAX {
+            if stream.buffered.is_empty() {
+                stream.buffered.reserve(BUFFERED_BYTES_MAX);
+            }
             bufs.iter().for_each(|buf| stream.buffered.extend_from_slice(buf));
             return Poll::Ready(Ok(bytes));
         }

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use http::{HeaderValue, Method, StatusCode, Version, header};
 use tonic::body::Body;
 use tonic::codegen::Service;
 
+use super::counted_body::with_charge;
 use super::http1::discard_body;
 use super::services::{Call, CallLimits, GrpcServices};
 use crate::backup::Snapshots;
+use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 use crate::journal::Journal;
 use crate::service::{
@@ -76,7 +79,15 @@ impl HttpRouter {
         let Some(services) = self.services.as_ref().filter(|_| is_grpc(&request)) else {
             return respond_plainly(&self.plain, request);
         };
-        services.call(request)
+        let connection =
+            request.extensions().get::<Connection>().filter(|connection| connection.is_limited());
+        match connection.map(|connection| connection.admit(request.uri().path())) {
+            None => services.call(request),
+            Some(Ok(charge)) => Box::pin(
+                services.call(request).map_ok(|response| response.map(|body| with_charge(body, charge))),
+            ),
+            Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
+        }
     }
 }
 

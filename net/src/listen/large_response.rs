@@ -26,8 +26,10 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
+use super::counted_body::holding;
 use super::http_router;
 use crate::core_handle::HeldMemory;
+use crate::readers::Reader;
 use crate::service::respond_holding;
 
 /// Size of a chunk. A chunk can be longer, because a key and its value are always in the same one.
@@ -35,6 +37,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// Capacity of a chunk, with space for a usual key and value at its end. Growing it would copy the chunk.
 const CHUNK_CAPACITY_BYTES: usize = CHUNK_BYTES + CHUNK_BYTES / 4;
+
+/// The largest buffer that a stream uses again.
+const KEPT_BYTES_MAX: usize = 2 << 10;
 
 /// The smallest response that is encoded in chunks.
 const LARGE_BYTES: usize = 4 * CHUNK_BYTES;
@@ -144,22 +149,15 @@ pub(super) fn with_large_body(mut response: http_router::Response) -> http_route
         *response.body_mut() = Body::new(StreamBody::new(frames));
         response.extensions_mut().insert(previews);
     }
-    let Some(held) = response.extensions_mut().remove::<HeldMemory>() else { return response };
-    let hold = move |frame: Frame<Bytes>| {
-        frame.map_data(|bytes| Bytes::from_owner(HeldChunk { bytes, _held: held.clone() }))
-    };
-    response.map(|body| Body::new(body.map_frame(hold)))
-}
-
-/// A part of a body. The connection may keep it long after it has dropped the body, if its client does not read.
-struct HeldChunk {
-    bytes: Bytes,
-    _held: HeldMemory,
-}
-
-impl AsRef<[u8]> for HeldChunk {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+    let mut reader = response.extensions_mut().remove::<Reader>();
+    if let Some(held) = response.extensions_mut().remove::<HeldMemory>() {
+        reader = held.reader();
+        let hold = move |frame: Frame<Bytes>| frame.map_data(|bytes| holding(bytes, held.clone()));
+        response = response.map(|body| Body::new(body.map_frame(hold)));
+    }
+    match reader {
+        Some(reader) => response.map(|body| reader.share(body)),
+        None => response,
     }
 }
 
@@ -232,7 +230,13 @@ impl<T: EncodeInChunks, S: Stream<Item = Result<T, Status>> + Unpin> Stream for 
                 Poll::Ready(Some(Err(status))) => this.end = Some(status),
                 Poll::Ready(None) => this.end = Some(Status::ok("")),
                 Poll::Pending if !this.chunk.is_empty() => {
-                    return Poll::Ready(Some(Ok(Frame::data(this.chunk.split().freeze()))));
+                    // A stream may be idle for long, so it keeps no large buffer.
+                    let chunk = if this.chunk.capacity() > KEPT_BYTES_MAX {
+                        std::mem::take(&mut this.chunk)
+                    } else {
+                        this.chunk.split()
+                    };
+                    return Poll::Ready(Some(Ok(Frame::data(chunk.freeze()))));
                 }
                 Poll::Pending => {
                     let Some(status) = this.end.take() else { return Poll::Pending };

@@ -52,6 +52,8 @@ pub(crate) async fn copy_text(
         if remaining_bytes == 0 {
             return if after == text.end.as_bytes() { Ok(()) } else { Err(broken()) };
         }
+        // The body may wait until its last part is freed.
+        drop(part);
         frame = body.frame().await.ok_or_else(broken)?.map_err(io::Error::other)?;
     }
 }

@@ -19,8 +19,10 @@ use tokio::time::{sleep, timeout};
 use tonic::codegen::Service;
 
 use super::authority::AuthorityReader;
+use super::connection_limit::Admission;
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::cork::Cork;
+use super::counted_body::with_unsent_count;
 use super::delayed_end::{DelayedEnd, PendingCalls};
 use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
@@ -112,6 +114,20 @@ pub enum Security {
 }
 
 impl Security {
+    async fn open_unless_closed(
+        self,
+        socket: Socket,
+        remote: Remote,
+        admission: Admission,
+    ) -> Option<(OpenConnection, Admission)> {
+        let opened = tokio::select! {
+            biased;
+            opened = self.open(socket, remote) => opened?,
+            _ = std::future::poll_fn(|cx| admission.memory.connection.poll_closed(cx)) => return None,
+        };
+        Some((opened, admission))
+    }
+
     /// Performs the TLS handshake, if the connection uses TLS. `None`: the connection was refused or closed.
     async fn open(self, socket: Socket, remote: Remote) -> Option<OpenConnection> {
         let plain = |socket| Some(OpenConnection { stream: Stream::Plain(socket), remote, over_tls: None });
@@ -184,7 +200,7 @@ async fn serve_router(
     options: Options,
     mut closed: BoxFuture<'_, ()>,
 ) {
-    let builder = builder(&options);
+    let builder = Arc::new(builder(&options));
     let (interval, ping_timeout) = options.keepalive();
     let write_timeout = interval.saturating_add(ping_timeout);
     let draining = watch::Sender::new(false);
@@ -201,10 +217,12 @@ async fn serve_router(
             }
             (accepted, permit) = accept_with_permit(&listener, &options.connection_limit) => match accepted {
                 Ok((socket, remote)) => {
-                    let opening = security.clone().open(socket, remote);
-                    let opening = async move { opening.await.map(|opened| (opened, permit)) };
+                    let memory = options.connection_limit.memory.open(!matches!(security, Security::Plain));
+                    let admission = Admission { _permit: permit, memory };
+                    // Without the box, the task would keep the memory of a handshake as long as the connection.
+                    let opening = Box::pin(security.clone().open_unless_closed(socket, remote, admission));
                     let router = router.clone();
-                    let builder = builder.clone();
+                    let builder = Arc::clone(&builder);
                     let serving = serve_connection(opening, router, builder, write_timeout, draining.subscribe());
                     connections.spawn(serving.map(move |()| remote));
                 }
@@ -257,9 +275,9 @@ fn builder(options: &Options) -> Builder<TokioExecutor> {
 }
 
 async fn serve_connection(
-    opening: impl Future<Output = Option<(OpenConnection, ConnectionPermit)>>,
+    opening: impl Future<Output = Option<(OpenConnection, Admission)>>,
     router: Router,
-    builder: Builder<TokioExecutor>,
+    builder: Arc<Builder<TokioExecutor>>,
     write_timeout: Duration,
     mut draining: watch::Receiver<bool>,
 ) {
@@ -268,16 +286,19 @@ async fn serve_connection(
         _ = draining.wait_for(|draining| *draining) => return,
         opened = opening => opened,
     };
-    let Some((OpenConnection { stream, remote, over_tls }, permit)) = opened else { return };
+    let Some((OpenConnection { stream, remote, over_tls }, admission)) = opened else { return };
+    let client = admission.memory.connection.clone();
     let calls = PendingCalls::default();
     let pending_calls = calls.clone();
-    let (cork, corked) = Cork::new(stream, write_timeout, Some(permit));
+    let (cork, corked) = Cork::new(stream, write_timeout, Some(admission));
     let writer = ResponseWriter::new(corked.clone());
     let service_writer = writer.clone();
     let service = service_fn(move |mut request: http::Request<Incoming>| {
         let version = request.version();
         let call = pending_calls.begin(version);
         request.extensions_mut().insert(remote);
+        request.extensions_mut().insert(client.clone());
+        let counted = client.is_limited().then(|| client.clone());
         if let Some(over_tls) = &over_tls {
             request.extensions_mut().insert(over_tls.clone());
         }
@@ -286,8 +307,11 @@ async fn serve_connection(
             Some(refusal) => Box::pin(std::future::ready(Ok(refusal))),
             None => router(request),
         };
-        response.map_ok(move |response| {
+        response.map_ok(move |mut response| {
             drop(call);
+            if let Some(client) = counted {
+                response = response.map(|body| with_unsent_count(body, client));
+            }
             match http1_writer {
                 Some(writer) => writer.prepare(response, version),
                 None => response,

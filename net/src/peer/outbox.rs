@@ -32,14 +32,18 @@ pub struct Outboxes {
 
 impl Default for Outboxes {
     fn default() -> Outboxes {
-        Outboxes {
-            messages: Arc::new(Outbox::new(ConnectionKind::Messages)),
-            snapshots: Arc::new(Outbox::new(ConnectionKind::Snapshots)),
-        }
+        Outboxes::within(usize::MAX)
     }
 }
 
 impl Outboxes {
+    /// Outboxes in which the messages other than snapshots take at most so much memory.
+    pub(super) fn within(bytes_max: usize) -> Outboxes {
+        let messages =
+            Outbox { bytes_max: bytes_max.min(MESSAGE_BYTES_MAX), ..Outbox::new(ConnectionKind::Messages) };
+        Outboxes { messages: Arc::new(messages), snapshots: Arc::new(Outbox::new(ConnectionKind::Snapshots)) }
+    }
+
     pub fn of(&self, kind: ConnectionKind) -> &Arc<Outbox> {
         match kind {
             ConnectionKind::Messages => &self.messages,
@@ -61,6 +65,7 @@ impl Outboxes {
 #[derive(Debug)]
 pub struct Outbox {
     kind: ConnectionKind,
+    bytes_max: usize,
     queue: Mutex<Queue>,
     /// Wakes the connection that this member opens.
     filled: Notify,
@@ -122,6 +127,10 @@ impl Outbox {
     pub fn new(kind: ConnectionKind) -> Outbox {
         Outbox {
             kind,
+            bytes_max: match kind {
+                ConnectionKind::Messages => MESSAGE_BYTES_MAX,
+                ConnectionKind::Snapshots => SNAPSHOT_BYTES_MAX,
+            },
             queue: Mutex::default(),
             filled: Notify::new(),
             filled_for_accepted: Notify::new(),
@@ -136,15 +145,11 @@ impl Outbox {
     /// Queues a message, or drops it.
     pub fn post(&self, message: PeerMessage) -> PostResult {
         let bytes = message.size_hint();
-        let bytes_max = match self.kind {
-            ConnectionKind::Messages => MESSAGE_BYTES_MAX,
-            ConnectionKind::Snapshots => SNAPSHOT_BYTES_MAX,
-        };
         let mut queue = self.queue();
         if queue.is_closed || (queue.is_down && queue.accepted.is_empty()) {
             return PostResult::Unreachable;
         }
-        if !queue.messages.is_empty() && queue.bytes + bytes > bytes_max {
+        if !queue.messages.is_empty() && queue.bytes + bytes > self.bytes_max {
             return PostResult::Full;
         }
         // The core sends a chunk again if it is not acknowledged in time. On a slow connection the first copy may still

@@ -14,6 +14,7 @@ use crate::core_handle::CoreHandle;
 use crate::core_handle::HeldMemory;
 #[cfg(not(madsim))]
 use crate::listen::respond_in_chunks;
+use crate::readers::Reader;
 
 /// The simulated transport does not encode messages, so it has no chunks.
 #[cfg(madsim)]
@@ -66,8 +67,14 @@ impl pb::kv_server::Kv for KvService {
         let options = CallOptions::check(&self.core_handle, &metadata)?;
         let request = convert::range_request(message);
         let caller = (origin(&extensions), credentials(&metadata, &extensions));
-        let stream = range_stream::open(self.core_handle.clone(), caller, request)?;
-        Ok(Response::new(options.limit(&self.core_handle, stream)))
+        let reader = Reader::of(&extensions);
+        let chunk_reader = reader.clone();
+        let stream = range_stream::open(self.core_handle.clone(), caller, request, move |held| {
+            held.read_by(&chunk_reader)
+        })?;
+        let mut response = Response::new(options.limit(&self.core_handle, stream));
+        response.extensions_mut().insert(reader);
+        Ok(response)
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {

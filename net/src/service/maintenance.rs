@@ -2,7 +2,7 @@
 
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_api::server_info::VERSION_KEY;
+use holdfast_api::server_info::{MEMORY_KEY, VERSION_KEY};
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::metadata::MetadataValue;
@@ -110,6 +110,9 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
                 response
                     .metadata_mut()
                     .insert(VERSION_KEY, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
+                if let Some(Ok(text)) = self.core_handle.memory_shortage().map(|text| text.parse()) {
+                    response.metadata_mut().insert(MEMORY_KEY, text);
+                }
                 if let Some(equality) = self.core_handle.equality() {
                     let value = equality.to_string().parse().expect("it consists of words and numbers");
                     response.metadata_mut().insert(holdfast_api::equality::HEADER, value);

@@ -29,17 +29,20 @@ const FIRST_CHUNK_KEYS: i64 = 10;
 pub type RangeStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
 /// Opens a stream. Errors: the request has a sort order other than ascending keys, or a filter by revision, or is not a
-/// valid range request.
+/// valid range request. `on_held` receives the memory of each large chunk.
 pub fn open(
     core_handle: CoreHandle,
     caller: (Origin, Credentials),
     request: RangeRequest,
+    on_held: impl Fn(&HeldMemory) + Send + 'static,
 ) -> Result<RangeStream, Status> {
     check_request(&request).map_err(refusal)?;
     let chunks = Chunks::new(core_handle, caller, request);
-    Ok(Box::pin(stream::try_unfold(chunks, |mut chunks| async move {
+    Ok(Box::pin(stream::try_unfold((chunks, on_held), |(mut chunks, on_held)| async move {
         let chunk = chunks.take_next().await?;
-        Ok(chunk.map(|response| (pb::RangeStreamResponse { range_response: Some(response) }, chunks)))
+        chunks.held.iter().for_each(&on_held);
+        Ok(chunk
+            .map(|response| (pb::RangeStreamResponse { range_response: Some(response) }, (chunks, on_held))))
     })))
 }
 

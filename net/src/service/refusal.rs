@@ -17,7 +17,9 @@ pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
     match request {
         Request::Range(_) | Request::LeaseLeases | Request::LeaseTimeToLive { .. } => read_refusal,
         Request::Txn(request) if txn::is_read_only(request) => read_refusal,
-        Request::Txn(_) | Request::DeleteRange(_) => write_refusal,
+        Request::Txn(_) => write_refusal,
+        Request::DeleteRange(_) => deletion_refusal,
+        Request::Auth(_) | Request::AlarmSet { .. } => metadata_refusal,
         Request::MemberAdd { .. }
         | Request::MemberRemove { .. }
         | Request::MemberUpdate { .. }
@@ -29,8 +31,8 @@ pub fn for_request(request: &Request) -> fn(status::Status) -> Status {
 pub fn read_refusal(status: status::Status) -> Status {
     match status {
         READ_WITHOUT_MEMORY => Status::resource_exhausted(
-            "holdfast: the member has no memory for this response (--client-memory-bytes); request fewer keys, or try \
-             again later",
+            "holdfast: the member has no memory for this response (--client-memory-bytes, --memory-limit-bytes); \
+             request fewer keys, or try again later",
         ),
         other => refusal(other),
     }
@@ -40,6 +42,25 @@ fn write_refusal(status: status::Status) -> Status {
     match status {
         WRITE_WITHOUT_MEMORY => Status::resource_exhausted(
             "holdfast: the request was applied, but the member has no memory for its response (--client-memory-bytes)",
+        ),
+        other => refusal(other),
+    }
+}
+
+fn deletion_refusal(status: status::Status) -> Status {
+    match status {
+        status::Status::NoSpace => Status::resource_exhausted(
+            "holdfast: the member has no memory for so many tombstones (--memory-limit-bytes); delete the keys in \
+             parts, and compact after each",
+        ),
+        other => write_refusal(other),
+    }
+}
+
+fn metadata_refusal(status: status::Status) -> Status {
+    match status {
+        status::Status::NoSpace => Status::resource_exhausted(
+            "holdfast: the member has no memory for more users, roles or alarms (--memory-limit-bytes); delete some",
         ),
         other => refusal(other),
     }

@@ -23,6 +23,7 @@ use super::{MESSAGE_OVERHEAD_BYTES, origin};
 use crate::core_handle::{CoreHandle, WatchHandle};
 #[cfg(not(madsim))]
 use crate::listen::respond_with_stream;
+use crate::readers::Reader;
 
 /// Number of requests that are read in one poll, so that a client with many requests does not delay its own responses.
 const REQUESTS_PER_POLL_MAX: usize = 64;
@@ -64,11 +65,15 @@ impl pb::watch_server::Watch for WatchService {
             sent_bytes: 0,
             responses_in_a_row: 0,
         };
+        let reader = Reader::of(&extensions);
+        stream.handle.read_by(&reader);
         let stream = options.limit_endless(&self.core_handle, stream);
         #[cfg(not(madsim))]
-        return Ok(respond_with_stream(stream, &metadata));
+        let mut response = respond_with_stream(stream, &metadata);
         #[cfg(madsim)]
-        Ok(Response::new(Either::Left(stream)))
+        let mut response = Response::new(Either::Left(stream));
+        response.extensions_mut().insert(reader);
+        Ok(response)
     }
 }
 

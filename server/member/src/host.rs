@@ -7,6 +7,7 @@ pub mod memory;
 #[cfg(not(madsim))]
 pub mod open_files;
 mod progress;
+pub(crate) mod resident;
 #[cfg(not(madsim))]
 pub mod supervisor;
 #[cfg_attr(madsim, allow(dead_code, reason = "a simulated member has no process of its own"))]

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod core_loop;
 #[cfg(not(madsim))]
 mod etcd_comparison;
+mod memory;
 mod observed_node;
 pub mod passwords;
 mod recording;

@@ -128,7 +128,7 @@ impl Peers {
             return;
         }
         let (urls, watched) = watch::channel(peer_urls);
-        let outboxes = Outboxes::default();
+        let outboxes = self.shared.new_outboxes();
         for kind in [ConnectionKind::Messages, ConnectionKind::Snapshots] {
             let outbox = Arc::clone(outboxes.of(kind));
             let shared = self.shared.clone();

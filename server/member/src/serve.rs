@@ -1,6 +1,7 @@
 //! Runs the member of this process: opens its directory, serves its ports, and shuts it down.
 
 mod error;
+mod fit;
 mod from_etcd;
 mod majority;
 
@@ -113,6 +114,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     from_etcd::convert(config, &progress).await?;
     // Holds the lock on the directory until the process ends.
     let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
+    fit::watch_start(&config.memory, &directory).map_err(ServeError::Thread)?;
     let host = new_host(open_disk(config, &mut directory)?, tokens, progress);
     let started = start_member(config, &mut directory, host, &mut secured, peer_ports).await?;
     signals.exit_immediately(false);
@@ -401,12 +403,12 @@ impl ServeContext<'_> {
             Endpoints::new(core_handle, metrics, Versions::of_cluster(), config.raft.request_timeout());
         let plain = plain_http(endpoints, surface);
         let connection_limit = if surface == Surface::Metrics {
-            &self.connection_limits.metrics
+            self.connection_limits.metrics.clone()
         } else {
-            &self.connection_limits.clients
+            self.connection_limits.clients.with_memory(member.core_handle.connection_memory())
         };
         let options = Options {
-            connection_limit: connection_limit.clone(),
+            connection_limit,
             streams_max: config.clients.max_concurrent_streams,
             keepalive_interval: config.clients.grpc_keepalive_interval,
             keepalive_timeout: config.clients.grpc_keepalive_timeout,

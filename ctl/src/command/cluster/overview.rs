@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
 
-use super::problem::{Problem, problems};
+use super::problem::{Problem, memory_shortages, problems};
 use crate::output::screen::plain;
 use crate::probe::{ClockOffset, Probe};
 
@@ -83,7 +83,7 @@ impl Overview {
             alarms: statuses().flat_map(|status| &status.errors).filter_map(|error| alarm(error)).collect(),
             problems: Vec::new(),
         };
-        overview.problems = problems(&overview);
+        overview.problems = [problems(&overview), memory_shortages(&overview, probes)].concat();
         overview
     }
 

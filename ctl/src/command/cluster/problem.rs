@@ -8,7 +8,7 @@ use holdfast_core::status::Status as Refusal;
 use super::overview::{MemberView, Overview, Report, is_unstarted};
 use crate::go::humanize;
 use crate::output::screen::plain;
-use crate::probe::ClockOffset;
+use crate::probe::{ClockOffset, Probe};
 
 /// Part of the quota that a member may use. docs/operate/monitoring.md has the same limit for an alert.
 const QUOTA_PERCENT_MAX: i64 = 80;
@@ -158,6 +158,21 @@ fn quota(overview: &Overview, member_id: u64, report: &Report) -> Option<String>
         "uses {percent} % of its quota ({used} of {limit}). When it is full, writes fail. Delete keys and compact old \
          revisions{defrag}, or raise --quota-backend-bytes."
     ))
+}
+
+pub(super) fn memory_shortages(overview: &Overview, probes: &[Probe]) -> Vec<Problem> {
+    let shortage = |view: &MemberView| {
+        let endpoint = &view.report.as_ref().ok()?.endpoint;
+        let parts = probes.iter().find(|probe| probe.endpoint == *endpoint)?.memory_shortage.as_ref()?;
+        let text = format!(
+            "{} uses {}. When that is full, it refuses what would add to it. Reduce the largest part, or raise the \
+             memory limit. With --auto-free-space, members compact their history by themselves.",
+            overview.name_of(view.member.id),
+            plain(parts.as_bytes())
+        );
+        Some(Problem { kind: "memory", member_id: view.member.id, text })
+    };
+    overview.members.iter().filter_map(shortage).collect()
 }
 
 fn lag(report: &Report) -> Option<String> {

@@ -45,6 +45,7 @@ fn witness(text: &str) -> Witness {
         status: Ok(status.clone()),
         is_holdfast: true,
         equality: None,
+        memory_shortage: None,
         certificate_end_s: None,
         clock: None,
     };

@@ -103,8 +103,12 @@ pub const FLAGS: &[Flag] = flags! {
             "Storage quota in bytes, or with a unit such as 8GiB. When the database exceeds it, the member raises \
              the NOSPACE alarm and the cluster refuses puts. 0 means 2 GiB, and a negative value means no quota."
         "memory-limit-bytes" Bytes, "0", Supported;
-            "Memory that the server may use, in bytes or with a unit. It lowers the quota to two thirds of this. 0 \
-             means the limit of the control group, and a negative value means no limit. etcd does not have this flag."
+            "Memory that the server may use, in bytes or with a unit. It refuses writes, watchers and connections that \
+             would not fit, and lowers the quota to two thirds of this. 0 means the limit of the control group, and a \
+             negative value means no limit. etcd does not have this flag."
+        "auto-free-space" Bool, "false", Supported;
+            "Compact all history that is older than a minute when the data nears the quota or the memory limit, and \
+             disarm NOSPACE when there is room again. etcd does not have this flag."
         "client-memory-bytes" UnsignedBytes, "0", Supported;
             "Memory for requests, responses and watch events, in bytes or with a unit. Beyond it, large ones wait. 0 \
              means 1 GiB, or an eighth of the memory limit if that is less. etcd does not have this flag."

@@ -1,6 +1,6 @@
 //! Divides the memory of a member among its data, its log and its clients.
 //!
-//! The parts take seven eighths of the limit. The rest is for the program and its connections.
+//! These are the fixed shares. `holdfast_core::memory` divides the rest while the member runs.
 
 use holdfast_core::boundary::Limits;
 
@@ -11,12 +11,18 @@ const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// The budget for clients, unless the limit is small.
 const CLIENT_BYTES_DEFAULT: u64 = 1 << 30;
 
+/// Even a small limit has room for 2,000 calls, and for a few of the largest messages between members.
+const BUFFER_BYTES_MIN: u64 = 8 << 20;
+const PEER_QUEUE_BYTES_MIN: u64 = 4 << 20;
+
 /// Settings about memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemorySettings {
     /// `--quota-backend-bytes`: 2 GiB if it was 0, `None` (no quota) if it was negative.
     pub quota_backend_bytes: Option<u64>,
+    /// `--auto-free-space`
+    pub frees_space: bool,
     limit: Limit,
     /// `--client-memory-bytes`; `None` if it was 0.
     client_bytes: Option<u64>,
@@ -43,6 +49,7 @@ impl MemorySettings {
                 0 => Some(QUOTA_BYTES_DEFAULT),
                 bytes => u64::try_from(bytes).ok(),
             },
+            frees_space: settings.bool("auto-free-space"),
             limit,
             client_bytes: Some(settings.uint("client-memory-bytes")).filter(|bytes| *bytes > 0),
         }
@@ -77,6 +84,16 @@ impl MemorySettings {
 
     pub fn event_bytes(&self) -> u64 {
         self.client_bytes() / 4
+    }
+
+    /// The memory for the calls in progress, and for responses that connections have not sent.
+    pub(crate) fn buffer_bytes(&self) -> u64 {
+        self.at_most(u64::MAX, 12).max(BUFFER_BYTES_MIN)
+    }
+
+    /// The memory for the messages that wait to be sent to one member, and for those that wait for the node.
+    pub(crate) fn peer_queue_bytes(&self) -> usize {
+        usize::try_from(self.at_most(u64::MAX, 32).max(PEER_QUEUE_BYTES_MIN)).unwrap_or(usize::MAX)
     }
 
     /// The quota with which the data fits into the memory.

@@ -131,7 +131,7 @@ pub fn pass_empty_pages(runtime: &Runtime) {
 }
 
 /// Frees the empty pages of this thread. `returns_memory`: also returns the freed pages of all threads to the system.
-fn collect(returns_memory: bool) {
+pub(super) fn collect(returns_memory: bool) {
     #[expect(unsafe_code, reason = "a C function without preconditions")]
     // SAFETY: may be called at any time on any thread.
     unsafe {

@@ -116,7 +116,10 @@ fn write_alarm(member: MemberId, alarm: Alarm, is_raised: bool) {
         return info!("member-id" = member, alarm = name, "alarm disarmed");
     }
     let remedy = match alarm {
-        Alarm::NoSpace => "only reads and deletes are served: delete keys, compact, then disarm the alarm",
+        Alarm::NoSpace => {
+            "only reads and deletes are served: delete keys, compact, then disarm the alarm; with --auto-free-space, \
+             members compact and disarm by themselves"
+        }
         Alarm::Corrupt => {
             "only reads are served: save a backup of each member, then follow `holdfastctl cluster`"
         }

@@ -20,6 +20,8 @@ use crate::member::streams::Streams;
 const WINDOW_NS: u64 = 3_600_000_000_000;
 /// Number of addresses in a window. With more, the next window begins early.
 const CLIENTS_MAX: usize = 1024;
+/// A longer token is not valid, and is not kept.
+const TOKEN_BYTES_MAX: usize = 256;
 /// Number of watchers that a report counts, so that it does not delay the core loop for long.
 const WATCHERS_MAX: usize = 100_000;
 /// Number of watched ranges in a report.
@@ -127,7 +129,8 @@ impl Clients {
         }
         let activity = self.current.by_address.entry(address).or_default();
         activity.count(request);
-        if activity.credentials != *credentials {
+        let is_too_long = matches!(credentials, Credentials::Token(token) if token.0.len() > TOKEN_BYTES_MAX);
+        if !is_too_long && activity.credentials != *credentials {
             activity.credentials = credentials.clone();
         }
     }

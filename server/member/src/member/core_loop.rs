@@ -16,11 +16,13 @@ use holdfast_net::peer::{PeerEvent, REMOVED};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
+use super::memory::MemoryKeeper;
 use crate::disk::log_writer::LogWork;
 use crate::event::DiskFailure;
 #[doc(hidden)]
 pub use crate::event::Event;
 use crate::host::Progress;
+use crate::host::resident;
 use crate::journal::{JournalWriter, PendingRequest};
 use crate::logs::{self, event_log};
 use crate::member::clients::Clients;
@@ -106,6 +108,7 @@ pub struct CoreLoop<C> {
     waiters: HashMap<WaiterId, Waiter>,
     responses: ReplyBatch,
     streams: Streams,
+    memory: MemoryKeeper,
     clients: Clients,
     inbound: Vec<Inbound>,
     events: Vec<Event>,
@@ -136,7 +139,7 @@ pub struct CoreLoop<C> {
 }
 
 impl<C: MemberClock> CoreLoop<C> {
-    pub(super) fn new(node: ObservedNode, parts: CoreLoopParts<C>) -> CoreLoop<C> {
+    pub(super) fn new(node: ObservedNode, memory: MemoryKeeper, parts: CoreLoopParts<C>) -> CoreLoop<C> {
         let next_tick = Instant(parts.clock.ticking_now().0 + parts.tick_ns);
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
@@ -147,6 +150,7 @@ impl<C: MemberClock> CoreLoop<C> {
             waiters: HashMap::with_hasher(ahash::RandomState::with_seeds(0, 0, 0, 0)),
             responses: ReplyBatch::default(),
             streams,
+            memory,
             clients: Clients::default(),
             inbound: Vec::with_capacity(BATCH_MAX),
             events: Vec::new(),
@@ -411,6 +415,13 @@ impl<C: MemberClock> CoreLoop<C> {
         let result = effects.drain(..).try_for_each(|effect| self.perform(effect, &held));
         self.effects.list = effects;
         self.responses.flush();
+        self.memory.after_turn(self.turn_at, &mut self.node);
+        if self.node.is_loading() {
+            self.parts.progress.advance();
+        }
+        if self.parts.publish.is_none() && !self.was_replaying && !self.node.state().kv.is_deleting() {
+            resident::end_start();
+        }
         result
     }
 

@@ -19,6 +19,7 @@ use holdfast_net::tokens::SignedTokens;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
+use super::memory::MemoryKeeper;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
@@ -188,8 +189,8 @@ async fn assemble<D: Disk, C: MemberClock>(
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
-    core_handle.request_memory().limit(config.memory.request_bytes());
     let metrics = new_metrics(config, identity);
+    let memory = MemoryKeeper::new(config.memory, &mut node, &core_handle, &metrics, disk.clone());
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(
         config.store.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns),
@@ -240,7 +241,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         journal,
         progress,
     };
-    let core = CoreLoop::new(node, parts);
+    let core = CoreLoop::new(node, memory, parts);
     let writers = Writers { log, spares, watermark, checkpoints };
     Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, links })
 }
@@ -259,8 +260,6 @@ fn observe(
     let recording = recording.transpose()?;
     let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::opened(opening), wall, queue));
     let mut node = ObservedNode::new(node, timeline, recording);
-    node.pass(FurtherInput::ResponseBudget(config.memory.response_bytes()));
-    node.pass(FurtherInput::EventBudget(config.memory.event_bytes()));
     if let Some(size) = journal.past_size() {
         node.pass(FurtherInput::PastSize(size));
     }
@@ -316,6 +315,7 @@ fn new_peer_links(
     let mut shared =
         Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), peer_listener.transport());
     shared.timeouts = config.machine.peer_timeouts;
+    shared.limit_queues(config.memory.peer_queue_bytes());
     #[cfg(not(madsim))]
     if config.storage.from_etcd {
         let directory = config.storage.data_dir.join(MEMBER);

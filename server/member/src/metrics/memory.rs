@@ -1,12 +1,14 @@
-//! Metrics of the budget for the memory of clients.
+//! Metrics of the memory of a member, and of the budget for its clients.
 
+use holdfast_core::memory::MemoryAccount;
 use holdfast_core::node::Node;
 use holdfast_net::request_memory::RequestMemory;
 use prometheus::{Gauge, IntGauge};
+use prometheus::{GaugeVec, IntCounter, Opts};
 
 use super::Registrar;
 
-/// The budget, and its use.
+/// The limits, and their use.
 #[derive(Clone, Debug)]
 pub struct MemoryMetrics {
     pub budget_bytes: Gauge,
@@ -15,11 +17,34 @@ pub struct MemoryMetrics {
     event_bytes: Gauge,
     waiting_requests: IntGauge,
     waiting_watchers: IntGauge,
+    pub(crate) unread_ended: IntCounter,
+    parts: GaugeVec,
+    limit_bytes: Gauge,
+    data_bytes: Gauge,
+    data_limit_bytes: Gauge,
 }
 
 impl MemoryMetrics {
     pub(super) fn new(registrar: &Registrar<'_>) -> MemoryMetrics {
         MemoryMetrics {
+            parts: registrar.register(GaugeVec::new(
+                Opts::new("holdfast_memory_bytes", "The memory of the member, by its use."),
+                &["part"],
+            )),
+            limit_bytes: registrar
+                .float("holdfast_memory_limit_bytes", "The memory limit; 0 if there is none."),
+            data_bytes: registrar.float(
+                "holdfast_memory_data_bytes",
+                "The memory of the data, with the reserve for deleting it.",
+            ),
+            data_limit_bytes: registrar.float(
+                "holdfast_memory_data_limit_bytes",
+                "The memory of the data at which the member raises NOSPACE; 0 without a memory limit.",
+            ),
+            unread_ended: registrar.counter(
+                "holdfast_client_memory_unread_ended_total",
+                "Streams and connections that were ended, because their clients did not read.",
+            ),
             budget_bytes: registrar.float(
                 "holdfast_client_memory_budget_bytes",
                 "The budget for the memory of large requests, large responses and watch events.",
@@ -45,6 +70,15 @@ impl MemoryMetrics {
                 "Watchers that wait for the memory of a revision with many events.",
             ),
         }
+    }
+
+    pub(crate) fn set_account(&self, account: &MemoryAccount, limit_bytes: Option<u64>) {
+        for (part, bytes) in account.parts() {
+            self.parts.with_label_values(&[part]).set(bytes as f64);
+        }
+        self.limit_bytes.set(limit_bytes.unwrap_or(0) as f64);
+        self.data_bytes.set(account.data_bytes() as f64);
+        self.data_limit_bytes.set(limit_bytes.map_or(0, |bytes| account.data_bytes_max(bytes)) as f64);
     }
 
     pub fn set(&self, node: &Node, requests: &RequestMemory) {

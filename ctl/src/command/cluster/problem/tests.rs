@@ -44,6 +44,7 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
         status,
         is_holdfast: false,
         equality: None,
+        memory_shortage: None,
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
         clock,
     }

@@ -1,0 +1,162 @@
+//! Takes a response or a watch stream from a client that holds memory without reading, while others wait for it.
+//!
+//! The node names such holders. Only the transport knows whether a client is in the middle of a long message, and it
+//! does not poll a body whose client reads nothing. So the body is shared with the core loop, which can drop it.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use holdfast_core::base::{StreamId, WaiterId};
+use http_body::Frame;
+use tokio::time::Instant;
+use tonic::body::Body;
+use tonic::{Extensions, Status};
+
+use crate::connection_memory::{Connection, UNREAD, lock};
+
+/// A longer frame is passed on in copies of `PIECE_BYTES`. Once the transport has a frame, nothing can free it.
+const FRAME_BYTES_MAX: usize = 256 << 10;
+const PIECE_BYTES: usize = 64 << 10;
+
+/// What holds memory of the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Holder {
+    Response(WaiterId),
+    Stream(StreamId),
+}
+
+/// The readers of all holders. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Readers(Arc<Mutex<BTreeMap<Holder, Reader>>>);
+
+/// The client of one call. As an extension of the response, it receives the body.
+#[derive(Clone, Debug)]
+pub(crate) struct Reader(Arc<Mutex<Reading>>);
+
+#[derive(Debug)]
+struct Reading {
+    connection: Option<Connection>,
+    body: Body,
+    /// The rest of a long frame.
+    rest: Bytes,
+    /// When the transport last took a frame. `None`: it has asked for the next one.
+    taken_at: Option<Instant>,
+    /// The holder for which the body was dropped.
+    lost: Option<Holder>,
+}
+
+impl Readers {
+    /// Ends the call of a holder, unless its client is reading. Returns whether it has. If the holder is named again,
+    /// the transport still has its memory, and so its connection is closed.
+    pub fn end_if_unread(&self, holder: Holder) -> bool {
+        let Some(reader) = self.get(holder) else { return false };
+        let mut reading = lock(&reader.0);
+        // A watcher can resume, so it is not spared for what else its connection receives.
+        let is_response = matches!(holder, Holder::Response(_));
+        let is_queued = is_response && reading.connection.as_ref().is_some_and(Connection::is_busy);
+        if is_queued || reading.taken_at.is_none_or(|at| at.elapsed() < UNREAD) {
+            return false;
+        }
+        if reading.lost.replace(holder).is_some() {
+            reading.connection.as_ref().map(Connection::close);
+            return false;
+        }
+        reading.drop_body();
+        true
+    }
+
+    pub(crate) fn add(&self, holder: Holder, reader: &Reader) {
+        lock(&self.0).insert(holder, reader.clone());
+    }
+
+    pub(crate) fn get(&self, holder: Holder) -> Option<Reader> {
+        lock(&self.0).get(&holder).cloned()
+    }
+
+    pub(crate) fn remove(&self, holder: Holder) {
+        lock(&self.0).remove(&holder);
+    }
+}
+
+impl Reader {
+    /// The client of the request with these extensions.
+    pub fn of(extensions: &Extensions) -> Reader {
+        let connection = extensions.get().cloned();
+        let reading =
+            Reading { connection, body: Body::empty(), rest: Bytes::new(), taken_at: None, lost: None };
+        Reader(Arc::new(Mutex::new(reading)))
+    }
+
+    /// Takes the body of the response, and returns the one for the transport.
+    pub fn share(self, body: Body) -> Body {
+        let mut reading = lock(&self.0);
+        reading.body = body;
+        reading.taken_at = Some(Instant::now());
+        drop(reading);
+        Body::new(SharedBody(self))
+    }
+}
+
+impl Reading {
+    fn drop_body(&mut self) {
+        self.body = Body::empty();
+        self.rest = Bytes::new();
+    }
+
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(holder) = self.lost {
+            return Poll::Ready(Some(Err(lost(holder))));
+        }
+        if self.rest.is_empty() {
+            match ready!(http_body::Body::poll_frame(Pin::new(&mut self.body), cx)) {
+                Some(Ok(frame)) if frame.data_ref().is_some_and(|data| data.len() > FRAME_BYTES_MAX) => {
+                    self.rest = frame.into_data().unwrap_or_default();
+                }
+                other => return Poll::Ready(other),
+            }
+        }
+        let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
+        self.rest.advance(piece.len());
+        if self.rest.is_empty() {
+            // An empty slice would keep its allocation.
+            self.rest = Bytes::new();
+        }
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+}
+
+/// The error that resets a stream of HTTP/2. A status could not follow half a message.
+fn lost(holder: Holder) -> Status {
+    let mut status =
+        Status::unavailable("holdfast: the response was not read, and others have waited for its memory");
+    // gRPC clients report this reason as Unavailable. They may also repeat the call, which is safe only for a watch.
+    if matches!(holder, Holder::Stream(_)) {
+        status.set_source(Arc::new(h2::Error::from(h2::Reason::REFUSED_STREAM)));
+    }
+    status
+}
+
+struct SharedBody(Reader);
+
+impl http_body::Body for SharedBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let mut reading = lock(&self.0.0);
+        let frame = reading.poll_frame(cx);
+        reading.taken_at = frame.is_ready().then(Instant::now);
+        frame
+    }
+}
+
+/// The body owns the holder, whose reader owns the body.
+impl Drop for SharedBody {
+    fn drop(&mut self) {
+        lock(&self.0.0).drop_body();
+    }
+}
