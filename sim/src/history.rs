@@ -197,6 +197,8 @@ pub struct RunBounds {
     pub lease_checkpoint_ns: Option<u64>,
     /// How much later a lease may end because the leader revokes others first.
     pub backlog_ns: u64,
+    /// Whether members disarm their own alarms.
+    pub frees_space: bool,
     /// Whether a member may refuse requests for missing space.
     pub has_quota: bool,
     /// Whether members refuse membership changes that could cost the quorum.

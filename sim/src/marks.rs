@@ -207,6 +207,14 @@ marks! {
     ReadWaitedForMemory,
     /// A watcher waited for the memory of a large revision.
     WatcherWaitedForMemory,
+    /// A stream was closed, because it was not read while others waited.
+    UnreadStreamClosed,
+    /// A member dropped its data, and read a snapshot from its file.
+    SnapshotReadFromFile,
+    /// An operator deleted leaked keys during NOSPACE.
+    LeakDeleted,
+    /// A member compacted because it was nearly full.
+    SpaceFreed,
     /// A member installed a snapshot while it had partly applied an entry, was reading, or was compacting.
     SnapshotDuringApply,
     SnapshotDuringRead,

@@ -11,6 +11,7 @@ mod features;
 mod fixed_values;
 mod from_etcd;
 mod membership;
+mod memory;
 mod operators;
 mod planted_fault;
 mod profile;
@@ -35,6 +36,7 @@ use faults::Draw;
 pub use faults::{CrashPoint, Crashes, NetworkPlan, PartitionPlan, Shape, SlowLink, Timing};
 pub use features::Feature;
 pub use membership::{MemberMachine, MembershipPlan};
+pub use memory::LeakPlan;
 pub use operators::OperatorPlan;
 pub use planted_fault::PlantedFault;
 pub use profile::Profile;
@@ -80,6 +82,11 @@ pub struct MemberPlan {
     pub request_bytes_max: usize,
     /// The budget for the memory of responses; watch events have half as much. `None`: there is none.
     pub client_memory_bytes: Option<u64>,
+    pub memory_limit_bytes: Option<u64>,
+    /// The history that it keeps when it frees space by itself. `None`: it does not.
+    pub free_space_ns: Option<u64>,
+    /// Whether its program reads received snapshots from their files, as the server does.
+    pub reads_checkpoints: bool,
     pub disk: DiskFaults,
     /// Newest version of `State` that its program supports.
     pub state_version: u32,
@@ -202,6 +209,7 @@ pub struct Plan {
     pub streams: StreamPlan,
     /// `None`: all clients are polite.
     pub greed: Option<GreedPlan>,
+    pub leak: Option<LeakPlan>,
     pub timing: Timing,
     pub crashes: Crashes,
     pub network: NetworkPlan,
@@ -307,6 +315,7 @@ impl Plan {
                 credit_ns: (MS, rng.log_between(5 * MS, 3 * SECOND)),
             },
             greed: None,
+            leak: None,
             timing,
             crashes,
             network,
@@ -475,6 +484,9 @@ fn draw_members(
             quota_bytes,
             request_bytes_max: REQUEST_BYTES_MAX,
             client_memory_bytes: None,
+            memory_limit_bytes: None,
+            free_space_ns: None,
+            reads_checkpoints: false,
             disk,
             state_version,
             runs_etcd: false,

@@ -236,6 +236,7 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
         // A recorded plan has these only if its file names them.
         (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
         (plan.greed, plan.timing.work_unit_ns) = (None, 0);
+        plan.leak = None;
     }
     if is_scripted {
         plan.leave_faults_to_script();

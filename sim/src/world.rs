@@ -22,6 +22,7 @@ mod from_etcd;
 mod machines;
 mod messages;
 mod network;
+mod outputs;
 pub mod recorded_plan;
 mod recovery;
 mod releases;

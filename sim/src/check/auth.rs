@@ -230,6 +230,7 @@ pub fn check(
                 op.credentials == Credentials::None
                     || span.clone().any(|position| !accounts(position).is_enabled)
                     || equals_anonymous_request(history, op)
+                    || may_be_of_the_member(history, op, entry)
             }
             _ => {
                 let is_signed = matches!(op.credentials, Credentials::Signed { .. });
@@ -274,6 +275,16 @@ fn equals_anonymous_request(history: &History, op: &Op) -> bool {
     history.ops.iter().any(|other| {
         other.run == op.run && other.credentials == Credentials::None && other.request == op.request
     })
+}
+
+/// Whether the member may have proposed the entry by itself, while the client's request has another entry or none.
+fn may_be_of_the_member(history: &History, op: &Op, entry: &LogEntry) -> bool {
+    let is_twin = |other: &LogEntry| {
+        other.run == entry.run && other.command == entry.command && !other.by.user.is_empty()
+    };
+    let has_succeeded = op.response.as_ref().is_some_and(|response| response.result.is_ok());
+    matches!(op.request, Request::Compact(_) | Request::AlarmSet { activate: false, .. })
+        && (!has_succeeded || history.log.iter().any(is_twin))
 }
 
 /// Whether a refused request may belong to another entry than the one it was matched with: refusals look alike.

@@ -188,6 +188,8 @@ fn check_owners(
         match &entry.command {
             _ if owned[i] || applied_log.repeats[i] => {}
             ModelCommand::Expire { term, .. } if *term == entry.term => expiries.push(i),
+            ModelCommand::Request(Request::AlarmSet { activate: false, .. })
+                if history.bounds.frees_space => {}
             // The entry changes nothing, and may have been assigned to another request with the same refusal.
             ModelCommand::Request(_) if is_mixed && is_refused(applied_log, i) => {}
             ModelCommand::Request(request) => {

@@ -294,6 +294,9 @@ fn leads_later(history: &History, target: MemberId, op: &Op, response: &Recorded
     // A member may win an election and lose its leadership within one turn. That term then has no known leader.
     let terms: BTreeSet<u64> = known.clone().map(|leadership| leadership.term).collect();
     let lacks_leader = terms.last().is_some_and(|last| (2..*last).any(|term| !terms.contains(&term)));
-    (is_own && lacks_leader && arrived.turn == response.at.turn)
+    // A process that is killed in the turn of its election has no known leadership either.
+    let is_killed = history.runs[op.run].until.is_some_and(|until| until.turn == response.at.turn);
+    (is_own && is_killed)
+        || (is_own && lacks_leader && arrived.turn == response.at.turn)
         || known.filter(|leadership| leadership.member == target).any(|l| is_own || Some(l.term) > own)
 }

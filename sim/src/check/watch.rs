@@ -8,6 +8,7 @@ use holdfast_core::base::{KeyRange, WatchId};
 use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{Credentials, RangeRequest, Request};
 use holdfast_core::status::Status;
+use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::progress::RunProgress;
 use super::tokens::{Refusal, check_refusal, has_lost_patience};
@@ -244,6 +245,9 @@ impl StreamChecker<'_> {
             Some(COMPACTED)
         } else if range.is_empty() {
             Some(EMPTY_RANGE)
+        } else if response.cancel_reason == WATCHER_WITHOUT_MEMORY {
+            // A monitor checks the reason.
+            Some(WATCHER_WITHOUT_MEMORY)
         } else if create.watch_id.0 != 0 && self.watchers.contains_key(&create.watch_id.0) {
             // The id of a watch that only a compaction cancelled may count as in use or not.
             let is_compacted = self.watchers[&create.watch_id.0].is_compacted;

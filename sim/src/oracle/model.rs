@@ -387,9 +387,10 @@ impl Model {
         self.member_tables[first..end].iter().map(|(_, member_table)| member_table)
     }
 
-    /// Whether any key exists at a revision.
+    /// Whether a key that is older than a revision exists at it.
     pub fn has_keys_at(&self, revision: i64) -> bool {
-        self.store.live(&KeyRange::all(), revision).next().is_some()
+        // etcd overlooks a key that the revision deletes and creates again.
+        self.store.live(&KeyRange::all(), revision).any(|kv| kv.create_revision < revision)
     }
 
     /// First and last position at which the store had this revision; `None` if it never did.

@@ -113,6 +113,9 @@ impl Plan {
         if matches!(profile, Profile::Greedy | Profile::Divergence) {
             return;
         }
+        if switched_on("checkpoints are read", 0.7).is_some() {
+            self.all_members_mut().for_each(|member| member.reads_checkpoints = true);
+        }
         if switched_on("deadlines", 0.5).is_some() {
             self.clients.returns_at_deadline = 0.5;
         }
@@ -126,12 +129,13 @@ impl Plan {
             self.duration.ttl_ns_max = LONG_TTL_S * SECOND;
         }
         let greed = match profile {
+            _ if self.leak.is_some() => 0.0,
             Profile::LaggingMembers => 0.4,
             Profile::NoFaults | Profile::Large | Profile::FullDisk => 0.0,
             _ => 0.01,
         };
         let slow_member = match profile {
-            _ if self.members.len() < 3 => 0.0,
+            _ if self.members.len() < 3 || self.leak.is_some() => 0.0,
             Profile::LaggingMembers => 0.5,
             Profile::NoFaults | Profile::Large => 0.0,
             _ => 0.08,

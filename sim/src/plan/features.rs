@@ -30,6 +30,8 @@ named_enum! {
         Budgets = "budgets",
         /// Some members have a small quota.
         Quotas = "quotas",
+        /// Each member has another memory limit, and a client leaks keys.
+        MemoryLimits = "memory-limits",
         /// The batches of the core are so small that little data needs several.
         TinyLimits = "tiny-limits",
     }
@@ -89,7 +91,8 @@ impl Feature {
             | Feature::Restores
             | Feature::Move
             | Feature::Maintenance
-            | Feature::Quotas => 0.12,
+            | Feature::Quotas
+            | Feature::MemoryLimits => 0.12,
         }
     }
 
@@ -101,6 +104,8 @@ impl Feature {
             (Profile::BitRot, Feature::Membership | Feature::LostDisks | Feature::ForcedStarts) => false,
             // The files of etcd have another format, so damage to the simulated ones would show nothing.
             (Profile::BitRot, Feature::Move) => false,
+            // Their data or their disks have sizes of their own.
+            (Profile::Large | Profile::FullDisk, Feature::MemoryLimits) => false,
             (_, Feature::LostDisks) => size >= 3,
             _ => true,
         }
@@ -151,6 +156,7 @@ impl Plan {
                 self.timing.client_delay_ns.1 = self.timing.client_delay_ns.1.max(5 * MS);
                 for member in self.all_members_mut() {
                     member.client_memory_bytes = Some(rng.log_between(256, 8 * response_bytes));
+                    member.sizes.revision_events_max = *rng.pick(&[1, 2, member.sizes.revision_events_max]);
                 }
             }
             Feature::Quotas => {
@@ -159,7 +165,9 @@ impl Plan {
                 for member in self.all_members_mut() {
                     member.quota_bytes = rng.chance(0.6).then(|| put_bytes * rng.log_between(20, 200));
                 }
+                self.free_space_by_chance(rng);
             }
+            Feature::MemoryLimits => self.limit_memory(rng),
             Feature::TinyLimits => self.lower_sizes(rng),
         }
     }

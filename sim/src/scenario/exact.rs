@@ -98,7 +98,12 @@ fn recording(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
 fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
     if f.is_reader() {
         member.sizes = Default::default();
+        member.memory_limit_bytes = None;
+        member.free_space_ns = None;
     }
+    f.option("memory_limit_bytes", COUNT, &mut member.memory_limit_bytes)?;
+    f.option("auto_free_space", TIME, &mut member.free_space_ns)?;
+    f.field("reads_checkpoints", FLAG, &mut member.reads_checkpoints)?;
     let MemberPlan { clock_rate, quota_bytes, client_memory_bytes, disk, state_version, .. } = member;
     f.set("state_version", STATE_VERSIONS, state_version)?;
     if f.is_reader() {

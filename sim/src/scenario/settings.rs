@@ -140,12 +140,15 @@ fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     limits(&mut first, bounds, f)?;
     f.option("quota_bytes", bounds, &mut first.quota_bytes)?;
     f.option("client_memory_bytes", bounds, &mut first.client_memory_bytes)?;
+    f.option("memory_limit_bytes", bounds, &mut first.memory_limit_bytes)?;
     let round = |bytes: u64| bytes.next_multiple_of(4096).max(16 << 10);
     first.layout.first_segment_bytes = round(first.layout.first_segment_bytes);
     first.layout.segment_bytes = round(first.layout.segment_bytes);
     for member in &mut plan.members {
         (member.limits, member.sizes, member.layout) = (first.limits.clone(), first.sizes, first.layout);
         (member.quota_bytes, member.client_memory_bytes) = (first.quota_bytes, first.client_memory_bytes);
+        member.memory_limit_bytes = first.memory_limit_bytes;
+        member.reads_checkpoints |= first.memory_limit_bytes.is_some();
     }
     // Only this member has a quota.
     let mut holder: Option<usize> = None;

@@ -322,6 +322,16 @@ impl World {
 
     /// Gives a new node the budgets of its member, if it has any.
     fn limit_memory(&self, m: usize, node: &mut Node) {
+        let member = self.env.plan.member(m);
+        if let Some(limit_bytes) = member.memory_limit_bytes {
+            node.pass(FurtherInput::MemoryLimit(limit_bytes));
+        }
+        if let Some(retention_ns) = member.free_space_ns {
+            node.pass(FurtherInput::FreeSpace { retention_ns });
+        }
+        if member.reads_checkpoints {
+            node.pass(FurtherInput::ReadsCheckpoints);
+        }
         if let Some(budget_bytes) = self.env.plan.member(m).client_memory_bytes {
             node.pass(FurtherInput::ResponseBudget(budget_bytes));
         }

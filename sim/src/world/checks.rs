@@ -373,7 +373,9 @@ impl Checks {
 
     /// Hashes the whole state of a member, to be compared with other members, other runs of the process, and a replay.
     pub fn take_digest(&mut self, env: &mut Environment, machines: &Machines, m: usize) {
-        let Some(process) = machines[m].process.as_ref().filter(|p| !p.node.is_applying()) else {
+        let Some(process) =
+            machines[m].process.as_ref().filter(|p| !p.node.is_applying() && !p.node.is_loading())
+        else {
             return;
         };
         let LogIndex(applied) = process.node.state().applied;

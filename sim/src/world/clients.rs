@@ -3,6 +3,7 @@
 mod admin;
 pub mod deadlines;
 pub mod greedy;
+pub mod leaks;
 mod maintenance;
 pub mod streams;
 
@@ -49,6 +50,7 @@ pub struct Clients {
     pub admin: Admin,
     maintenance: Maintenance,
     greedy: GreedyClient,
+    leaker: leaks::Leaker,
     /// The final requests in their order, each with the member that receives it.
     pub final_requests_left: VecDeque<(usize, Request)>,
 }
@@ -81,6 +83,7 @@ impl Clients {
             workload,
             admin: Admin::new(seed),
             maintenance: Maintenance::new(seed),
+            leaker: leaks::Leaker::default(),
             greedy: GreedyClient::new(seed),
             final_requests_left: VecDeque::new(),
         }
@@ -136,7 +139,12 @@ impl Clients {
         if machines.serving_run(member).is_none() {
             return env.clock.schedule_after(RECONNECT_NS, Event::FinalRequest);
         }
-        let (_, request) = self.final_requests_left.pop_front().expect("it has a first request");
+        let (_, mut request) = self.final_requests_left.pop_front().expect("it has a first request");
+        if let (Request::Compact(compact), Some(process)) = (&mut request, &machines[member].process)
+            && compact.revision == leaks::NEWEST_REVISION
+        {
+            compact.revision = process.node.state().kv.revision();
+        }
         let credentials = self.own_credentials();
         self.send_request(env, machines, FINAL_CLIENT, member, (request, credentials));
     }

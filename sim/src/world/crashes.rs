@@ -173,6 +173,9 @@ impl World {
         if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }
+        if why.contains("cannot read the received snapshot") && self.machines[m].disk.counts.damaged > 0 {
+            return self.end_run(m, false, why);
+        }
         if why.contains(STATE_IS_NEWER) {
             return self.on_newer_state(m, why);
         }

@@ -155,7 +155,10 @@ fn bounds_of(plan: &Plan) -> RunBounds {
         lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
         // It grows with the number of leases.
         backlog_ns: 0,
-        has_quota: plan.all_members().any(|member| member.quota_bytes.is_some()),
+        frees_space: plan.all_members().any(|member| member.free_space_ns.is_some()),
+        has_quota: plan
+            .all_members()
+            .any(|member| member.quota_bytes.or(member.memory_limit_bytes).is_some()),
         strict_reconfig: plan.membership.strict_reconfig,
         learners_max: plan.membership.learners_max,
     }

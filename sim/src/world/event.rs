@@ -18,6 +18,8 @@ pub enum Event {
     GreedyStart,
     Greed,
     GreedyRenewals,
+    /// The leaking client, or its operator, sends the next request.
+    Leak,
     /// The lease that this request has granted or renewed is about to expire, or has just expired.
     Deadline {
         op: u32,
@@ -152,6 +154,7 @@ impl Event {
                 | Event::GreedyStart
                 | Event::Greed
                 | Event::GreedyRenewals
+                | Event::Leak
                 | Event::StreamOp { .. }
                 | Event::Progress
                 | Event::Join { .. }
@@ -190,6 +193,7 @@ impl World {
             Event::GreedyStart => self.clients.start_greed(&mut self.env, &mut self.machines),
             Event::Greed => self.clients.on_greed(&mut self.env, &mut self.machines, &self.checks),
             Event::GreedyRenewals => self.clients.renew_greedily(&mut self.env, &mut self.machines),
+            Event::Leak => self.clients.on_leak(&mut self.env, &mut self.machines),
             Event::Deadline { op } => self.clients.on_deadline(&mut self.env, &mut self.machines, op),
             Event::FinalRequest => self.clients.send_final_request(&mut self.env, &mut self.machines),
             Event::Arrive { op } => self.on_arrive(op),

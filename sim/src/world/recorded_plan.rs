@@ -131,6 +131,7 @@ fn without_random_faults(plan: &Plan) -> Plan {
     (plan.clients.ops_max, plan.clients.count, plan.streams.count, plan.streams.eager_progress) =
         (0, 1, 0, 0.0);
     plan.greed = None;
+    plan.leak = None;
     plan.clients.returns_at_deadline = 0.0;
     let crashes = &mut plan.crashes;
     (crashes.every_ns, crashes.blackout_every_ns, crashes.flips_max) = (0, 0, 0);

@@ -9,6 +9,7 @@ use holdfast_scenarios::Action;
 
 use super::World;
 use super::checks::liveness::LEADER_TIMEOUTS_MAX;
+use super::clients::leaks;
 use super::clients::streams::Slot;
 use super::environment::Phase;
 use super::event::Event;
@@ -19,6 +20,8 @@ use crate::record::Class;
 /// Time for the restarted member to compare its data.
 const RESTART_NS_MAX: u64 = 20 * SECOND;
 
+/// Time for the leader to compare the hashes of a compaction.
+const COMPARISON_NS_MAX: u64 = 5 * SECOND;
 /// Time limit of the final reads.
 const FINAL_READS_NS_MAX: u64 = 60 * SECOND;
 
@@ -185,6 +188,7 @@ impl World {
         self.env.phase = Phase::FinalRestart;
         self.black_out("before the final reads");
         self.clients.final_requests_left = self.clients.final_requests(&self.machines, &self.checks).into();
+        self.clients.final_requests_left.extend(leaks::way_out(&self.env, &self.machines, &self.checks));
         self.clients.list.fill(Default::default());
         if !self.clients.list.is_empty() {
             self.env.clock.schedule_after(SECOND, Event::Probe);
@@ -227,6 +231,9 @@ impl World {
     /// At the end of the recovery phase, nothing has been reported. That is right if a compaction has removed the
     /// difference, or if the checks of this run do not cover it. The check at a start gets its chance now.
     fn end_without_report(&mut self) {
+        if self.env.clock.now_ns - self.checks.compactions.differing_ns < COMPARISON_NS_MAX {
+            return self.env.clock.schedule_after(COMPARISON_NS_MAX, Event::FinalPowerLoss);
+        }
         self.env.phase = Phase::Over;
         let Some(m) = self.checks.divergent_member(&self.machines) else { return };
         let differs = self.checks.differs(&self.machines, m);
@@ -271,6 +278,7 @@ impl World {
             return self.env.fail("no_progress", what);
         }
         self.checks.check_final_responses(&mut self.env, &self.machines);
+        leaks::check_way_out(&mut self.env);
         self.checks.check_version(&mut self.env, &self.machines);
         self.clients.mark_survivors(&mut self.env, &self.machines, &self.checks);
     }

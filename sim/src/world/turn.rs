@@ -90,6 +90,10 @@ impl World {
         process.effects = effects;
         let has_same_memory = memory_before == Some(process.node.event_memory());
         self.checks.check_forged(&mut self.env, m);
+        self.perform_outputs(m);
+        if self.checks.runs[m].has_tick {
+            self.clients.count_frozen_ticks(m);
+        }
         if is_idle {
             let has_ticked_in_vain = self.checks.runs[m].has_tick && !has_delivered && has_same_memory;
             self.clients.note_lulls(&mut self.env, &self.machines, m, has_ticked_in_vain);

@@ -67,6 +67,7 @@ impl TinyDatabase {
             is_calm: false,
             lease_checkpoint_ns: None,
             backlog_ns: 0,
+            frees_space: false,
             has_quota: false,
             strict_reconfig: true,
             learners_max: 1,

@@ -9,7 +9,8 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 7] = [
+const CONSTANTS: [(&str, &[&str]); 8] = [
+    ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (
         "All members must agree on it, since it decides which requests, entries and files are valid.",
         &[

@@ -23,6 +23,8 @@ pub struct Compactions {
     hashes: BTreeMap<(i64, i64), u32>,
     /// The last compaction whose hashes were not equal.
     pub differing: Option<i64>,
+    /// When that was seen.
+    pub differing_ns: u64,
     /// The true time at which the first member has reached each revision. That member may have lost its disk since.
     pub reached: Vec<(u64, i64)>,
 }
@@ -56,7 +58,7 @@ impl Checks {
 
     /// Records the revision after a turn, if it is higher than all before.
     pub fn note_revision(&mut self, env: &Environment, machines: &Machines, m: usize) {
-        if env.plan.settings.auto_compaction.is_none() {
+        if env.plan.settings.auto_compaction.is_none() && env.plan.member(m).free_space_ns.is_none() {
             return;
         }
         let process = machines[m].process.as_ref().expect("it has just taken a turn");
@@ -103,6 +105,7 @@ impl Checks {
         let known = *self.compactions.hashes.entry(compaction).or_insert(hash);
         if known != hash {
             self.compactions.differing = Some(compaction.0);
+            self.compactions.differing_ns = env.clock.now_ns;
             env.fail(
                 "hash_kv",
                 format!(
@@ -151,6 +154,25 @@ impl Checks {
         }
         self.compactions.automatic.insert((run, counter));
         env.marks.hit(Mark::AutoCompacted);
+    }
+
+    /// Checks a compaction with which any member relieves its store: it must keep the history of its retention.
+    pub fn on_freeing_space(
+        &mut self,
+        env: &mut Environment,
+        turn: &super::Turn<'_>,
+        revision: i64,
+        counter: u64,
+    ) {
+        let m = turn.member;
+        let newest = env.plan.member(m).free_space_ns.and_then(|retention_ns| {
+            self.revision_at(m, turn.now.0.cast_signed() - retention_ns.cast_signed())
+        });
+        if newest.is_none_or(|newest| revision > newest) {
+            env.fail("auto_compaction", format!("m{m} frees space at revision {revision}, after {newest:?}"));
+        }
+        self.compactions.automatic.insert((turn.run, counter));
+        env.marks.hit(Mark::SpaceFreed);
     }
 
     /// Checks the true age of the compacted revision. The clocks of members may be wrong, but run too fast by at most

@@ -13,6 +13,7 @@ mod lease_timers;
 mod peers;
 mod promptness;
 mod replication;
+mod space;
 mod streams;
 mod transfers;
 
@@ -133,6 +134,7 @@ pub struct Monitors {
     peers: peers::Peers,
     promptness: promptness::Promptness,
     replication: replication::Replication,
+    space: space::Space,
     streams: streams::Streams,
     transfers: transfers::Transfers,
 }
@@ -150,6 +152,7 @@ macro_rules! each_monitor {
         $monitors.peers.$($call)+;
         $monitors.promptness.$($call)+;
         $monitors.replication.$($call)+;
+        $monitors.space.$($call)+;
         $monitors.streams.$($call)+;
         $monitors.transfers.$($call)+;
     };
@@ -196,6 +199,7 @@ impl Checks {
             peers: peers::Peers::new(gauges.committed),
             promptness: Default::default(),
             replication: Default::default(),
+            space: Default::default(),
             streams: Default::default(),
             transfers: Default::default(),
         });

@@ -81,7 +81,7 @@ impl Noted {
             None
         } else if !self.alarms.iter().eq(&turn.node.state().alarms) {
             Some("the alarms")
-        } else if !gauges.is_compacting && !is_compaction_noted {
+        } else if !gauges.is_compacting && !is_compaction_noted && !turn.node.is_loading() {
             Some("the compacted history")
         } else {
             None

@@ -120,14 +120,20 @@ impl Checks {
     /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn
     /// may have removed records since.
     pub fn note_fullness(&mut self, env: &Environment, machines: &Machines, m: usize) {
-        let Some(quota) = env.plan.member(m).quota_bytes else { return };
-        let process = machines[m].process.as_ref().expect("it has just taken a turn");
+        let Some(process) = &machines[m].process else { return };
         let removed_count = process.node.state().kv.compacted_records();
         let removed_now = removed_count
             .saturating_sub(std::mem::replace(&mut self.runs[m].quota.removed_count, removed_count));
-        let cost_max = COST_PER_BYTE_MAX * self.load.request_bytes_max;
+        let unseen_bytes = (1 + removed_now) * COST_PER_BYTE_MAX * self.load.request_bytes_max;
         let member = &mut self.members[m];
-        member.may_have_been_full |= member.state_bytes_max + (1 + removed_now) * cost_max >= quota;
+        if let Some(quota) = env.plan.member(m).quota_bytes {
+            member.may_have_been_full |= member.state_bytes_max + unseen_bytes >= quota;
+        }
+        if let Some(limit_bytes) = env.plan.member(m).memory_limit_bytes {
+            let account = process.node.memory();
+            member.may_have_been_full |=
+                account.data_bytes() + account.watcher_bytes + unseen_bytes >= limit_bytes / 2;
+        }
     }
 
     /// Checks a newly committed NOSPACE alarm.

@@ -78,5 +78,6 @@ impl Checks {
         let limits = &env.plan.member(m).limits;
         status.committed - status.applied_before > limits.proposals_max as u64
             || self.load.requested_bytes >= limits.proposals_bytes_max / 2
+            || env.plan.member(m).memory_limit_bytes.is_some()
     }
 }

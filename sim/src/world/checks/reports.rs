@@ -111,7 +111,7 @@ impl Checks {
 fn compare_figures(env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), String> {
     let gauges = &turn.gauges;
     // Most turns apply nothing. A figure that changes without an entry is seen at the next tick.
-    if turn.node.is_applying() || (gauges.applied == before && !turn.has_tick) {
+    if turn.node.is_applying() || turn.node.is_loading() || (gauges.applied == before && !turn.has_tick) {
         return Ok(());
     }
     let figures = Figures {

@@ -23,7 +23,8 @@ use crate::world::environment::Environment;
 #[derive(Debug, Default)]
 pub struct Takeover {
     is_committed: bool,
-    ids: BTreeSet<RequestId>,
+    /// With the proposing runs. A converted directory has a new log, so a later run may draw the same epoch.
+    ids: BTreeSet<(RequestId, usize)>,
     /// The entry that has granted each lease of etcd or of a backup. The members do not record it.
     grants: BTreeMap<LeaseId, u64>,
 }
@@ -38,7 +39,7 @@ impl Takeover {
     /// Checks a newly committed entry, and completes it for the model.
     pub fn observe(&mut self, env: &mut Environment, index: u64, entry: &mut LogEntry) {
         let Some(id) = entry.id else { return };
-        if self.ids.contains(&id) {
+        if self.ids.contains(&(id, entry.run)) {
             env.fail("takeover", format!("entry {index} repeats {id:?}, which etcd has applied"));
         }
         let grant_of = |id| self.grants.get(&id).copied().unwrap_or(0);
@@ -60,7 +61,7 @@ impl Takeover {
         if self.is_committed {
             env.fail("takeover", format!("etcd commits entry {index} after the takeover"));
         }
-        self.ids.insert(id);
+        self.ids.insert((id, entry.run));
         let is_login = matches!(entry.command, ModelCommand::Login { .. });
         let is_mixed = env.plan.all_members().any(|member| !member.runs_etcd);
         env.marks.hit_if(Mark::LoginBesideEtcd, is_login && is_mixed);

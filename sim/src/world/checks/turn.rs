@@ -97,6 +97,11 @@ impl Checks {
         self.check_deadlines(env, turn);
         self.check_reports(env, turn);
         self.check_notes(env, turn);
+        for output in turn.outputs {
+            if let FurtherOutput::FreeingSpace { revision, counter, .. } = output {
+                self.on_freeing_space(env, turn, revision.0, *counter);
+            }
+        }
         self.check_timeline(env, turn);
         self.check_wake_up(env, turn);
         self.check_monitors(env, machines, turn);

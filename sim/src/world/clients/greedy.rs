@@ -116,6 +116,9 @@ impl Clients {
 }
 
 pub fn schedule_greed(env: &mut Environment) {
+    if env.plan.leak.is_some() {
+        env.clock.schedule_at(SECOND, Event::Leak);
+    }
     if env.plan.greed.is_some() {
         env.clock.schedule_at(START_NS, Event::GreedyStart);
     }

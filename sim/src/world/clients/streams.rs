@@ -18,6 +18,10 @@ use crate::world::machines::Machines;
 
 /// Share of random watch clients that resume for the final reads. Each costs time, as it may read the whole history.
 const RESUMED_SHARE: f64 = 0.2;
+/// Share of the watches of all keys whose clients freeze, on members with a budget.
+const FROZEN_SHARE: f64 = 0.2;
+/// How long a frozen client may keep other watchers waiting.
+const FROZEN_NS_MAX: u64 = 3 * SECOND;
 
 /// A client that keeps one stream open at a time.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +48,8 @@ pub struct Slot {
     pub unacknowledged_bytes: u64,
     /// Whether they include a large revision beyond the member's budget.
     pub is_exempt: bool,
+    /// The ticks of its member for which a client that never reads has been exempt.
+    frozen_ticks: u64,
     /// Credit that the open stream has left, at least: credit in flight counts as arrived.
     pub credit_bytes: i64,
     /// When it last received events.
@@ -99,7 +105,9 @@ impl Clients {
         let held_bytes: u64 = open().map(|slot| slot.unacknowledged_bytes).sum();
         let mut revisions = response.events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision);
         let is_large = revisions.any(|events| events.len() > member.sizes.revision_events_max as usize);
-        let needs_exemption = is_large && held_bytes + response.credit_bytes() > budget_bytes;
+        let budgeted_bytes: u64 =
+            open().filter(|slot| !slot.is_exempt).map(|slot| slot.unacknowledged_bytes).sum();
+        let needs_exemption = is_large && budgeted_bytes + response.credit_bytes() > budget_bytes;
         let is_second = self.slots[slot].unacknowledged_bytes > 0 && held_bytes >= budget_bytes / 2;
         if is_second || (needs_exemption && open().any(|slot| slot.is_exempt)) {
             env.fail(
@@ -125,6 +133,7 @@ impl Clients {
         env.clock.schedule_after(pause_ns, Event::StreamOp { slot });
         let op = match self.slots[slot as usize].open {
             None => return self.open_random_stream(env, machines, checks, slot),
+            Some(_) if self.slots[slot as usize].never_reads => return,
             Some(_) if env.random.faults.chance(0.05) => StreamOp::Close,
             Some(_) => self.workload.stream_op(self.slots[slot as usize].created),
         };
@@ -265,7 +274,9 @@ impl Clients {
         env.marks.hit_if(Mark::WatchMoved, has_moved);
         let op = StreamOp::Create(Workload::watch_all(state.resume_at));
         let credentials = self.own_credentials();
-        self.open_stream(env, machines, slot, member, (credentials, op), true);
+        let may_freeze = env.phase == Phase::Faults && env.plan.member(member).client_memory_bytes.is_some();
+        let freezes = may_freeze && env.random.pace.chance(FROZEN_SHARE);
+        self.open_stream(env, machines, slot, member, (credentials, op), !freezes);
     }
 
     /// Replaces the stream of a slot by one to a running member, and sends its first operation.
@@ -294,6 +305,7 @@ impl Clients {
             watches_all: is_watch_of_all_keys(&op),
             unacknowledged_bytes: 0,
             is_exempt: false,
+            frozen_ticks: 0,
             lull: (0, 0),
             credit_bytes: env.plan.member(member).limits.watch_credit_bytes as i64,
             ..*state
@@ -308,6 +320,21 @@ impl Clients {
             self.send_op(env, machines, slot, StreamOp::Open { credentials });
         }
         self.send_op(env, machines, slot, op);
+    }
+
+    /// Closes a stream that its member has reported. Its client resumes, like one whose member has stopped.
+    pub fn end_unread_stream(&mut self, env: &mut Environment, machines: &mut Machines, stream: StreamId) {
+        let is_unread = |slot: &Slot| slot.open == Some(stream.0 as usize) && slot.unacknowledged_bytes > 0;
+        if let Some(slot) = self.slots.iter().position(is_unread) {
+            env.marks.hit(Mark::UnreadStreamClosed);
+            self.send_op(env, machines, slot as u32, StreamOp::Close);
+        }
+    }
+
+    pub fn count_frozen_ticks(&mut self, m: usize) {
+        let frozen =
+            self.slots.iter_mut().filter(|slot| slot.is_exempt && slot.never_reads && slot.is_open_on(m));
+        frozen.for_each(|slot| slot.frozen_ticks += 1);
     }
 
     /// From now on every client reads its streams.
@@ -332,8 +359,12 @@ impl Clients {
             return;
         };
         let memory = process.node.event_memory();
-        // A watcher may wait for the memory that a stream holds, and then for the next tick.
-        if memory.waiting_count > 0 && (memory.held_bytes > 0 || !has_ticked_in_vain) {
+        let is_overdue = |slot: &Slot| {
+            slot.is_open_on(m) && slot.frozen_ticks * env.plan.settings.heartbeat_ns > FROZEN_NS_MAX
+        };
+        let may_be_held = || memory.held_bytes > 0 && !self.slots.iter().any(is_overdue);
+        // A watcher may wait for the memory that a stream holds for a while, and then for the next tick.
+        if memory.waiting_count > 0 && (may_be_held() || !has_ticked_in_vain) {
             return;
         }
         let state = process.node.state();
@@ -448,6 +479,7 @@ impl Clients {
         let state = &mut self.slots[slot as usize];
         let bytes = std::mem::take(&mut state.unacknowledged_bytes);
         state.is_exempt = false;
+        state.frozen_ticks = 0;
         if state.open.is_some() && bytes > 0 {
             if env.plan.planted != Some(PlantedFault::IgnoredCredit) {
                 state.credit_bytes += bytes as i64;

@@ -49,8 +49,11 @@ pub fn mishandle(
     if machine.process.is_some() {
         return Err(format!("m{m} is running"));
     }
-    let changed = change_files(&mut machine.disk, accident, machine.directory.copy.as_ref());
+    // A full disk must not leave half of an accident.
+    let mut disk = machine.disk.clone();
+    let changed = change_files(&mut disk, accident, machine.directory.copy.as_ref());
     changed.map_err(|error| format!("the files of m{m} cannot be changed: {error:?}"))?;
+    machine.disk = disk;
     machine.directory.is_mishandled |= accident != Accident::StrayFiles;
     env.record_action(None, Action::Mishandle { member: MemberRef::Number(m), accident });
     env.log(Some(m), Class::Disk, || format!("m{m}: its files are mishandled: {accident:?}"));

@@ -10,11 +10,14 @@ use super::Machines;
 use crate::history::Op;
 use crate::plan::MS;
 use crate::workload::greedy;
-use crate::world::environment::Environment;
+use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 
 /// Longest time until a client has read a large response.
 const SENDING_NS_MAX: u64 = 50 * MS;
+/// Under a memory limit, this share of clients freezes instead, for longer than other requests can wait.
+const FROZEN_SHARE: f64 = 0.02;
+const FROZEN_NS: u64 = 10_000 * MS;
 
 /// The server's end of the greedy client's stream of renewals. Like the server, it passes on only so many at once.
 #[derive(Debug, Default)]
@@ -55,8 +58,14 @@ impl Machines {
     pub fn begin_sending(&self, env: &mut Environment, m: usize, waiter: WaiterId) {
         let is_held = self[m].process.as_ref().is_some_and(|process| process.node.holds_response(waiter));
         if is_held && env.plan.member(m).client_memory_bytes.is_some() {
-            let sending_ns =
-                env.random.rng_for("sending", m as u64, env.clock.now_ns).between(1, SENDING_NS_MAX);
+            let mut rng = env.random.rng_for("sending", m as u64, env.clock.now_ns);
+            let mut sending_ns = rng.between(1, SENDING_NS_MAX);
+            if env.plan.member(m).memory_limit_bytes.is_some()
+                && env.phase == Phase::Faults
+                && rng.chance(FROZEN_SHARE)
+            {
+                sending_ns = FROZEN_NS;
+            }
             env.clock.schedule_after(sending_ns, Event::ResponseSent { op: waiter.0 as u32 });
         }
     }

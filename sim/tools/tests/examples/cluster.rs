@@ -62,6 +62,7 @@ impl ModelCluster {
             is_calm: false,
             lease_checkpoint_ns: None,
             backlog_ns: 0,
+            frees_space: false,
             has_quota: false,
             strict_reconfig: true,
             learners_max: 1,

@@ -75,6 +75,7 @@ impl Monitor for Promptness {
             let has_reason = work.reading >= after.plan.limits.work_max.into()
                 || turn.node.response_memory().waiting_count > 0
                 || turn.gauges.committed - turn.gauges.applied >= after.plan.limits.committed_max as u64
+                || turn.node.is_loading()
                 || was_alone != self.reads_alone;
             require!(
                 "no_progress",

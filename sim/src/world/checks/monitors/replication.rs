@@ -149,6 +149,7 @@ fn check_backlog(after: &After<'_>) -> Verdict {
     let has_accepted = !is_leader && !gauges.is_leader && gauges.last_index > last_index;
     // A snapshot is no burden, since it replaces the backlog.
     if has_accepted
+        && !after.has_new_state
         && committed - applied > limits.committed_max as u64
         && after.turn.node.configuration().is_some()
     {

@@ -16,7 +16,8 @@ const EVENT_BYTES: u64 = 64;
 pub struct Streams {
     open: BTreeMap<StreamId, Stream>,
     /// The stream that has received a large revision beyond the budget, and has not read everything since.
-    exempt: Option<StreamId>,
+    /// The size of that revision does not count against the budget.
+    exempt: Option<(StreamId, u64)>,
     /// Whether the only watcher has received a batch of past events in this turn that had room for more.
     has_short_batch: bool,
 }
@@ -64,10 +65,11 @@ impl Streams {
         let is_short = held_bytes >= budget_bytes / 2;
         require!("memory", unread_bytes == 0 || !is_short, "sends a second batch although memory is short");
         let is_large = |revision: &[Event]| revision.len() > after.plan.sizes.revision_events_max as usize;
-        if held_bytes + bytes > budget_bytes && revisions(&response.events).any(is_large) {
+        let budgeted_bytes = held_bytes.saturating_sub(self.exempt.map_or(0, |(_, bytes)| bytes));
+        if budgeted_bytes + bytes > budget_bytes && revisions(&response.events).any(is_large) {
             require!(
                 "memory",
-                self.exempt.replace(id).is_none(),
+                self.exempt.replace((id, bytes)).is_none(),
                 "sends two large revisions beyond its budget"
             );
         }
@@ -111,7 +113,7 @@ impl Monitor for Streams {
             StreamOp::Close => drop(self.open.remove(id)),
             _ => {}
         }
-        self.exempt.take_if(|id| self.open.get(id).is_none_or(|stream| stream.unread_bytes() == 0));
+        self.exempt.take_if(|(id, _)| self.open.get(id).is_none_or(|stream| stream.unread_bytes() == 0));
     }
 
     fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {

@@ -1,0 +1,38 @@
+//! What the program does with the further outputs of a turn.
+
+use bytes::Bytes;
+use holdfast_core::boundary::{FurtherInput, FurtherOutput};
+use holdfast_core::checkpoint::files::checkpoint_file;
+
+use super::World;
+use crate::marks::Mark;
+
+impl World {
+    /// Follows the effects of a turn, if the process has survived them.
+    pub(super) fn perform_outputs(&mut self, m: usize) {
+        let outputs = std::mem::take(&mut self.machines[m].timeline.outputs);
+        for output in &outputs {
+            match *output {
+                FurtherOutput::ReadCheckpoint { index, offset, len } => {
+                    self.env.marks.hit(Mark::SnapshotReadFromFile);
+                    let machine = &mut self.machines[m];
+                    let file = machine.disk.read(&checkpoint_file(index)).unwrap_or_default();
+                    let bytes =
+                        file.get(offset as usize..(offset + len) as usize).map(Bytes::copy_from_slice);
+                    let node = &mut machine.process.as_mut().expect("it is running").node;
+                    node.pass(FurtherInput::CheckpointRead(
+                        bytes.ok_or_else(|| "the file is too short".to_owned()),
+                    ));
+                }
+                FurtherOutput::UnreadStream(stream) => {
+                    self.clients.end_unread_stream(&mut self.env, &mut self.machines, stream)
+                }
+                FurtherOutput::UnreadResponse(waiter) => {
+                    self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
+                }
+                _ => {}
+            }
+        }
+        self.machines[m].timeline.outputs = outputs;
+    }
+}
