@@ -9,7 +9,19 @@ type Floors = &'static [&'static [&'static str]];
 const FOLDERS: &[(&str, Floors)] = &[("core/src/", CORE), ("server/member/src/", MEMBER)];
 
 const CORE: Floors = &[
-    &["base", "byte_queue", "codec", "disk", "holdings", "sizes", "status", "url", "work"],
+    &[
+        "base",
+        "byte_queue",
+        "codec",
+        "disk",
+        "footprint",
+        "holdings",
+        "memory",
+        "sizes",
+        "status",
+        "url",
+        "work",
+    ],
     &["cluster_version", "keyset", "wal"],
     &["auth", "checkpoint", "lease", "members", "mvcc", "raft", "seen"],
     &["request", "state"],

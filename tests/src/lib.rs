@@ -16,6 +16,7 @@ pub mod json_response;
 pub mod json_script;
 pub mod links;
 pub mod load;
+pub mod memory_group;
 pub mod pair;
 pub mod pki;
 pub mod power_loss;

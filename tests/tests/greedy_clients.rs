@@ -42,7 +42,7 @@ fn held_bytes(server: &Server) -> f64 {
 }
 
 #[tokio::test]
-async fn list_waits_for_the_memory_of_a_client_that_does_not_read() {
+async fn list_receives_the_memory_of_a_client_that_does_not_read() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=8MiB"]);
     // The buffers of a connection take only a part of this.
@@ -51,15 +51,39 @@ async fn list_waits_for_the_memory_of_a_client_that_does_not_read() {
     assert_eq!(unread.status, 200, "one list may exceed the budget");
     assert!(held_bytes(&server) >= (40 * MIB) as f64);
 
-    let refusal = client.kv.range(list()).await.expect_err("there is no memory for a second one");
-    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
-    assert!(refusal.message().contains("--client-memory-bytes"), "{refusal}");
     assert!(client.get("k1", 0).await.expect("a shorter response fits").is_some());
+    assert_eq!(memory_metric(&server, "unread_ended_total"), 0.0, "nobody has waited");
 
-    drop(unread);
+    assert_eq!(client.kv.range(list()).await.expect("it gets the memory").into_inner().kvs.len(), 40);
+    assert_eq!(memory_metric(&server, "unread_ended_total"), 1.0);
     until("the memory is free", async || held_bytes(&server) == 0.0).await;
-    assert_eq!(client.kv.range(list()).await.expect("it is served again").into_inner().kvs.len(), 40);
-    until("the memory is free again", async || held_bytes(&server) == 0.0).await;
+}
+
+#[tokio::test]
+async fn watcher_that_does_not_read_loses_only_its_stream() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--client-memory-bytes=4MiB"]);
+    let mut client = fill(&server, 200, 100_000).await;
+    let create = pb::WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: true,
+        ..Default::default()
+    };
+    let request = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create.clone())),
+    };
+    let mut frozen =
+        client.watch.watch(futures_util::stream::iter([request])).await.expect("it serves").into_inner();
+    assert!(frozen.message().await.expect("it is open").is_some_and(|response| response.created));
+    let mut reading = WatchStream::open(&mut client, create).await.expect("it shares the connection");
+    assert!(reading.next().await.created);
+
+    let all = pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+    client.kv.delete_range(all).await.expect("it serves");
+    assert_eq!(reading.next().await.events.len(), 200);
+    let error = frozen.message().await.expect_err("the other watcher has waited for its memory");
+    assert_eq!(error.code(), Code::Unavailable, "{error}");
 }
 
 #[tokio::test]

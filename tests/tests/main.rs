@@ -34,6 +34,7 @@ mod kubernetes;
 mod lab;
 mod limits;
 mod members_file;
+mod memory_limit;
 mod metrics;
 mod operations;
 mod operators;

@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 use clap::{Parser, ValueEnum};
 use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_tests::benches::list::Bench;
 use holdfast_tests::benches::report::Results;
 use holdfast_tests::benches::{
-    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, greedy, joining, kubernetes,
-    large, leases, outage, records, restart, secure, small,
+    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, footprint, greedy, joining,
+    kubernetes, large, leases, outage, records, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -45,7 +46,7 @@ const QUOTA: &str = "--quota-backend-bytes=16000000000";
 #[derive(Parser)]
 #[command(name = "bench")]
 struct Cli {
-    /// Benchmarks to run (default: all).
+    /// Benchmarks to run (default: all but the long ones).
     #[arg(value_enum)]
     benches: Vec<Bench>,
     /// Number of runs of each benchmark. The medians are printed.
@@ -75,90 +76,6 @@ struct Cli {
     /// Write the results to docs/reference/figures.md.
     #[arg(long, conflicts_with = "alone")]
     write: bool,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Bench {
-    /// Puts of 256 bytes by 64 clients on 10 connections.
-    Put,
-    /// Puts by a single client, and by 1,000 clients on 100 connections.
-    Clients,
-    /// Puts in the core alone, which limits a member on a machine with many processors.
-    Core,
-    /// Linearizable gets of single keys by 64 clients on 10 connections.
-    Get,
-    /// The same on one connection.
-    Connection,
-    /// Transactions, new leases and renewals of leases by 64 clients on 10 connections.
-    Others,
-    /// Events for 1,000 watchers of one key, and for watchers of 1,000 prefixes.
-    Events,
-    /// Ranges over all keys with a limit of 1000, and ranges that contain as many.
-    Range,
-    /// Resident memory of a server without keys and clients.
-    Idle,
-    /// Resident memory with all keys, after overwriting them three times, and after a compaction.
-    Memory,
-    /// Time from SIGKILL to the first linearizable read, right after a checkpoint and right before the next.
-    Restart,
-    /// Resident memory with ten times as many keys, and the time from SIGKILL to the first linearizable read.
-    Tenfold,
-    /// A compaction of as many old revisions as keys.
-    Compact,
-    /// One DeleteRange of all keys, and the latency of other requests meanwhile.
-    Delete,
-    /// Revocation of a lease with many keys, and the latency of other requests meanwhile.
-    Revoke,
-    /// Puts without watchers, and with many watchers on other keys.
-    Watchers,
-    /// A RangeStream of all keys, and the server's memory meanwhile.
-    Stream,
-    /// Gets of a user with 1,000 roles of ten ranges each, and of root.
-    Rights,
-    /// Puts alone, and while 1,000 clients log in.
-    Logins,
-    /// Puts alone, and while snapshots of all keys are read.
-    Snapshot,
-    /// Puts and linearizable gets on the leader of three members, with the sum of their CPU time.
-    Three,
-    /// Time from SIGKILL of the leader to the first put.
-    Killed,
-    /// Time without puts while the leader stops after SIGTERM.
-    Stopped,
-    /// Puts to a cluster whose members are 20 ms apart, and 80 ms.
-    Far,
-    /// Time for a fourth member to join a cluster with all keys, and puts meanwhile.
-    Joined,
-    /// Puts and gets over TLS, with client certificates.
-    Tls,
-    /// Reads of 5 MB, and watch events on the same connection.
-    Large,
-    /// The writes of 500 nodes and their pods for a minute.
-    Kubernetes,
-    /// Leases that one stream keeps alive in a cluster whose members are 80 ms apart.
-    Leases,
-    /// Renewals on ten streams with 1,000 leases each.
-    Renewals,
-    /// 4,000 watchers that resume before 200,000 changes.
-    Resumed,
-    /// 200 lists of 100 MB at once, and the latency of other requests meanwhile.
-    Lists,
-    /// The CPU time that the journal and an exact recording add. docs/reference/figures.md has the results.
-    Records,
-}
-
-impl Bench {
-    /// Whether it can measure this program. The empty server shows the limit of the machine.
-    fn measures(self, program: &Program) -> bool {
-        match program {
-            Program::Holdfast(_) => true,
-            Program::Etcd(_) => !matches!(self, Bench::Core | Bench::Records),
-            Program::Empty(_) => {
-                use Bench::{Clients, Connection, Get, Kubernetes, Others, Put, Range};
-                matches!(self, Put | Clients | Get | Connection | Others | Range | Kubernetes)
-            }
-        }
-    }
 }
 
 async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
@@ -191,7 +108,11 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Renewals => leases::renewals(server, length).await,
         Bench::Resumed => greedy::resumed(server).await,
         Bench::Lists => greedy::lists(server).await,
-        Bench::Core
+        Bench::Sockets => footprint::idle_connections(server).await,
+        Bench::Returning
+        | Bench::Churn
+        | Bench::Steady
+        | Bench::Core
         | Bench::Leases
         | Bench::Records
         | Bench::Three
@@ -217,6 +138,9 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Leases => leases::distant(program, parent).await,
         Bench::Records => records::costs(program, parent, length).await,
         Bench::Joined => joining::joined(program, parent, cli.keys, &[QUOTA]).await,
+        Bench::Returning => footprint::returning(program, parent, cli.keys).await,
+        Bench::Churn => footprint::churn(program, parent).await,
+        Bench::Steady => footprint::steady(program, parent).await,
         Bench::Tls => secure::over_tls(program, parent, length).await,
         _ => {
             let scratch = tempfile::tempdir_in(parent).expect("a scratch directory");
@@ -574,7 +498,7 @@ async fn main() {
         programs.push(Program::empty());
     }
     if cli.benches.is_empty() {
-        cli.benches = Bench::value_variants().to_vec();
+        cli.benches = Bench::value_variants().iter().copied().filter(|bench| !bench.is_long()).collect();
     }
     if !holdfast_tests::process::is_release_build() {
         eprintln!("this build is not optimised, so its figures are meaningless");
@@ -585,7 +509,7 @@ async fn main() {
     for &bench in &cli.benches {
         let mut results = Results::default();
         run_bench(bench, &programs, &cli, &mut results).await;
-        if cli.write && !matches!(bench, Bench::Records) {
+        if cli.write && bench.has_rows() {
             results.write_report(commit.as_deref());
         }
     }
