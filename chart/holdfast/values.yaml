@@ -32,7 +32,7 @@ restore: ""
 # A PodMonitor and a PrometheusRule, which need the Prometheus Operator. `labels` are those by which it selects them.
 monitoring: { enabled: false, labels: {} }
 
-# Further flags of the server.
+# Further flags of the server. Add --auto-free-space if a full store should lose history instead of refusing writes.
 flags: [--auto-compaction-retention=1h]
 
 # How long a member may take to read its data, or to join.
@@ -41,7 +41,7 @@ startTimeoutSeconds: 3600
 # false lets members share a node, for a trial. The loss of that node can then stop the cluster.
 oneMemberPerNode: true
 
-# A member keeps its data in memory. See docs/operate/tuning.md.
+# A member keeps its data in memory, and refuses what would exceed `limits.memory`. See docs/operate/memory.md.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
 

@@ -27,3 +27,4 @@ data-dir: /var/lib/holdfast/m1
 
 #quota-backend-bytes: 8GiB          # 2 GiB without it
 #auto-compaction-retention: 1h      # history is kept for ever without it
+#auto-free-space: true              # a full store loses history instead of refusing writes

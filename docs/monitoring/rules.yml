@@ -83,6 +83,14 @@ groups:
           summary: 'One of 100 flushes on {{ $labels.instance }} of {{ $labels.job }} takes longer than {{ $value | humanizeDuration }}.'
           runbook: docs/operate/troubleshooting.md#slow-requests
 
+      - alert: HoldfastMemoryLow
+        expr: holdfast_memory_data_bytes / (holdfast_memory_data_limit_bytes > 0) > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory for data. Writes fail when it is full.'
+          runbook: docs/operate/troubleshooting.md#no-space
+
       - alert: etcdDatabaseQuotaLowSpace
         expr: instance:etcd_server_quota_used:ratio > 0.8
         for: 10m

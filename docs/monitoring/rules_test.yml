@@ -73,6 +73,8 @@ tests:
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
       - { series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a:2379"}', values: '900+0x60' }
       - { series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a:2379"}', values: '1000+0x60' }
+      - { series: 'holdfast_memory_data_bytes{job="etcd", instance="a:2379"}', values: '900+0x60' }
+      - { series: 'holdfast_memory_data_limit_bytes{job="etcd", instance="a:2379"}', values: '1000+0x60' }
       - { series: 'process_open_fds{job="etcd", instance="a:2379"}', values: '950+0x60' }
       - { series: 'process_max_fds{job="etcd", instance="a:2379"}', values: '1000+0x60' }
       # 10 days.
@@ -143,6 +145,13 @@ tests:
             exp_annotations:
               summary: 'One of 100 flushes on a:2379 of etcd takes longer than 1.99s.'
               runbook: docs/operate/troubleshooting.md#slow-requests
+      - alertname: HoldfastMemoryLow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'a:2379 of etcd uses 90% of its memory for data. Writes fail when it is full.'
+              runbook: docs/operate/troubleshooting.md#no-space
       - alertname: etcdDatabaseQuotaLowSpace
         eval_time: 30m
         exp_alerts:
