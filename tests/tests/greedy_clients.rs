@@ -52,7 +52,7 @@ async fn list_receives_the_memory_of_a_client_that_does_not_read() {
     assert!(held_bytes(&server) >= (40 * MIB) as f64);
 
     assert!(client.get("k1", 0).await.expect("a shorter response fits").is_some());
-    assert_eq!(memory_metric(&server, "unread_ended_total"), 0.0, "nobody has waited");
+    assert_eq!(memory_metric(&server, "unread_ended_total"), 0.0, "no request has waited");
 
     assert_eq!(client.kv.range(list()).await.expect("it gets the memory").into_inner().kvs.len(), 40);
     assert_eq!(memory_metric(&server, "unread_ended_total"), 1.0);

@@ -48,7 +48,7 @@ impl Tokens {
         let until = now.plus_ns(self.ttl_ns);
         let entry = Token { user, until };
         self.allocated_bytes += entry.allocated_bytes();
-        self.by_token.insert(token, entry);
+        self.allocated_bytes -= self.by_token.insert(token, entry).map_or(0, |old| old.allocated_bytes());
     }
 
     /// The user of a token. This counts as a use, and extends its lifetime.
@@ -97,8 +97,8 @@ impl Tokens {
     }
 
     fn retain(&mut self, is_kept: impl Fn(&Token) -> bool) {
-        self.by_token.retain(|_, token| is_kept(token));
-        self.allocated_bytes = self.by_token.values().map(Token::allocated_bytes).sum();
+        let removed = self.by_token.extract_if(.., |_, token| !is_kept(token));
+        self.allocated_bytes -= removed.map(|(_, token)| token.allocated_bytes()).sum::<u64>();
     }
 
     /// The number of tokens that `expire` would remove.

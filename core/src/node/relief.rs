@@ -1,7 +1,7 @@
 //! Relieves a store that fills up (`--auto-free-space`): compacts its history, and disarms NOSPACE when it has room.
 //!
 //! A member knows only its own quota and limit. So each disarms its own alarm, and a follower compacts if the leader,
-//! which may have more room, has not. A compaction at an old revision is safe whoever proposes it.
+//! which may have more room, has not. Any member can safely propose a compaction at an old revision.
 
 use std::collections::VecDeque;
 

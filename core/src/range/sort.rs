@@ -4,8 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::base::{KeyValue, Value};
-use crate::mvcc::copy_bytes;
-use crate::mvcc::{RecordRef, ValueRef};
+use crate::mvcc::{RecordRef, ValueRef, copy_bytes};
 use crate::request::{RangeRequest, SortOrder, SortTarget};
 use crate::work::{is_long, spend_bytes};
 

@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::Instant;
-use crate::base::WaiterId;
+use crate::base::{Instant, WaiterId};
 use crate::boundary::UNREAD_NS;
 use crate::holdings::Holdings;
 use crate::status::Status;

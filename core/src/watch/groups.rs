@@ -9,8 +9,7 @@ use super::interval::Intervals;
 use crate::base::{KeyRange, KeyValue, Revision};
 use crate::boundary::{Event, EventKind};
 use crate::holdings::Holdings;
-use crate::mvcc::copy_bytes;
-use crate::mvcc::{Mvcc, RecordRef};
+use crate::mvcc::{Mvcc, RecordRef, copy_bytes};
 use crate::work::spend_bytes;
 
 /// Adding an event to so many batches takes a unit of work.

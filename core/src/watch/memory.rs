@@ -2,16 +2,14 @@
 //!
 //! Streams that are not read must neither exhaust the memory nor stop the others. So when half of the budget is used,
 //! each stream may have only one short batch unread, but that one always. A revision cannot be split. If it has many
-//! events, its watcher waits until they fit, or until no other stream exceeds the budget. Nobody waits for long:
+//! events, its watcher waits until they fit, or until no other stream exceeds the budget. The wait is limited:
 //! a stream that is not read meanwhile is reported, and the program ends it.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::groups::Delivery;
-use super::groups::Evicted;
+use super::groups::{Delivery, Evicted};
 use super::{Stream, WatchHub};
-use crate::base::StreamId;
-use crate::base::{Instant, Term};
+use crate::base::{Instant, StreamId, Term};
 use crate::boundary::UNREAD_NS;
 use crate::footprint::block_bytes;
 use crate::holdings::Holdings;

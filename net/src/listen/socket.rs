@@ -19,8 +19,7 @@ use tokio::time::{sleep, timeout};
 use tonic::codegen::Service;
 
 use super::authority::AuthorityReader;
-use super::connection_limit::Admission;
-use super::connection_limit::{ConnectionLimit, ConnectionPermit};
+use super::connection_limit::{Admission, ConnectionLimit, ConnectionPermit};
 use super::cork::Cork;
 use super::counted_body::with_unsent_count;
 use super::delayed_end::{DelayedEnd, PendingCalls};

@@ -21,8 +21,7 @@ use crate::disk::log_writer::LogWork;
 use crate::event::DiskFailure;
 #[doc(hidden)]
 pub use crate::event::Event;
-use crate::host::Progress;
-use crate::host::resident;
+use crate::host::{Progress, resident};
 use crate::journal::{JournalWriter, PendingRequest};
 use crate::logs::{self, event_log};
 use crate::member::clients::Clients;

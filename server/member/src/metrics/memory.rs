@@ -3,8 +3,7 @@
 use holdfast_core::memory::MemoryAccount;
 use holdfast_core::node::Node;
 use holdfast_net::request_memory::RequestMemory;
-use prometheus::{Gauge, IntGauge};
-use prometheus::{GaugeVec, IntCounter, Opts};
+use prometheus::{Gauge, GaugeVec, IntCounter, IntGauge, Opts};
 
 use super::Registrar;
 

@@ -1,4 +1,4 @@
-//! A member stays within its memory limit, and frees space by itself if it is told to.
+//! A member stays within its memory limit, and frees space by itself with `--auto-free-space`.
 
 use holdfast_core::boundary::{Effect, FurtherOutput};
 use holdfast_core::memory::MemoryAccount;
