@@ -49,7 +49,7 @@ struct Account {
 #[derive(Debug)]
 struct ProcessLimit {
     bytes_max: u64,
-    measure: fn() -> Option<u64>,
+    exceeds: fn(u64) -> bool,
 }
 
 #[derive(Debug, Default)]
@@ -115,8 +115,8 @@ impl ConnectionMemory {
 
     /// While the process has more than `bytes_max`, ends the connections that send much without a response. This
     /// bounds what no account sees: headers, and messages that wait in the transport.
-    pub fn limit_process(&self, bytes_max: u64, measure: fn() -> Option<u64>) {
-        self.0.process.get_or_init(|| ProcessLimit { bytes_max, measure });
+    pub fn limit_process(&self, bytes_max: u64, exceeds: fn(u64) -> bool) {
+        self.0.process.get_or_init(|| ProcessLimit { bytes_max, exceeds });
     }
 
     pub fn connection_bytes(&self) -> u64 {
@@ -228,7 +228,7 @@ impl Connection {
             return Ok(());
         }
         self.0.unanswered_bytes.store(0, Relaxed);
-        if (process.measure)().is_some_and(|bytes| bytes > process.bytes_max) {
+        if (process.exceeds)(process.bytes_max) {
             tracing::warn!(
                 "closed a connection that sends much data, because the process is at its memory limit"
             );
@@ -365,7 +365,7 @@ mod tests {
     #[test]
     fn process_at_its_limit_reads_only_from_clients_that_receive_responses() {
         let memory = ConnectionMemory::default();
-        memory.limit_process(100, || Some(101));
+        memory.limit_process(100, |bytes_max| 101 > bytes_max);
         let connection = &memory.open(false).connection;
         for _ in 0..100 {
             assert!(connection.on_read(16 << 10).is_ok());

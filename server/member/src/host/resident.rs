@@ -29,6 +29,17 @@ pub fn bytes() -> Option<u64> {
     Some(kilobytes << 10)
 }
 
+/// Whether the process has more memory than this. If so, it returns its freed pages at once: a burst would reach the
+/// limit before the allocator does that by itself.
+pub fn exceeds(bytes_max: u64) -> bool {
+    let is_exceeded = bytes().is_some_and(|bytes| bytes > bytes_max);
+    #[cfg(not(madsim))]
+    if is_exceeded {
+        super::memory::collect(true);
+    }
+    is_exceeded
+}
+
 /// The member has all of its data, and can refuse further growth by itself.
 pub fn end_start() {
     IS_STARTING.store(false, Ordering::Relaxed);

@@ -62,7 +62,7 @@ impl MemoryKeeper {
         if let Some(limit_bytes) = settings.limit_bytes() {
             node.pass(FurtherInput::MemoryLimit(limit_bytes));
             if limit_bytes >= resident::LIMIT_BYTES_MIN {
-                core_handle.connection_memory().limit_process(peak_bytes_max(limit_bytes), resident::bytes);
+                core_handle.connection_memory().limit_process(peak_bytes_max(limit_bytes), resident::exceeds);
             }
         }
         if settings.frees_space {
