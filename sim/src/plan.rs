@@ -249,6 +249,14 @@ impl Plan {
         plan
     }
 
+    /// Like `draw_sized`, without what the black-box checker has no model of: users, and automatic compactions.
+    pub fn draw_for_blackbox(seed: u64, profile: Profile, size: usize) -> Plan {
+        let mut plan = Plan { auth: None, greed: None, ..Plan::draw_sized(seed, profile, size) };
+        plan.settings.auto_compaction = None;
+        plan.all_members_mut().for_each(|member| member.free_space_ns = None);
+        plan
+    }
+
     /// Like `draw_sized`, but work takes no time and there is no feature, unless the profile is about them. The
     /// expectations of scenarios rely on that.
     pub fn draw_for_scenario(seed: u64, profile: Profile, size: usize) -> Plan {

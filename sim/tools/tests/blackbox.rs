@@ -48,10 +48,7 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
 
 /// Runs a seed, and checks what its clients observed.
 fn check_history(p: u64, profile: Profile, n: u64, totals: &Mutex<Totals>) {
-    let mut plan = Plan::draw_sized(derive(5 + p, n), profile, [1, 3][n as usize % 2]);
-    // The checker has no model of users and roles, or of automatic compactions.
-    (plan.auth, plan.greed) = (None, None);
-    plan.settings.auto_compaction = None;
+    let plan = Plan::draw_for_blackbox(derive(5 + p, n), profile, [1, 3][n as usize % 2]);
     let outcome = World::new(plan, false).run();
     assert_eq!(outcome.failed, None, "{profile:?} {n}");
     let history = ClientHistory::from(&outcome.history);

@@ -38,10 +38,7 @@ fn exports() -> Vec<String> {
     for n in 0.. {
         let profile =
             Profile::ALL.into_iter().filter(|profile| profile.suits_blackbox()).cycle().nth(n as usize);
-        let mut plan = Plan::draw_sized(derive(41, n), profile.expect("the cycle has no end"), 3);
-        // The exported model has no users and roles.
-        (plan.auth, plan.greed) = (None, None);
-        plan.settings.auto_compaction = None;
+        let plan = Plan::draw_for_blackbox(derive(41, n), profile.expect("the cycle has no end"), 3);
         let outcome = World::new(plan, false).run();
         match export(&ClientHistory::from(&outcome.history)) {
             Ok(text) => texts.push(text),
