@@ -169,6 +169,15 @@ pub enum FurtherInput {
     ReportAppliedEntries,
     /// The program has compared this member with those of its cluster that still run etcd. `None`: they are equal.
     ComparedWithEtcd(Option<EtcdDifference>),
+    /// Before the first turn, and when the round trip changes: voters take turns to replace a lost leader, instead of
+    /// waiting for random timeouts. It needs pre-votes. [`Effects::wake_at`] may then be in the future.
+    OrderedElections {
+        /// The longest round trip to another member, or 0 if none is known.
+        round_trip_ns: u64,
+    },
+    /// The connections with this member have closed, and it refuses new ones. If it leads after the inputs of the next
+    /// turn, an ordered election begins at once. This is a hint, on which no guarantee depends.
+    PeerEnded(MemberId),
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
@@ -220,6 +229,8 @@ pub enum FurtherOutput {
     /// This member has applied an entry. Entries that it replays after a restart are not reported.
     #[doc(hidden)]
     EntryApplied(Box<EntryReport>),
+    /// The node has given up this leader because of [`FurtherInput::PeerEnded`].
+    LeaderEnded(MemberId),
 }
 
 /// How long a client may hold memory without reading while others wait for it. Their requests outlast this time.

@@ -124,7 +124,8 @@ impl Node {
         self.requests.drop_abandoned(turn);
         self.load_snapshot(turn);
         if !turn.is_halted {
-            // 3. If this member leads, append the new commands to its log.
+            // 3. If the leader is lost, take turns to replace it. If this member leads, log the new commands.
+            self.fill_vacancy(turn);
             self.log_proposals(turn);
             // 4. Apply committed entries, and respond to their callers.
             self.apply_entries(turn);
@@ -158,6 +159,8 @@ impl Node {
             self.phase = Phase::Halted;
         } else if self.has_work() {
             effects.wake_at = Some(now);
+        } else {
+            effects.wake_at = self.consensus.next_campaign_at(now);
         }
     }
 
@@ -247,7 +250,7 @@ impl Node {
 
     /// Runs the timers of all parts, once in each heartbeat interval.
     fn on_tick(&mut self, turn: &mut Turn<'_>) {
-        self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
+        self.fill_vacancy(turn);
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
@@ -349,7 +352,7 @@ impl Node {
     fn has_work(&self) -> bool {
         // While applying waits for the disk, more turns would not help.
         let may_apply = self.may_apply();
-        // A membership change waits until the previous one is applied, and the work for leases until a transfer of
+        // A membership change waits until the previous one is applied, and proposals and leases until a transfer of
         // leadership has ended: more turns would not help either.
         let may_change = !self.consensus.has_open_change();
         let leadership = self.leadership.as_ref().filter(|_| !self.consensus.is_transferring());
@@ -362,7 +365,7 @@ impl Node {
             || self.may_remove_history()
             || self.checkpoint.has_work()
             || leadership.is_some_and(|leadership| leadership.deadlines.wants_reset())
-            || (self.consensus.is_leader() && self.requests.proposals.has_queued(may_change))
+            || (leadership.is_some() && self.requests.proposals.has_queued(may_change))
     }
 
     /// Replaces the default sizes, for tests. Call it before the first turn. No size may be 0.

@@ -17,12 +17,14 @@ mod messages;
 mod removal_notice;
 mod stall;
 mod storage;
+mod succession;
+mod timeouts;
 mod timing;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message, MessageType};
+use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
@@ -37,6 +39,7 @@ use convert::{committed_of, marker_of, mix, read_of, to_raft_hard, to_wal_entry,
 use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
 use storage::RaftStorage;
+use succession::Succession;
 
 /// Term of the entries that a new cluster starts with. Elections start with the next term.
 pub const BOOTSTRAP_TERM: Term = Term(1);
@@ -150,6 +153,9 @@ pub struct Consensus {
     seed: u64,
     /// Number of elections started, so that each gets a different timeout.
     attempt: u64,
+    succession: Succession,
+    /// Whether this member may be unable to win any election, because of a move from etcd.
+    may_lose: bool,
     durability: DurabilityTracker,
     install: Install,
     /// Whether this member has applied its own removal. raft-rs is then no longer called, and only waiting messages are
@@ -223,6 +229,8 @@ impl Consensus {
             config,
             seed,
             attempt: 0,
+            succession: Succession::default(),
+            may_lose: false,
             durability,
             install: Install::None,
             detached: false,
@@ -233,40 +241,6 @@ impl Consensus {
         };
         consensus.redraw_election_timeout();
         consensus
-    }
-
-    /// One heartbeat interval has passed.
-    pub fn tick(&mut self) {
-        // While a snapshot is in the log but not yet in the state, raft-rs cannot campaign: it would look for entries
-        // that the snapshot replaced.
-        if self.detached || self.is_installing() {
-            return;
-        }
-        self.tick_disk();
-        if self.is_sole_voter() && !self.is_leader() {
-            self.campaign_alone();
-        } else if self.raw.tick() && !self.is_leader() {
-            self.attempt += 1;
-        }
-        self.redraw_election_timeout();
-    }
-
-    /// Starts an election of the only voter as soon as its log is durable. No other member can be elected, so there is
-    /// no need to wait for the election timeout.
-    fn campaign_alone(&mut self) {
-        // A sole voter that campaigns before its log is durable would count entries that it may lose.
-        if self.is_settled() && !self.raw.has_ready() && !self.has_partial_bootstrap() {
-            // An error means that membership changes are not applied yet; the next tick tries again.
-            let _refused_until_applied = self.raw.campaign();
-        }
-    }
-
-    /// Whether this member has only some of a new cluster's first entries, and so appears to be the only voter while
-    /// others lead. This happens if it lost its disk before it had published its name, and joined again.
-    fn has_partial_bootstrap(&self) -> bool {
-        let raft = &self.raw.raft;
-        let others_lead = raft.term > BOOTSTRAP_TERM.0 && raft.vote != raft.id;
-        others_lead && raft.raft_log.last_term() <= BOOTSTRAP_TERM.0
     }
 
     /// Handles a Raft message from another member. Errors: the message is invalid.
@@ -281,7 +255,7 @@ impl Consensus {
             || self.exceeds_backlog(&message)
             || self.exceeds_stalled_disk(&message);
         if !is_untimely {
-            self.step_checked(message);
+            self.step_in_order(message);
         }
         Ok(())
     }
@@ -496,6 +470,9 @@ impl Consensus {
         let conf = self.raw.apply_conf_change(change).expect("single steps, in log order, are valid");
         self.raw.mut_store().conf = conf;
         self.conf_committed = self.committed();
+        if change.change_type == ConfChangeType::RemoveNode && change.node_id == self.raw.raft.leader_id {
+            self.open_vacancy();
+        }
         self.redraw_election_timeout();
     }
 
@@ -579,13 +556,5 @@ impl Consensus {
         {
             self.install = Install::Durable { index, term };
         }
-    }
-
-    /// Replaces raft-rs's random timeout by one that depends only on seed, member, term and number of elections.
-    fn redraw_election_timeout(&mut self) {
-        let ticks = u64::from(self.config.election_ticks);
-        let draw =
-            mix(self.seed ^ mix(self.config.id.0) ^ mix(self.raw.raft.term).rotate_left(17) ^ self.attempt);
-        self.raw.raft.set_randomized_election_timeout((ticks + draw % ticks) as usize);
     }
 }

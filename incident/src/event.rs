@@ -89,6 +89,10 @@ pub enum Event {
         term: u64,
         leader: Option<Id>,
     },
+    /// The leader has closed its connections and refuses new ones, so this member has stopped to follow it.
+    LeaderEnded {
+        member: Id,
+    },
     /// This member asks for votes.
     Campaign {
         term: u64,
@@ -224,6 +228,9 @@ pub struct Run {
     /// Whether it has started with data and `--force-new-cluster`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
+    /// Whether it replaces a lost leader without a random timeout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub orders_elections: bool,
     /// Whether it is the first run of a member of a new, empty cluster. `None`: that is not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founds_cluster: Option<bool>,
@@ -248,6 +255,7 @@ impl Run {
             election_ms: heartbeat_ms.saturating_mul(config.election_ticks.into()),
             settings: settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             is_forced: false,
+            orders_elections: false,
             founds_cluster: None,
         }
     }
@@ -274,7 +282,7 @@ pub struct Peer {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum CampaignReason {
-    /// It has not heard from a leader for an election timeout.
+    /// It has not heard from a leader for an election timeout, or the leader has ended.
     Timeout,
     /// The leader has asked it to.
     Transfer,

@@ -309,11 +309,24 @@ impl Observer {
 
     /// Call it for each further output of a turn, after `after_turn`.
     pub fn on_output(&mut self, output: &FurtherOutput) {
-        if let FurtherOutput::LeaseEnded(lease) = output {
+        if let FurtherOutput::LeaderEnded(leader) = output {
+            self.on_leader_ended(leader.0);
+        } else if let FurtherOutput::LeaseEnded(lease) = output {
             self.is_due |= lease.has_expired;
             let now_ms = self.now_ms;
             self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
         }
+    }
+
+    /// The silence is recorded at once, since the leader may be back before it has become long.
+    fn on_leader_ended(&mut self, member: Id) {
+        if let Some(Link { next_message, .. }) = self.links.get_mut(&member)
+            && next_message.becomes_long(0)
+        {
+            let ms = self.now_ms - next_message.since_ms;
+            self.record(Event::Silent { member, ms });
+        }
+        self.record(Event::LeaderEnded { member });
     }
 
     /// A connection to a member has failed for a reason, or is established (`None`).

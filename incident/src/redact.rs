@@ -52,6 +52,7 @@ impl Incident {
                 | Event::Silent { .. }
                 | Event::Heard { .. }
                 | Event::Reconnected { .. }
+                | Event::LeaderEnded { .. }
                 | Event::SlowLink { .. }
                 | Event::SlowLinkEnded { .. }
                 | Event::DiskStalled { .. }

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 use thiserror::Error;
 
-use crate::event::Id;
+use crate::event::{Entry, Event, Id};
 use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
 use crate::why::{self, Answer, Subject, What};
@@ -56,14 +56,19 @@ pub fn write(incident: &Incident, answer: &Answer) -> Result<String, ScenarioErr
     let is_shortened = troubles.len() > TROUBLES_MAX;
     troubles.truncate(TROUBLES_MAX);
     let mut steps = writer.hand_over(subject, cause);
-    steps.extend(troubles.iter().flat_map(|trouble| writer.fault_of_member(trouble)));
+    steps.extend(
+        troubles.iter().flat_map(|trouble| writer.fault_of_member(trouble, is_silent(incident, trouble))),
+    );
     steps.extend(writer.cuts(&troubles, trouble::spread_ms(incident, subject.at_ms)));
     steps.sort_by_key(|(at_ms, _)| *at_ms);
     let mut text = format!("about = {}\nnodes = {}\n", quoted(&answer.sentences[0]), writer.members.len());
     let ticks = (election_ms / heartbeat_ms).clamp(2, 1000);
+    let failover = if orders_elections(incident) { ", ordered_elections = true" } else { "" };
     line(
         &mut text,
-        format_args!("timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {ticks} }}\n\nstep = ["),
+        format_args!(
+            "timing = {{ heartbeat = \"{heartbeat_ms}ms\", election_ticks = {ticks}{failover} }}\n\nstep = ["
+        ),
     );
     for (at_ms, step) in steps {
         line(&mut text, format_args!("  {{ at = {}, {step} }},", writer.time(at_ms)));
@@ -86,6 +91,19 @@ pub fn write(incident: &Incident, answer: &Answer) -> Result<String, ScenarioErr
         premises::assumptions(incident, subject, &troubles).iter().map(|it| quoted(it)),
     );
     Ok(text)
+}
+
+fn orders_elections(incident: &Incident) -> bool {
+    incident.entries().any(|(_, entry)| matches!(&entry.event, Event::Started(run) if run.orders_elections))
+}
+
+/// Whether the replay must hide the end of a process from the others, as a power loss does.
+fn is_silent(incident: &Incident, trouble: &Trouble) -> bool {
+    let is_evidence = |entry: &Entry| {
+        entry.event == Event::LeaderEnded { member: trouble.member }
+            && trouble.overlaps(entry.at_ms, entry.at_ms)
+    };
+    orders_elections(incident) && !incident.entries().any(|(_, entry)| is_evidence(entry))
 }
 
 /// Keeps the troubles up to a time, and those later ones that continue them. With a longer timeout or TTL, the rest of
@@ -208,7 +226,7 @@ impl Writer {
     }
 
     /// The steps of a trouble that is not one of the network, with their times.
-    fn fault_of_member(&self, trouble: &Trouble) -> Vec<(i64, String)> {
+    fn fault_of_member(&self, trouble: &Trouble, is_silent: bool) -> Vec<(i64, String)> {
         let Some(member) = self.number(trouble.member).filter(|_| trouble.peer.is_none()) else {
             return Vec::new();
         };
@@ -225,7 +243,10 @@ impl Writer {
             ],
             _ => {
                 let down = if trouble.until_ms == ONGOING { "\"until_started\"" } else { &lasts };
-                vec![(from_ms, format!("crash = {{ member = {member}, down = {down}, power = false }}"))]
+                vec![(
+                    from_ms,
+                    format!("crash = {{ member = {member}, down = {down}, power = {is_silent} }}"),
+                )]
             }
         }
     }

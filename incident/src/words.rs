@@ -98,6 +98,9 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         }
         Event::Heard { member, ms } => format!("hears {} again after {}", name(member), duration(*ms)),
         Event::Disconnected { member, why } => format!("has no connection to {}: {why}", name(member)),
+        Event::LeaderEnded { member } => {
+            format!("finds that the process of the leader {} has ended", name(member))
+        }
         Event::Reconnected { member } => format!("is connected to {} again", name(member)),
         Event::SlowLink { member, round_trip_ms, .. } => {
             format!("measures round trips of {} to {}", duration(*round_trip_ms), name(member))

@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::holdfast::v1::ClientsResponse;
@@ -81,6 +82,8 @@ pub type Inbox = mpsc::UnboundedReceiver<Inbound>;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ServiceState {
     pub(crate) leader_known: bool,
+    /// Since when the next leader is expected.
+    leader_lost_at: Option<tokio::time::Instant>,
     pub(crate) is_learner: bool,
     pub(crate) closing: bool,
     equality: Option<Equality>,
@@ -339,7 +342,24 @@ impl CoreHandle {
 
     /// Records whether the node knows a leader. The core loop calls this at each change.
     pub fn set_leader_known(&self, known: bool) {
-        self.update_state(|state| state.leader_known = known);
+        self.update_state(|state| (state.leader_known, state.leader_lost_at) = (known, None));
+    }
+
+    /// Like `set_leader_known(false)`, but for one election timeout, calls that require a leader wait for the next.
+    pub fn expect_next_leader(&self) {
+        let now = tokio::time::Instant::now();
+        self.update_state(|state| (state.leader_known, state.leader_lost_at) = (false, Some(now)));
+    }
+
+    /// Waits at most for `patience` if a leader is expected. Returns whether one is known.
+    pub(crate) async fn wait_for_next_leader(&self, patience: Duration) -> bool {
+        if let Some(lost_at) = self.state().leader_lost_at {
+            let left =
+                Duration::from_millis(self.identity().election_timeout_ms).saturating_sub(lost_at.elapsed());
+            let elected = self.wait_for(|state| state.leader_known || state.closing);
+            tokio::time::timeout(left.min(patience), elected).await.ok();
+        }
+        self.is_leader_known()
     }
 
     pub fn is_leader_known(&self) -> bool {

@@ -79,9 +79,9 @@ async fn call_core_holding(
     request: core::Request,
 ) -> Result<(core::Response, Option<HeldMemory>), Status> {
     let options = if request.is_served_by_learner() {
-        CallOptions::check_on_learner(core_handle, metadata)?
+        CallOptions::check_on_learner(core_handle, metadata).await?
     } else {
-        CallOptions::check(core_handle, metadata)?
+        CallOptions::check(core_handle, metadata).await?
     };
     let refusal = refusal::for_request(&request);
     let call = core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request);

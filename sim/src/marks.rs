@@ -211,7 +211,11 @@ marks! {
     UnreadStreamClosed,
     /// A member dropped its data, and read a snapshot from its file.
     SnapshotReadFromFile,
-    /// An operator deleted leaked keys during NOSPACE.
+    /// A follower gave up its leader because of evidence.
+LeaderEnded,
+/// A member had evidence that the leader had ended, which still led.
+FalseEvidence,
+/// An operator deleted leaked keys during NOSPACE.
     LeakDeleted,
     /// A member compacted because it was nearly full.
     SpaceFreed,

@@ -147,6 +147,8 @@ pub struct StreamPlan {
 pub struct ClusterSettings {
     pub heartbeat_ns: u64,
     pub election_ticks: u32,
+    /// Whether members elect as the server does: in order, and at once if a killed process refuses connections.
+    pub orders_elections: bool,
     pub watch_progress_ns: u64,
     /// Time between two checkpoints of the remaining lease TTLs; `None`: there are none.
     pub lease_checkpoint_ns: Option<u64>,
@@ -171,6 +173,7 @@ impl ClusterSettings {
             auto_compaction: draw_auto_compaction(&mut Rng::named(seed, "auto compaction")),
             integrity: draw_integrity(&mut Rng::named(seed, "integrity")),
             auth_token_ttl_ns: Rng::named(seed, "token ttl").log_between(2 * SECOND, 300 * SECOND),
+            orders_elections: false,
             begins_with_etcd: false,
             differs_from_etcd: 0.0,
             watch_progress_ns: rng.log_between(100 * MS, 20 * SECOND),
@@ -243,6 +246,7 @@ impl Plan {
     pub fn draw_sized(seed: u64, profile: Profile, size: usize) -> Plan {
         let mut plan = Plan::draw_with(seed, profile, size, &Feature::draw(seed, profile, size));
         plan.add_costs();
+        plan.order_elections();
         if plan.settings.begins_with_etcd {
             plan.settings.differs_from_etcd = *Rng::named(seed, "differences").pick(&[0.0, 0.0, 0.3]);
         }
@@ -393,6 +397,13 @@ impl Plan {
             None => &mut self.members[m],
             Some(joining_member) => &mut self.membership.joining[joining_member],
         }
+    }
+
+    /// Members that run etcd or an earlier release wait for random timeouts.
+    pub fn orders_elections(&self, m: usize) -> bool {
+        self.settings.orders_elections
+            && !self.member(m).runs_etcd
+            && self.member(m).state_version >= STATE_VERSION
     }
 
     /// Settings of the initial and the later members.

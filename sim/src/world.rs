@@ -17,6 +17,7 @@ pub mod disasters;
 mod disk_queues;
 mod environment;
 mod event;
+mod evidence;
 pub mod faults;
 mod from_etcd;
 mod machines;

@@ -43,6 +43,7 @@ const NOT_PROVOKED: &[(&str, &str)] = &[
     ),
     ("etcdserver: too many requests", "core/src/node/tests/quirks.rs, q53"),
     ("etcdserver: leader changed", "etcd only; Holdfast repeats the read"),
+    ("raft proposal dropped", "etcd only; in Holdfast, a write waits for the end of the transfer"),
     (
         "etcdserver: not capable",
         "etcd sends it for clusters with etcd 2; Holdfast until all members support a request",
@@ -260,12 +261,12 @@ async fn provoke_cluster_errors(program: Program, errors: &mut ReceivedErrors) {
     let text =
         errors.record(client.cluster.member_add(member_add_request("http://127.0.0.1:1", false)).await);
     assert_eq!(text, "etcdserver: unhealthy cluster");
-    // The target of the transfer does not respond. Until the transfer times out, the leader accepts no proposals.
+    // The target of the transfer does not respond. Until the transfer times out, etcd refuses proposals.
     let mut transfer_client = client.clone();
     let transfer = tokio::spawn(async move {
         transfer_client.maintenance.move_leader(pb::MoveLeaderRequest { target_id: target }).await
     });
-    until("a write is refused during the transfer", async || match client.put("a", "").await {
+    until("a write is refused, or has waited for the transfer", async || match client.put("a", "").await {
         Ok(_) => transfer.is_finished(),
         refused => errors.record(refused) == "raft proposal dropped",
     })

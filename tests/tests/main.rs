@@ -18,6 +18,7 @@ mod differential_locks;
 mod differential_watch;
 mod discovery;
 mod errors;
+mod failover;
 mod flags;
 mod from_etcd;
 mod fuzz;

@@ -126,6 +126,10 @@ impl ClusterView {
     /// Records the current leader, and returns the previous one.
     pub fn follow(&mut self, consensus: &Consensus, now: Instant) -> Option<MemberId> {
         self.leader_since = now;
+        // A leader that has just restarted would otherwise count as unreachable for a moment, in spite of this vote.
+        if let Some(elected) = consensus.leader().filter(|leader| consensus.vote() == Some(*leader)) {
+            self.unreachable.remove(&elected);
+        }
         let leader = consensus.leader().map(|leader| (leader, consensus.term()));
         std::mem::replace(&mut self.leader, leader).map(|(before, _)| before)
     }

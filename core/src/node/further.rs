@@ -22,6 +22,10 @@ impl Node {
             FurtherInput::MemoryLimit(bytes) => self.memory.limit_bytes = Some(bytes),
             FurtherInput::ProgramMemory(program) => self.memory.program = program,
             FurtherInput::FreeSpace { retention_ns } => self.relief = Some(Relief::new(retention_ns)),
+            FurtherInput::OrderedElections { round_trip_ns } => {
+                self.consensus.order_elections(self.config.heartbeat_ns, round_trip_ns)
+            }
+            FurtherInput::PeerEnded(member) => self.consensus.on_ended(member),
             FurtherInput::ReadsCheckpoints => self.checkpoint.may_read = true,
             FurtherInput::CheckpointRead(result) => {
                 if let Some(incoming) = self.checkpoint.incoming() {

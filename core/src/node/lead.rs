@@ -5,7 +5,7 @@ use super::publish::Phase;
 use super::transfer::SnapshotSenders;
 use super::{Config, Node, Turn, View};
 use crate::base::{Instant, MemberId};
-use crate::boundary::Note;
+use crate::boundary::{FurtherOutput, Note};
 use crate::lease::Deadlines;
 use crate::peer::Caller;
 use crate::request::Response;
@@ -43,6 +43,12 @@ impl Leadership {
 }
 
 impl Node {
+    /// Follows the messages of a turn, since they may be older than the evidence that the leader has ended.
+    pub(super) fn fill_vacancy(&mut self, turn: &Turn<'_>) {
+        self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
+        self.outputs.extend(self.consensus.fill_vacancy(turn.now).map(FurtherOutput::LeaderEnded));
+    }
+
     /// Notices a change of leader.
     pub(super) fn follow_leader(&mut self, turn: &mut Turn<'_>) {
         if self.cluster.follows(&self.consensus) {
@@ -57,8 +63,11 @@ impl Node {
 
     /// Appends queued proposals to the log if this member is the leader. Called before each input that could end its
     /// leadership. Does nothing until `follow_leader` has run for a new leader, since that queues earlier proposals.
+    /// During a transfer of leadership, those of clients wait for its result.
     pub(super) fn log_proposals(&mut self, turn: &mut Turn<'_>) {
-        if self.consensus.is_leader() && self.cluster.follows(&self.consensus) {
+        if self.consensus.is_transferring() {
+            self.requests.proposals.drop_decisions();
+        } else if self.consensus.is_leader() && self.cluster.follows(&self.consensus) {
             self.requests.log_proposals(turn, &self.machine.state, &mut self.consensus);
         }
     }

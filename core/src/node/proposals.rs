@@ -351,24 +351,23 @@ impl Proposals {
 
     /// Returns the caller if the proposal was refused, and cannot be in a log.
     fn on_logged(&mut self, queued: Queued, result: Result<(), Dropped>) -> Option<(Caller, Status)> {
-        let status = match result {
-            Err(dropped) if !queued.is_repeat => match dropped {
-                // While leadership is being transferred, etcd refuses proposals with this error.
-                Dropped::Transfer => Status::ProposalDropped,
-                Dropped::Overload | Dropped::PendingConf => Status::TooManyRequests,
-            },
-            _ => {
-                self.in_flight.insert(queued.counter, queued);
-                return None;
-            }
-        };
-        queued.waiting.caller.map(|caller| (caller, status))
+        if result.is_err() && !queued.is_repeat {
+            return queued.waiting.caller.map(|caller| (caller, Status::TooManyRequests));
+        }
+        self.in_flight.insert(queued.counter, queued);
+        None
+    }
+
+    /// Drops what this member has decided as the leader, and cannot log now. Later it could be wrong: a member that is
+    /// added meanwhile may not support a higher state version.
+    pub fn drop_decisions(&mut self) {
+        self.queued.retain(|queued| queued.leader_of.is_none());
     }
 
     /// Forwards queued proposals to the leader. Without one they stay queued until their deadline.
     pub fn forward(&mut self, turn: &mut Turn<'_>, leader: Option<MemberId>) {
         self.forwarded_change = None;
-        self.queued.retain(|queued| queued.leader_of.is_none());
+        self.drop_decisions();
         let Some(leader) = leader.filter(|_| !self.queued.is_empty()) else { return };
         let queued = std::mem::take(&mut self.queued);
         let commands = queued.iter().map(|queued| queued.proposal.clone()).collect();

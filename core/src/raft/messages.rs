@@ -23,6 +23,7 @@ impl Consensus {
 
     /// Decides whether elections begin with a pre-vote even if the configuration has none.
     pub fn require_pre_vote(&mut self, is_required: bool) {
+        self.may_lose = is_required;
         self.raw.raft.pre_vote = self.config.pre_vote || is_required;
     }
 

@@ -155,6 +155,8 @@ impl Codec for FurtherInput {
             FurtherInput::ReadsCheckpoints => e.0.extend_from_slice(&[11]),
             FurtherInput::CheckpointRead(Ok(bytes)) => bytes.put(e.u8(12)),
             FurtherInput::CheckpointRead(Err(why)) => why.put(e.u8(13)),
+            FurtherInput::OrderedElections { round_trip_ns } => round_trip_ns.put(e.u8(14)),
+            FurtherInput::PeerEnded(member) => member.put(e.u8(15)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -182,6 +184,8 @@ impl Codec for FurtherInput {
             11 => Ok(FurtherInput::ReadsCheckpoints),
             12 => Ok(FurtherInput::CheckpointRead(Ok(Codec::get(d)?))),
             13 => Ok(FurtherInput::CheckpointRead(Err(Codec::get(d)?))),
+            14 => Ok(FurtherInput::OrderedElections { round_trip_ns: Codec::get(d)? }),
+            15 => Codec::get(d).map(FurtherInput::PeerEnded),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

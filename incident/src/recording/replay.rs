@@ -225,7 +225,7 @@ impl<R: Read> Replay<R> {
                     _ => {}
                 }
             }
-            if self.effects.wake_at.is_none() && inputs.is_empty() {
+            if self.effects.wake_at.is_none_or(|at| at > self.now) && inputs.is_empty() {
                 return None;
             }
         }

@@ -213,6 +213,17 @@ fn succession(
     if forced_ms(&forced::starts(incident), &lost, next).is_some() {
         return format!("{elected}, as the only member, because it was started with --force-new-cluster.");
     }
+    let (election_ms, _) = incident.timing_at(lost.until_ms);
+    let span = lost.from_ms.max(lost.until_ms - election_ms)..=next.from_ms;
+    let evidence =
+        incident.entries().filter(|(_, entry)| entry.event == Event::LeaderEnded { member: lost.member });
+    if let Some(at_ms) = evidence.map(|(_, entry)| entry.at_ms).filter(|at_ms| span.contains(at_ms)).min() {
+        let name = incident.names().of(lost.member);
+        return format!(
+            "{elected}, {} after {name}'s process was seen to end.",
+            duration(next.from_ms - at_ms)
+        );
+    }
     if blamed.iter().any(|it| !it.is_start_known) || blamed.is_empty() && lost.end != End::Seen {
         return format!("{elected}.");
     }

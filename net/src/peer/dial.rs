@@ -83,6 +83,7 @@ async fn keep_connected(mut dial: Dial) {
     let mut failures: u32 = 0;
     let mut url_number = 0;
     let mut report_at = Instant::now();
+    let mut next_pause = PAUSE_MIN;
     loop {
         if dial.kind == ConnectionKind::Snapshots {
             dial.outbox.needs_connection().await;
@@ -93,6 +94,7 @@ async fn keep_connected(mut dial: Dial) {
         }
         let url = dial.url(url_number);
         let mut is_connected = false;
+        let began_at = Instant::now();
         let ended = match &url {
             Some(url) => dial.run_connection(url, &mut is_connected).await,
             None => Ended::Broken("it has no URL".to_owned()),
@@ -100,6 +102,10 @@ async fn keep_connected(mut dial: Dial) {
         failures = if is_connected { 1 } else { failures + 1 };
         url_number += usize::from(!is_connected);
         let url = url.unwrap_or_default();
+        if is_connected {
+            // The next attempt shows whether the process has ended. It may close its port a moment later.
+            next_pause = if began_at.elapsed() < PAUSE_MIN { PAUSE_MIN } else { Duration::ZERO };
+        }
         let (pause, why) = match ended {
             Ended::Closed => return,
             Ended::Idle => {
@@ -113,9 +119,10 @@ async fn keep_connected(mut dial: Dial) {
             Ended::Broken(why) => {
                 // Not every failure is logged: the intervals grow.
                 if failures.is_power_of_two() {
-                    dial.on_lost(url.clone(), why.clone(), failures == 1).await;
+                    dial.on_lost(url.clone(), why.clone(), failures == 1, next_pause >= PAUSE_MIN).await;
                 }
-                ((PAUSE_MIN * 2u32.pow(failures.min(8) - 1)).min(PAUSE_MAX), why)
+                let longer = (next_pause * 2).clamp(Duration::from_millis(1), PAUSE_MAX);
+                (std::mem::replace(&mut next_pause, longer), why)
             }
         };
         let failure = Failure { url, why };
@@ -171,10 +178,12 @@ impl Dial {
     }
 
     /// Reports a lost connection or a failed attempt. `is_first`: the previous attempt did not fail.
-    async fn on_lost(&self, url: String, why: String, is_first: bool) {
+    /// `may_probe`: there is time to find out whether an etcd listens there.
+    #[cfg_attr(madsim, expect(unused_variables, reason = "the simulated network has no etcd"))]
+    async fn on_lost(&self, url: String, why: String, is_first: bool, may_probe: bool) {
         let member = self.member;
         #[cfg(not(madsim))]
-        if self.shared.etcd.is_none() && is_etcd(&self.shared.transport, &url).await {
+        if may_probe && self.shared.etcd.is_none() && is_etcd(&self.shared.transport, &url).await {
             return self.shared.report(PeerEvent::Note(PeerNote::RealEtcd { member, url }));
         }
         if is_first {
@@ -360,6 +369,7 @@ impl Dial {
             round_trip.with_label_values(&[&hex(self.member)]).observe(took.as_secs_f64());
             if self.kind == ConnectionKind::Messages {
                 self.shared.round_trips.record(self.member, took);
+                self.outbox.set_round_trip(took);
             }
         }
     }

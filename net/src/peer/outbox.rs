@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use holdfast_core::peer::PeerMessage;
 use tokio::sync::Notify;
@@ -86,6 +87,10 @@ struct Queue {
     is_down: bool,
     /// Why the last attempt to connect failed, if that was not reported yet.
     failure: Option<Failure>,
+    /// The last attempt to connect found that no process listens.
+    is_port_closed: bool,
+    /// That of the last probe on the open connection.
+    round_trip: Duration,
     /// Numbers of the open connections that the other member opened, ascending. The newest one sends the messages. It
     /// may end before an older one.
     accepted: Vec<u64>,
@@ -216,11 +221,15 @@ impl Outbox {
     pub fn on_connected(&self) {
         let mut queue = self.queue();
         (queue.is_connected, queue.failure) = (true, None);
+        queue.is_port_closed = false;
     }
 
     /// Records that the connection that this member opened has ended.
     pub fn on_disconnected(&self) {
-        self.queue().is_connected = false;
+        let mut queue = self.queue();
+        queue.is_connected = false;
+        queue.round_trip = Duration::ZERO;
+        drop(queue);
         self.filled_for_accepted.notify_waiters();
     }
 
@@ -228,12 +237,29 @@ impl Outbox {
     /// messages, as well as further ones until `begin_attempt`, and returns true.
     pub fn on_connect_failed(&self, failure: Failure) -> bool {
         let mut queue = self.queue();
+        queue.is_port_closed = failure.is_port_closed();
         (queue.is_down, queue.failure) = (true, Some(failure));
         let is_cut_off = queue.accepted.is_empty();
         if is_cut_off {
             queue.clear();
         }
         is_cut_off
+    }
+
+    /// Whether the process of the other member seems to have ended. Behind a firewall that rejects connections, or a
+    /// proxy that restarts, it would still have its own connection to this member.
+    pub fn has_peer_ended(&self) -> bool {
+        let queue = self.queue();
+        queue.is_port_closed && queue.accepted.is_empty()
+    }
+
+    /// The latest round trip to the other member; zero without a connection.
+    pub fn round_trip(&self) -> Duration {
+        self.queue().round_trip
+    }
+
+    pub(super) fn set_round_trip(&self, took: Duration) {
+        self.queue().round_trip = took;
     }
 
     /// Records that only a connection that the other member opens can send messages, until `begin_attempt`.
@@ -264,6 +290,7 @@ impl Outbox {
     /// be lost.
     pub fn attach(&self) -> (u64, bool) {
         let mut queue = self.queue();
+        queue.is_port_closed = false;
         queue.accepted_count += 1;
         let number = queue.accepted_count;
         let is_lost = !queue.accepted.is_empty() && !queue.is_connected;

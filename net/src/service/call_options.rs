@@ -33,19 +33,26 @@ impl CallOptions {
     /// Errors: this member is a learner; the request requires a leader and none is known; `client-api-version` is not
     /// UTF-8; the deadline is malformed.
     /// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/interceptor.go (order of the checks).
-    pub fn check(core_handle: &CoreHandle, metadata: &MetadataMap) -> Result<CallOptions, Status> {
+    pub async fn check(core_handle: &CoreHandle, metadata: &MetadataMap) -> Result<CallOptions, Status> {
         if core_handle.is_learner() {
             Err(refusal(status::Status::NotSupportedForLearner))
         } else {
-            CallOptions::check_on_learner(core_handle, metadata)
+            CallOptions::check_on_learner(core_handle, metadata).await
         }
     }
 
     /// Reads the options of a request that learners serve too. Errors: like `check`, except that learners are allowed.
-    pub fn check_on_learner(core_handle: &CoreHandle, metadata: &MetadataMap) -> Result<CallOptions, Status> {
+    pub async fn check_on_learner(
+        core_handle: &CoreHandle,
+        metadata: &MetadataMap,
+    ) -> Result<CallOptions, Status> {
         let options = CallOptions::read(metadata)?;
         if options.needs_leader && !core_handle.is_leader_known() {
-            return Err(refusal(status::Status::NoLeader));
+            // The client should learn the reason before its deadline. The box keeps the future of each call small.
+            let patience = options.deadline.map_or(Duration::MAX, |deadline| deadline / 2);
+            if !Box::pin(core_handle.wait_for_next_leader(patience)).await {
+                return Err(refusal(status::Status::NoLeader));
+            }
         }
         Ok(options)
     }

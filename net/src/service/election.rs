@@ -42,9 +42,9 @@ impl ElectionService {
     }
 
     /// Checks the metadata of a call and creates its session.
-    fn open<T>(&self, request: Request<T>) -> Result<(CallOptions, Session, T), Status> {
+    async fn open<T>(&self, request: Request<T>) -> Result<(CallOptions, Session, T), Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         Ok((options, Session::new(&self.core_handle, &metadata, &extensions), message))
     }
 }
@@ -57,7 +57,7 @@ impl pb::election_server::Election for ElectionService {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let (options, session, message) = self.open(request)?;
+        let (options, session, message) = self.open(request).await?;
         Ok(Response::new(options.run_call(&self.core_handle, campaign(&session, message)).await?))
     }
 
@@ -65,7 +65,7 @@ impl pb::election_server::Election for ElectionService {
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let (options, session, message) = self.open(request)?;
+        let (options, session, message) = self.open(request).await?;
         let leader = message.leader.ok_or_else(|| Status::unknown(NO_LEADER_KEY))?;
         let call = async {
             let lease = session.lease(leader.lease).await?;
@@ -80,7 +80,7 @@ impl pb::election_server::Election for ElectionService {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
-        let (options, session, message) = self.open(request)?;
+        let (options, session, message) = self.open(request).await?;
         let first = Prefix::of(&message.name).first_created();
         let range = options.run_call(&self.core_handle, session.range(first)).await?;
         let header = range.header;
@@ -92,7 +92,7 @@ impl pb::election_server::Election for ElectionService {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let (options, session, message) = self.open(request)?;
+        let (options, session, message) = self.open(request).await?;
         let prefix = Prefix::of(&message.name);
         let observer = Observer { session, prefix, watch: None, unsent: VecDeque::new() };
         // An error ends the stream without a status of its own, as in etcd.
@@ -107,7 +107,7 @@ impl pb::election_server::Election for ElectionService {
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
-        let (options, session, message) = self.open(request)?;
+        let (options, session, message) = self.open(request).await?;
         let leader = message.leader.ok_or_else(|| Status::unknown(NO_LEADER_KEY))?;
         let call = session.txn(resignation(&leader.key, leader.rev));
         let resigned = options.run_call(&self.core_handle, call).await?;

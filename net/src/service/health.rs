@@ -48,7 +48,7 @@ impl pb::health_server::Health for HealthService {
         &self,
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<pb::HealthCheckResponse>, Status> {
-        CallOptions::check(&self.core_handle, request.metadata())?;
+        CallOptions::check(&self.core_handle, request.metadata()).await?;
         if !request.get_ref().service.is_empty() {
             return Err(Status::not_found("unknown service"));
         }
@@ -59,7 +59,7 @@ impl pb::health_server::Health for HealthService {
         &self,
         request: Request<pb::HealthListRequest>,
     ) -> Result<Response<pb::HealthListResponse>, Status> {
-        CallOptions::check(&self.core_handle, request.metadata())?;
+        CallOptions::check(&self.core_handle, request.metadata()).await?;
         let statuses = [(String::new(), response(self.status()))].into();
         Ok(Response::new(pb::HealthListResponse { statuses }))
     }
@@ -69,7 +69,7 @@ impl pb::health_server::Health for HealthService {
         &self,
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let options = CallOptions::check(&self.core_handle, request.metadata())?;
+        let options = CallOptions::check(&self.core_handle, request.metadata()).await?;
         let known = request.get_ref().service.is_empty();
         let first = response(if known { self.status() } else { ServingStatus::ServiceUnknown });
         let stream: HealthResponses =

@@ -64,7 +64,7 @@ impl pb::kv_server::Kv for KvService {
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         let request = convert::range_request(message);
         let caller = (origin(&extensions), credentials(&metadata, &extensions));
         let reader = Reader::of(&extensions);

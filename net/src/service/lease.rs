@@ -80,7 +80,7 @@ impl pb::lease_server::Lease for LeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, extensions, requests) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         let origin = origin(&extensions);
         let caller = (origin, credentials(&metadata, &extensions));
         let LeaseService { core_handle, renewals } = self.clone();

@@ -30,7 +30,7 @@ impl LockService {
 impl pb::lock_server::Lock for LockService {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         let session = Session::new(&self.core_handle, &metadata, &extensions);
         let (header, key) = options.run_call(&self.core_handle, lock(&session, message)).await?;
         let header = Some(convert::header(self.core_handle.identity(), header));
@@ -43,7 +43,7 @@ impl pb::lock_server::Lock for LockService {
         request: Request<pb::UnlockRequest>,
     ) -> Result<Response<pb::UnlockResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         let session = Session::new(&self.core_handle, &metadata, &extensions);
         let header = options.run_call(&self.core_handle, session.delete(message.key)).await?;
         let header = Some(convert::header(self.core_handle.identity(), header));

@@ -61,7 +61,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let options = CallOptions::check_on_learner(&self.core_handle, request.metadata())?;
+        let options = CallOptions::check_on_learner(&self.core_handle, request.metadata()).await?;
         let core_handle = self.core_handle.with_origin(origin(request.extensions()));
         let creation =
             self.snapshots.begin(&core_handle, credentials(request.metadata(), request.extensions()));

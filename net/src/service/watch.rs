@@ -55,7 +55,7 @@ impl pb::watch_server::Watch for WatchService {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let (metadata, extensions, requests) = request.into_parts();
-        let options = CallOptions::check(&self.core_handle, &metadata)?;
+        let options = CallOptions::check(&self.core_handle, &metadata).await?;
         let core_handle = self.core_handle.with_origin(origin(&extensions));
         let stream = WatchStream {
             requests: Some(requests),

@@ -14,6 +14,7 @@ pub mod unreachable_reporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_core::FurtherInput;
 use holdfast_core::base::MemberId;
 use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
@@ -41,6 +42,8 @@ pub struct Peers {
     roster: watch::Sender<Roster>,
     dials: mpsc::UnboundedSender<Dial>,
     links: BTreeMap<MemberId, Link>,
+    /// The one that the node knows.
+    round_trip_ns: u64,
     metrics: Metrics,
 }
 
@@ -53,7 +56,7 @@ impl Peers {
         known: &[Member],
         metrics: Metrics,
     ) -> Peers {
-        let mut peers = Peers { shared, roster, dials, links: BTreeMap::new(), metrics };
+        let mut peers = Peers { shared, roster, dials, links: BTreeMap::new(), round_trip_ns: 0, metrics };
         let local = peers.shared.identity.member_id;
         for member in known.iter().filter(|member| member.id != local) {
             peers.link(member.id, member.peer_urls.clone(), false);
@@ -72,6 +75,19 @@ impl Peers {
         }
         // Each chunk of a snapshot is acknowledged, so the core notices by itself that one is lost.
         result == PostResult::Queued || is_chunk
+    }
+
+    /// The evidence that the process of a member has ended, if there is any.
+    pub fn evidence_of_end(&self, member: MemberId) -> Option<FurtherInput> {
+        self.links.get(&member)?.outboxes.messages.has_peer_ended().then_some(FurtherInput::PeerEnded(member))
+    }
+
+    /// The longest round trip to a member in whole milliseconds, if it has changed.
+    pub fn take_round_trip(&mut self) -> Option<FurtherInput> {
+        let longest = self.links.values().map(|link| link.outboxes.messages.round_trip()).max()?;
+        let round_trip_ns = longest.as_millis() as u64 * 1_000_000;
+        let has_changed = std::mem::replace(&mut self.round_trip_ns, round_trip_ns) != round_trip_ns;
+        has_changed.then_some(FurtherInput::OrderedElections { round_trip_ns })
     }
 
     /// Performs `Effect::Connect`.

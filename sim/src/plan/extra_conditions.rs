@@ -12,6 +12,16 @@ use crate::rng::Rng;
 const PUT_FRAME_BYTES: std::ops::Range<u64> = 100..180;
 
 impl Plan {
+    /// Most seeds elect as the server does, and the others as a program that passes no evidence.
+    pub(super) fn order_elections(&mut self) {
+        let rng = &mut Rng::named(self.seed, "ordered elections");
+        self.settings.orders_elections = rng.chance(0.75);
+        if self.crashes.max > 0 && !self.properties().is_undisturbed {
+            self.network.missed_evidence = *rng.pick(&[0.0, 0.0, 0.4]);
+            self.network.false_evidence = *rng.pick(&[0.0, 0.0, 0.02]);
+        }
+    }
+
     pub(super) fn add_extra_conditions(&mut self) {
         let seed = self.seed;
         let profile = self.profile;

@@ -96,6 +96,10 @@ pub struct NetworkPlan {
     pub reports_loss: f64,
     /// Probability that a tick notifies a member of a loss that did not happen.
     pub false_losses: f64,
+    /// Probability that a member learns of the end of a process late or never.
+    pub missed_evidence: f64,
+    /// Probability that a tick tells a member that its leader has ended, whether it has or not.
+    pub false_evidence: f64,
     /// Mean time between clogs of a random link, and the shortest and longest clog. Messages wait until a clog ends; 0:
     /// none.
     pub clog_every_ns: u64,
@@ -310,6 +314,8 @@ impl Draw<'_> {
             clog_ns: (10 * MS, 3 * election_ns),
             hostile: 0.0,
             false_losses: 0.0,
+            missed_evidence: 0.0,
+            false_evidence: 0.0,
             passes_bytes: rng.chance(0.125),
             slow_links: Vec::new(),
         };

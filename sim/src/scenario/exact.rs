@@ -54,6 +54,8 @@ fn world(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.set("late_by", TIMES, &mut network.late_ns)?;
     f.set("needless_turns", PROBABILITY, &mut plan.timing.needless_turns)?;
     f.set("false_losses", PROBABILITY, &mut network.false_losses)?;
+    f.field("missed_evidence", PROBABILITY, &mut network.missed_evidence)?;
+    f.field("false_evidence", PROBABILITY, &mut network.false_evidence)?;
     f.set("hostile", PROBABILITY, &mut network.hostile)?;
     f.set("strict_reconfig", FLAG, &mut plan.membership.strict_reconfig)?;
     f.set("learners_max", Number(0, (1 << 20) - 1), &mut plan.membership.learners_max)?;

@@ -168,6 +168,7 @@ const TIME_OR_OFF: Plain<Option<u64>> = Plain(
 fn timing(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.set("heartbeat", TIME, &mut plan.settings.heartbeat_ns)?;
     f.set("election_ticks", Number(2, 1000), &mut plan.settings.election_ticks)?;
+    f.field("ordered_elections", FLAG, &mut plan.settings.orders_elections)?;
     f.set("lease_checkpoint", TIME_OR_OFF, &mut plan.settings.lease_checkpoint_ns)?;
     f.set("watch_progress", TIME, &mut plan.settings.watch_progress_ns)?;
     (plan.settings.heartbeat_ns, plan.settings.watch_progress_ns) =

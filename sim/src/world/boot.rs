@@ -228,6 +228,7 @@ impl World {
             self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
         }
         self.limit_memory(m, &mut node);
+        self.order_elections(m, &mut node);
         if let Some(past_size) = self.machines[m].directory.past_size {
             node.pass(FurtherInput::PastSize(past_size));
         }

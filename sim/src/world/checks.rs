@@ -36,6 +36,7 @@ mod work;
 
 use std::collections::BTreeMap;
 
+use holdfast_core::base::Instant;
 use holdfast_core::base::{LogIndex, MemberId, WaiterId};
 use holdfast_core::boundary::{EtcdDifference, Input, Note};
 use holdfast_core::request::{AuthRequest, Request, Response};
@@ -130,7 +131,8 @@ pub struct RunObservations {
     pub has_tick: bool,
     was_replaying: bool,
     /// Whether the node had no work left after its last turn.
-    is_idle: bool,
+    pub is_idle: bool,
+    wake_at: Option<Instant>,
     /// Whether the current turn has no reason to do any work.
     pub is_needless: bool,
     pub waits: Waits,

@@ -91,6 +91,8 @@ impl World {
             self.machines[m].disk.reseed(seed);
             self.machines[m].disk.lose_power();
             self.machines[m].journal.reboot(self.env.clock.now_ns);
+        } else {
+            self.spread_evidence(m);
         }
         let voters = self.checks.configs.voters();
         if voters.len() > 1 && !is_quorum(voters, |m| self.machines[m].process.is_some()) {

@@ -18,6 +18,15 @@ pub enum Event {
     GreedyStart,
     Greed,
     GreedyRenewals,
+    /// A process learns that this member refuses connections.
+    Evidence {
+        run: u32,
+        ended: u32,
+    },
+    /// The later time has come for which a node has asked.
+    Wake {
+        run: u32,
+    },
     /// The leaking client, or its operator, sends the next request.
     Leak,
     /// The lease that this request has granted or renewed is about to expire, or has just expired.
@@ -188,72 +197,66 @@ pub enum Completion {
 
 impl World {
     pub(super) fn on_event(&mut self, event: Event) {
+        let World { env, machines, .. } = self;
         match event {
             Event::Think { client } => self.on_think(client),
-            Event::GreedyStart => self.clients.start_greed(&mut self.env, &mut self.machines),
-            Event::Greed => self.clients.on_greed(&mut self.env, &mut self.machines, &self.checks),
-            Event::GreedyRenewals => self.clients.renew_greedily(&mut self.env, &mut self.machines),
-            Event::Leak => self.clients.on_leak(&mut self.env, &mut self.machines),
-            Event::Deadline { op } => self.clients.on_deadline(&mut self.env, &mut self.machines, op),
-            Event::FinalRequest => self.clients.send_final_request(&mut self.env, &mut self.machines),
+            Event::GreedyStart => self.clients.start_greed(env, machines),
+            Event::Greed => self.clients.on_greed(env, machines, &self.checks),
+            Event::GreedyRenewals => self.clients.renew_greedily(env, machines),
+            Event::Leak => self.clients.on_leak(env, machines),
+            Event::Deadline { op } => self.clients.on_deadline(env, machines, op),
+            Event::FinalRequest => self.clients.send_final_request(env, machines),
             Event::Arrive { op } => self.on_arrive(op),
-            Event::ResponseSent { op } => self.machines.on_response_sent(&mut self.env, op),
+            Event::ResponseSent { op } => machines.on_response_sent(env, op),
             Event::RequestTimeout { op } => self.on_request_timeout(op),
-            Event::StreamOp { slot } => {
-                self.clients.on_stream_op(&mut self.env, &mut self.machines, &self.checks, slot)
-            }
-            Event::ResumeStream { slot } => {
-                self.clients.resume_stream(&mut self.env, &mut self.machines, &self.checks, slot)
-            }
-            Event::Progress => self.clients.request_progress(&mut self.env, &mut self.machines),
-            Event::Credit { slot } => self.clients.on_credit(&mut self.env, &mut self.machines, slot),
+            Event::StreamOp { slot } => self.clients.on_stream_op(env, machines, &self.checks, slot),
+            Event::ResumeStream { slot } => self.clients.resume_stream(env, machines, &self.checks, slot),
+            Event::Progress => self.clients.request_progress(env, machines),
+            Event::Credit { slot } => self.clients.on_credit(env, machines, slot),
             Event::Turn { run } => self.if_running(run, |world, m| world.on_turn(m)),
             Event::Tick { run } => self.if_running(run, |world, m| world.on_tick(m)),
             Event::DiskQueue { run, kind } => self.if_running(run, |world, m| world.run_queue(m, kind)),
             Event::Complete { run, completion } => {
                 self.if_running(run, |world, m| world.machines.on_complete(&mut world.env, m, completion));
             }
+            Event::Evidence { run, ended } => {
+                self.if_running(run, |world, m| world.on_evidence(m, ended as usize))
+            }
+            Event::Wake { run } => {
+                self.if_running(run, |world, m| world.machines.schedule_turn_now(&mut world.env, m))
+            }
             Event::Message { index } => self.on_message(index),
             Event::Lost { run, to } => {
                 self.if_running(run, |world, m| world.machines.on_lost(&mut world.env, m, to as usize))
             }
             Event::Start { member } => self.start(member as usize),
-            Event::Join { member } => self.machines.on_join_due(&mut self.env, member as usize),
+            Event::Join { member } => machines.on_join_due(env, member as usize),
             Event::FlipBit { run } => {
                 self.if_running(run, |world, m| on_flip_due(&mut world.env, &mut world.machines, m))
             }
             Event::Crash => self.on_crash_due(),
             Event::Blackout => self.on_blackout_due(),
-            Event::Pause => on_pause_due(&mut self.env, &mut self.machines, &self.checks),
+            Event::Pause => on_pause_due(env, machines, &self.checks),
             Event::PauseBeforeTurn { run } => self.if_running(run, |world, m| {
                 pause_at_random(&mut world.env, &mut world.machines, &world.checks, m)
             }),
-            Event::Clog => on_clog_due(&mut self.env, &self.machines, &mut self.network),
-            Event::Partition => self.faults.on_partition_due(
-                &mut self.env,
-                &mut self.machines,
-                &mut self.network,
-                &self.checks,
-            ),
+            Event::Clog => on_clog_due(env, machines, &mut self.network),
+            Event::Partition => self.faults.on_partition_due(env, machines, &mut self.network, &self.checks),
             Event::Wipe => self.on_wipe_due(),
             Event::Restore => self.on_restore_due(),
             Event::ForcedStart => self.on_forced_start_due(),
             Event::Release => self.on_release_due(),
-            Event::Suspend => on_suspend_due(&mut self.env, &mut self.machines, &self.checks),
+            Event::Suspend => on_suspend_due(env, machines, &self.checks),
             Event::Resume { run, lost_ns } => {
                 self.if_running(run, |world, m| world.machines.on_resume(&mut world.env, m, lost_ns))
             }
-            Event::SwitchCut { cut } => self.faults.switch_cut(
-                &mut self.env,
-                &mut self.machines,
-                &mut self.network,
-                &self.checks,
-                cut,
-            ),
+            Event::SwitchCut { cut } => {
+                self.faults.switch_cut(env, machines, &mut self.network, &self.checks, cut)
+            }
             Event::Step { number } => self.on_step(number),
             Event::NextStep { number } => self.on_next_step(number),
             Event::Recovery => self.begin_recovery(),
-            Event::LeaderDue => self.checks.check_leader(&mut self.env),
+            Event::LeaderDue => self.checks.check_leader(env),
             Event::FinalPowerLoss => self.begin_final_power_loss(),
             Event::Probe => self.on_probe(),
             Event::End => self.on_end(),

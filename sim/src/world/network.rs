@@ -106,6 +106,11 @@ impl Network {
         *cuts = if on { *cuts + 1 } else { *cuts - 1 };
     }
 
+    /// Without the random part of the delays.
+    pub fn round_trip_ns(&self, one: usize, other: usize) -> u64 {
+        self.links[one * self.size + other].base_ns + self.links[other * self.size + one].base_ns
+    }
+
     pub fn reaches(&self, from: usize, to: usize) -> bool {
         self.links[from * self.size + to].cuts == 0
     }

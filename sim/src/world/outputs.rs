@@ -30,6 +30,7 @@ impl World {
                 FurtherOutput::UnreadResponse(waiter) => {
                     self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
                 }
+                FurtherOutput::LeaderEnded(_) => self.env.marks.hit(Mark::LeaderEnded),
                 _ => {}
             }
         }

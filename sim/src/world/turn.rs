@@ -24,6 +24,7 @@ impl World {
     pub(super) fn on_tick(&mut self, m: usize) {
         self.machines.schedule_tick(&mut self.env, m);
         self.report_false_version(m);
+        self.invent_evidence(m);
         self.machines[m].record_size();
         if let Some(found) = self.machines.scrub(&mut self.env, m) {
             check_scrub(&mut self.env, &self.machines, m, &found);
@@ -78,7 +79,7 @@ impl World {
         self.checks.observe_turn(&mut self.env, &self.machines, m);
         self.checks.observe_results(&mut self.env, &self.machines, m, &effects);
         self.follow_member_changes();
-        let is_idle = effects.wake_at.is_none();
+        let is_idle = self.checks.runs[m].is_idle;
         let has_delivered = effects.list.iter().any(|effect| matches!(effect, Effect::Deliver { .. }));
         // 3. The effects are performed. The process may end after any of them.
         self.perform_all(m, &mut effects.list);

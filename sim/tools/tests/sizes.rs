@@ -33,6 +33,7 @@ const CONSTANTS: [(&str, &[&str]); 8] = [
             "RESEND_TICKS_MAX",
             "RESEND_TICKS_MIN",
             "TTL_MAX_S",
+            "TURN_NS_MIN",
         ],
     ),
     (

@@ -50,6 +50,10 @@ pub enum Bench {
     Three,
     /// Time from SIGKILL of the leader to the first put.
     Killed,
+    /// The same with all keys, TLS between the members, and other writers.
+    Loaded,
+    /// Time from SIGSTOP of the leader to the first put.
+    Frozen,
     /// Time without puts while the leader stops after SIGTERM.
     Stopped,
     /// Puts to a cluster whose members are 20 ms apart, and 80 ms.

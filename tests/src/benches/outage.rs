@@ -7,23 +7,26 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use rustix::process::Signal;
+use tokio::task::JoinSet;
 
 use super::Figures;
 use crate::client::Client;
 use crate::cluster::{FailoverClient, ProcessCluster};
-use crate::process::Program;
+use crate::load;
+use crate::process::{Program, Schemes};
 
 /// Number of leaders that are stopped in one run.
-const TIMES: usize = 20;
+const TIMES: usize = 50;
 /// Interval between puts while waiting for the first acknowledged one.
 const PUT_INTERVAL: Duration = Duration::from_millis(20);
 /// Duration of the puts before and after a leader is stopped.
-const AROUND: Duration = Duration::from_millis(500);
+const AROUND: Duration = Duration::from_millis(200);
 
 fn figures(mut outages: Vec<Duration>, names: [&'static str; 2]) -> Figures {
     outages.sort_unstable();
     let ms = |outage: Duration| outage.as_secs_f64() * 1e3;
-    vec![(names[0], ms(outages[TIMES / 2])), (names[1], ms(outages[TIMES - 1]))]
+    vec![(names[0], ms(outages[outages.len() / 2])), (names[1], ms(outages[outages.len() - 1]))]
 }
 
 /// Sends puts to the endpoints in turn, without waiting for responses, until one is acknowledged.
@@ -43,22 +46,63 @@ async fn first_put(clients: &[Client]) {
     }
 }
 
-/// Time from SIGKILL of the leader to the first acknowledged put, with default flags.
-pub async fn killed(program: &Program, parent: &Path) -> Figures {
-    let mut cluster = ProcessCluster::start_in(parent, program.clone(), 3, &[]);
+/// Times from a signal for the leader to the first put that another member acknowledges.
+async fn outages(cluster: &mut ProcessCluster, signal: Signal, count: usize) -> Vec<Duration> {
     let mut outages = Vec::new();
-    while outages.len() < TIMES {
+    while outages.len() < count {
         let leader = cluster.leader().await;
-        let clients: Vec<Client> = cluster.endpoints().iter().map(|endpoint| Client::new(endpoint)).collect();
-        first_put(&clients).await;
+        let mut clients: Vec<Client> =
+            cluster.endpoints().iter().map(|endpoint| Client::new(endpoint)).collect();
+        clients.remove(leader);
+        for client in clients.chunks(1) {
+            first_put(client).await;
+        }
+        tokio::time::sleep(AROUND).await;
         let started = Instant::now();
-        cluster.members[leader].kill();
+        cluster.members[leader].signal(signal);
         first_put(&clients).await;
         outages.push(started.elapsed());
+        cluster.members[leader].kill();
         cluster.members[leader].spawn();
-        cluster.members[leader].wait_ready();
+        tokio::task::block_in_place(|| cluster.members[leader].wait_ready());
     }
-    figures(outages, ["ms to a put, median of 20", "ms to a put, worst of 20"])
+    outages
+}
+
+/// The leader receives SIGKILL, with default flags.
+pub async fn killed(program: &Program, parent: &Path) -> Figures {
+    let mut all = Figures::new();
+    for (size, names) in
+        [(3, ["ms to a put, median", "ms to a put, worst"]), (5, ["5 members, median", "5 members, worst"])]
+    {
+        let mut cluster = ProcessCluster::start_in(parent, program.clone(), size, &[]);
+        all.extend(figures(outages(&mut cluster, Signal::KILL, TIMES).await, names));
+    }
+    all
+}
+
+/// The leader receives SIGSTOP, so that its connections stay open.
+pub async fn frozen(program: &Program, parent: &Path) -> Figures {
+    let mut cluster = ProcessCluster::start_in(parent, program.clone(), 3, &[]);
+    figures(outages(&mut cluster, Signal::STOP, TIMES).await, ["ms to a put, median", "ms to a put, worst"])
+}
+
+/// Like `killed`, with many keys, TLS between the members, and 24 more writers. A kernel frees the memory of
+/// a process before it closes its connections.
+pub async fn killed_under_load(program: &Program, parent: &Path, keys: u32) -> Figures {
+    let schemes = Schemes { peer: "https", ..Schemes::PLAIN };
+    let flags = ["--peer-auto-tls", "--auto-compaction-retention=10s"];
+    let mut cluster = ProcessCluster::prepare(parent, program.clone(), schemes, 3, &flags);
+    cluster.start_all();
+    load::fill(&cluster.members[cluster.leader().await].endpoint(), (0..keys).collect(), 0).await;
+    let mut writers = JoinSet::new();
+    for first in 0..24 {
+        writers.spawn(longest_gap(FailoverClient::new(&cluster.endpoints(), first), Arc::default()));
+    }
+    figures(
+        outages(&mut cluster, Signal::KILL, TIMES / 5).await,
+        ["ms to a put, median of 10", "ms to a put, worst of 10"],
+    )
 }
 
 /// Longest time between two acknowledged puts of one client while the leader ends after SIGTERM.

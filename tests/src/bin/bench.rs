@@ -117,6 +117,8 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         | Bench::Records
         | Bench::Three
         | Bench::Killed
+        | Bench::Loaded
+        | Bench::Frozen
         | Bench::Stopped
         | Bench::Far
         | Bench::Joined
@@ -133,6 +135,8 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Core => core_alone::puts(cli.keys),
         Bench::Three => three(program, cli, parent).await,
         Bench::Killed => outage::killed(program, parent).await,
+        Bench::Loaded => outage::killed_under_load(program, parent, cli.keys).await,
+        Bench::Frozen => outage::frozen(program, parent).await,
         Bench::Stopped => outage::stopped(program, parent).await,
         Bench::Far => distance::far(program, parent, length).await,
         Bench::Leases => leases::distant(program, parent).await,

@@ -110,9 +110,10 @@ fn check_strict(
 ) -> Result<(), Status> {
     let others = view.state.members.iter().map(|member| member.id);
     // A member whose connection has broken may be down or not. So it counts as connected, but not for long enough.
-    let connected_since = |id| {
-        cluster.connected_since(id, now).map(|since| if cluster.is_unreachable(id) { now } else { since })
-    };
+    // For its own removal that does not matter, since only the others have to be healthy.
+    let is_doubtful = |id| cluster.is_unreachable(id) && *change != ConfChangeKind::Remove(id);
+    let connected_since =
+        |id| cluster.connected_since(id, now).map(|since| if is_doubtful(id) { now } else { since });
     let since: BTreeMap<MemberId, Instant> =
         others.filter_map(|id| Some((id, connected_since(id)?))).collect();
     strict::check(change, &view.state.members, &Activity { me: view.config.id(), now, since: &since })

@@ -260,6 +260,9 @@ impl<C: MemberClock> CoreLoop<C> {
         self.check_reported_removal(now)?;
         if now >= self.next_tick {
             self.inputs.push(Input::Tick);
+            if let Some(round_trip) = self.parts.peers.take_round_trip() {
+                self.node.pass(round_trip);
+            }
             self.parts.peers.update_members(&self.node);
             self.next_tick.0 += self.parts.tick_ns;
             if now.0 > self.next_tick.0 + self.parts.tick_ns && self.parts.metrics.raft.is_leader.get() == 1 {
@@ -299,7 +302,12 @@ impl<C: MemberClock> CoreLoop<C> {
             match event {
                 // The rest of the event is dropped here, which allows connections to receive further messages.
                 PeerEvent::Message { from, message, .. } => self.inputs.push(Input::Peer { from, message }),
-                PeerEvent::Unreachable { member } => self.inputs.push(Input::Unreachable { member }),
+                PeerEvent::Unreachable { member } => {
+                    self.inputs.push(Input::Unreachable { member });
+                    if let Some(evidence) = self.parts.peers.evidence_of_end(member) {
+                        self.node.pass(evidence);
+                    }
+                }
                 PeerEvent::Hello { from, peer_urls, outboxes } => {
                     event_log::connection_established(from, self.parts.core_handle.identity());
                     self.parts.peers.on_hello(from, peer_urls);
@@ -536,7 +544,11 @@ impl<C: MemberClock> CoreLoop<C> {
         let can_serve_watches = gauges.has_leader && !gauges.is_stalled;
         if can_serve_watches != self.was_leader_known {
             self.was_leader_known = can_serve_watches;
-            self.parts.core_handle.set_leader_known(can_serve_watches);
+            if gauges.has_leader {
+                self.parts.core_handle.set_leader_known(can_serve_watches);
+            } else {
+                self.parts.core_handle.expect_next_leader();
+            }
         }
         if gauges.is_learner != self.was_learner {
             self.was_learner = gauges.is_learner;

@@ -258,8 +258,11 @@ fn observe(
     let recording =
         config.storage.recording.as_ref().map(|settings| RecordingWriter::start(settings, opening, disk));
     let recording = recording.transpose()?;
-    let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::opened(opening), wall, queue));
+    let mut run = Run::opened(opening);
+    run.orders_elections = true;
+    let timeline = journal.queue().map(|queue| TimelineWriter::new(run, wall, queue));
     let mut node = ObservedNode::new(node, timeline, recording);
+    node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
     if let Some(size) = journal.past_size() {
         node.pass(FurtherInput::PastSize(size));
     }

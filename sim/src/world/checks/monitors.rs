@@ -10,6 +10,7 @@ mod comparisons;
 mod etcd_move;
 mod figures;
 mod lease_timers;
+mod loyalty;
 mod peers;
 mod promptness;
 mod replication;
@@ -18,7 +19,7 @@ mod streams;
 mod transfers;
 
 use holdfast_core::Node;
-use holdfast_core::base::{Instant, LogIndex, WaiterId};
+use holdfast_core::base::{Instant, LogIndex, MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, EtcdDifference, Input, Note};
 use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
@@ -131,6 +132,7 @@ pub struct Monitors {
     etcd_move: etcd_move::EtcdMove,
     figures: figures::Figures,
     lease_timers: lease_timers::LeaseTimers,
+    loyalty: loyalty::Loyalty,
     peers: peers::Peers,
     promptness: promptness::Promptness,
     replication: replication::Replication,
@@ -149,6 +151,7 @@ macro_rules! each_monitor {
         $monitors.etcd_move.$($call)+;
         $monitors.figures.$($call)+;
         $monitors.lease_timers.$($call)+;
+        $monitors.loyalty.$($call)+;
         $monitors.peers.$($call)+;
         $monitors.promptness.$($call)+;
         $monitors.replication.$($call)+;
@@ -196,6 +199,7 @@ impl Checks {
             etcd_move: Default::default(),
             figures: figures::Figures::new(machines[m].directory.past_size),
             lease_timers: Default::default(),
+            loyalty: loyalty::Loyalty::new(env.plan.orders_elections(m)),
             peers: peers::Peers::new(gauges.committed),
             promptness: Default::default(),
             replication: Default::default(),
@@ -203,6 +207,12 @@ impl Checks {
             streams: Default::default(),
             transfers: Default::default(),
         });
+    }
+
+    pub fn on_evidence(&mut self, m: usize, ended: MemberId) {
+        if let Some(monitors) = &mut self.runs[m].monitors {
+            monitors.loyalty.ended.push(ended);
+        }
     }
 
     pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {

@@ -42,15 +42,18 @@ impl Checks {
             }
             Err(Status::NoSpace) => self.members.iter().any(|member| member.may_have_been_full),
             Err(Status::TooManyRequests) => self.may_be_overloaded(env, m, request),
-            Err(Status::ProposalDropped) if !matches!(request, Request::MemberPromote { .. }) => {
-                self.runs[m].pace.may_hand_over
-            }
+
             Err(Status::Unhealthy) => is_about_members(request) || *request == Request::HandOver,
             Err(Status::NotLeader) => *request != Request::HandOver,
             // `check_memory` checks the rest.
             Err(Status::Canceled) => may_wait_for_memory(request) && goes_through_log(request),
             // No node has a reason for these, although clients must expect them.
-            Err(Status::Stopped | Status::LeaderChanged | Status::TimeoutWaitAppliedIndex) => false,
+            Err(
+                Status::Stopped
+                | Status::ProposalDropped
+                | Status::LeaderChanged
+                | Status::TimeoutWaitAppliedIndex,
+            ) => false,
             _ => true,
         };
         if !has_reason {

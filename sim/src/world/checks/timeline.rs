@@ -143,6 +143,14 @@ impl Witness {
         }
     }
 
+    fn on_leader_ended(&mut self, member: u64) {
+        if let Some(wait) = self.links.get_mut(&member).filter(|wait| wait.ticks_left > 0) {
+            wait.ticks_left = 0;
+            self.due.push_back(Event::Silent { member, ms: self.now_ms - wait.since_ms });
+        }
+        self.due.push_back(Event::LeaderEnded { member });
+    }
+
     fn on_sent(&mut self, message: &Message) {
         let Message { term, to, .. } = *message;
         match message.get_msg_type() {
@@ -193,6 +201,8 @@ impl Checks {
         for output in turn.outputs {
             if let FurtherOutput::LeaseEnded(lease) = output {
                 witness.due.extend(end_of(lease));
+            } else if let FurtherOutput::LeaderEnded(leader) = output {
+                witness.on_leader_ended(leader.0);
             }
         }
         for entry in turn.entries {

@@ -40,7 +40,10 @@ impl Checks {
         }
         run.has_tick = matches!(inputs.last(), Some(Input::Tick));
         run.was_replaying = process.node.is_replaying();
-        run.is_needless = run.is_idle && inputs.is_empty() && !has_timed_work(&process.node, now);
+        run.is_needless = run.is_idle
+            && inputs.is_empty()
+            && run.wake_at.is_none_or(|at| at > now)
+            && !has_timed_work(&process.node, now);
         if let Some(witness) = &mut run.witness {
             witness.before_turn(env, &process.node, (now, machine.wall_ms(env)), inputs);
         }
@@ -64,15 +67,16 @@ impl Checks {
     ) -> Turn<'a> {
         let machine = &machines[m];
         let process = machine.process.as_ref().expect("it has just taken a turn");
+        let now = process.clock.at(env.clock.now_ns);
         Turn {
             member: m,
             run: process.run,
             node: &process.node,
             gauges: process.node.gauges(),
-            now: process.clock.at(env.clock.now_ns),
+            now,
             has_tick: self.runs[m].has_tick,
             was_replaying: self.runs[m].was_replaying,
-            is_idle: effects.wake_at.is_none(),
+            is_idle: effects.wake_at.is_none_or(|at| at > now),
             effects: &effects.list,
             outputs: &machine.timeline.outputs,
             entries: &machine.timeline.entries,
@@ -90,6 +94,7 @@ impl Checks {
         if env.failed.is_some() || effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
             return;
         }
+        self.runs[m].wake_at = effects.wake_at;
         let turn = &self.turn(env, machines, m, effects);
         self.note_troubles(env, machines, turn);
         self.check_timeouts(env, machines, turn);

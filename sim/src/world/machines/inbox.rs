@@ -26,6 +26,8 @@ pub struct Inbox {
     pub turn_at_ns: Option<u64>,
     /// When the work of the last turn is done.
     busy_until_ns: u64,
+    /// The time of the last `Event::Wake`.
+    wake_at_ns: u64,
 }
 
 /// A turn of a slow member takes at most so much longer. Otherwise one large message could outlast the recovery phase.
@@ -148,7 +150,12 @@ impl Machines {
         let work_ns = work_ns(env, m, units);
         process.inbox.busy_until_ns = env.clock.now_ns + work_ns;
         timeline.after_turn(&mut process.node, &effects.list, work_ns);
-        if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {
+        if let Some(wake_at) = effects.wake_at.filter(|wake_at| *wake_at > clock) {
+            let at_ns = process.clock.when(wake_at).max(env.clock.now_ns + 1);
+            if std::mem::replace(&mut process.inbox.wake_at_ns, at_ns) != at_ns {
+                env.clock.schedule_at(at_ns, Event::Wake { run: process.run as u32 });
+            }
+        } else if let Some(at_ns) = effects.wake_at.map(|wake_at| process.clock.when(wake_at)) {
             self.schedule_turn(env, m, at_ns.max(env.clock.now_ns + TURN_NS.max(env.plan.timing.turn_ns.0)));
         }
         if env.plan.planted == Some(PlantedFault::NeedlessTurns) {

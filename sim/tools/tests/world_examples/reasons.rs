@@ -95,9 +95,7 @@ fn refusals() -> Vec<WorldExample> {
             refuse(w, Status::RequestTooLarge);
         }),
         refused("refusal", "an idle member claims to be overloaded", |w| refuse(w, Status::TooManyRequests)),
-        refused("refusal", "a member drops a proposal, but has not handed over", |w| {
-            refuse(w, Status::ProposalDropped)
-        }),
+        refused("refusal", "a member drops a proposal", |w| refuse(w, Status::ProposalDropped)),
         refused("refusal", "a member calls the cluster unhealthy for a put", |w| {
             refuse(w, Status::Unhealthy)
         }),

@@ -228,16 +228,26 @@ const CLUSTERS: &[Benchmark] = &[
     },
     Benchmark {
         name: "killed",
-        method: "The leader of three members receives SIGKILL, 20 times in a run. The outage lasts until a \
+        method: "The leader of a cluster receives SIGKILL, 50 times in a run. The outage lasts until a \
                  put is acknowledged.",
         figures: &[
-            ("ms to a put, median of 20", "outage after SIGKILL of the leader, median, ms"),
-            ("ms to a put, worst of 20", "outage after SIGKILL of the leader, worst, ms"),
+            ("ms to a put, median", "outage after SIGKILL of the leader, median, ms"),
+            ("ms to a put, worst", "outage after SIGKILL of the leader, worst, ms"),
+            ("5 members, median", "the same with 5 members, median, ms"),
+            ("5 members, worst", "the same with 5 members, worst, ms"),
+        ],
+    },
+    Benchmark {
+        name: "frozen",
+        method: "The leader of three members receives SIGSTOP, 50 times in a run.",
+        figures: &[
+            ("ms to a put, median", "outage after SIGSTOP of the leader, median, ms"),
+            ("ms to a put, worst", "outage after SIGSTOP of the leader, worst, ms"),
         ],
     },
     Benchmark {
         name: "stopped",
-        method: "The leader of three members receives SIGTERM, 20 times in a run. The outage is the longest \
+        method: "The leader of three members receives SIGTERM, 50 times in a run. The outage is the longest \
                  time between two acknowledged puts of one client.",
         figures: &[
             ("ms without puts, median", "outage after SIGTERM of the leader, median, ms"),

@@ -1,0 +1,60 @@
+//! Evidence that a process has ended: true or false, prompt or late, and at all members or only at some.
+
+use holdfast_core::{FurtherInput, Node};
+
+use super::World;
+use super::event::Event;
+use crate::marks::Mark;
+use crate::plan::{MS, SECOND};
+
+impl World {
+    pub(super) fn order_elections(&self, m: usize, node: &mut Node) {
+        let plan = &self.env.plan;
+        if plan.orders_elections(m) {
+            let round_trip_ns =
+                (0..plan.members.len()).map(|other| self.network.round_trip_ns(m, other)).max();
+            node.pass(FurtherInput::OrderedElections { round_trip_ns: round_trip_ns.unwrap_or(0) });
+        }
+    }
+
+    /// The kernel closes the connections of a process, and refuses the next two attempts of each member.
+    pub(super) fn spread_evidence(&mut self, ended: usize) {
+        if !self.env.plan.settings.orders_elections {
+            return;
+        }
+        for m in (0..self.machines.len()).filter(|m| self.network.reaches(ended, *m)) {
+            let Some(run) = self.machines[m].run_number() else { continue };
+            let pause_ns = match self.env.draw_irregularity(
+                m,
+                b"missed evidence",
+                self.env.plan.network.missed_evidence,
+            ) {
+                Some(mut rng) => rng.log_between(MS, 10 * SECOND),
+                None => self.network.round_trip_ns(m, ended) * 3 / 2,
+            };
+            for pause_ns in [pause_ns, 2 * pause_ns + MS] {
+                self.env
+                    .clock
+                    .schedule_after(pause_ns, Event::Evidence { run: run as u32, ended: ended as u32 });
+            }
+        }
+    }
+
+    /// On each tick.
+    pub(super) fn invent_evidence(&mut self, m: usize) {
+        if self.env.draw_irregularity(m, b"false evidence", self.env.plan.network.false_evidence).is_some()
+            && let Some(leader) = self.checks.leader().filter(|leader| *leader != m)
+        {
+            self.on_evidence(m, leader);
+        }
+    }
+
+    pub(super) fn on_evidence(&mut self, m: usize, ended: usize) {
+        self.env.marks.hit_if(Mark::FalseEvidence, self.checks.leader() == Some(ended));
+        self.env.trace.line(self.env.clock.now_ns, || format!("m{m} has evidence that m{ended} has ended"));
+        let id = self.machines[ended].id;
+        self.checks.on_evidence(m, id);
+        self.machines[m].process.as_mut().expect("it is running").node.pass(FurtherInput::PeerEnded(id));
+        self.machines.on_lost(&mut self.env, m, ended);
+    }
+}
