@@ -121,9 +121,13 @@ impl Authentication {
     pub fn identify_read(&mut self, now: Instant, read: &mut Read, auth: &Auth) -> Result<(), Status> {
         if let Caller::Local(waiter) = read.caller
             && let Some(token) = self.read_tokens.remove(&waiter)
-            && auth.is_enabled()
         {
-            read.identity = identity_of_token(self.tokens.user_if_valid(&token, now))?;
+            // `auth disable` has revoked the token, and auth may be on again before the read is executed.
+            read.identity = if auth.is_enabled() {
+                identity_of_token(self.tokens.user_if_valid(&token, now))?
+            } else {
+                None
+            };
         }
         Ok(())
     }
