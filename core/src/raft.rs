@@ -385,12 +385,7 @@ impl Consensus {
     /// confirmed read rounds to `output`.
     pub fn drain(&mut self) {
         let mut rounds = 0;
-        while rounds < self.readies_max
-            && self.has_ready()
-            // Heartbeats and responses must not wait for slow entries: followers that receive none elect another
-            // leader.
-            && (self.output.committed.len() < self.config.committed_max || !self.raw.raft.msgs.is_empty())
-        {
+        while rounds < self.readies_max && self.has_ready() {
             rounds += 1;
             let mut ready = self.raw.ready();
             if let Some(hard) = ready.hs() {
@@ -429,7 +424,10 @@ impl Consensus {
 
     /// Whether raft-rs has something that `drain` would return.
     pub fn has_ready(&self) -> bool {
-        !self.detached && self.raw.has_ready()
+        // Heartbeats and responses must not wait for slow entries: followers that receive none elect another leader.
+        let may_take =
+            self.output.committed.len() < self.config.committed_max || !self.raw.raft.msgs.is_empty();
+        may_take && !self.detached && self.raw.has_ready()
     }
 
     /// Entries up to `index` are applied. Removes them from memory, except for those that followers may need (`keep`).
