@@ -93,7 +93,7 @@ impl EntryMatcher<'_> {
 }
 
 /// Searches for an augmenting path, as in any bipartite matching. The entry that it returns is free afterwards.
-fn free_position(
+pub fn free_position(
     o: usize,
     owners: &mut [Option<usize>],
     visited: &mut [bool],

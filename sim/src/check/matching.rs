@@ -5,7 +5,7 @@ use holdfast_core::request::{AuthRequest, CompactRequest, LeaseGrantRequest, Req
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
-use super::entry_matcher::EntryMatcher;
+use super::entry_matcher::{EntryMatcher, free_position};
 use super::{AppliedLog, Checked, Violation, auth};
 use crate::history::{History, LogEntry, Op};
 use crate::oracle::model::{ModelCommand, is_read_only};
@@ -139,19 +139,22 @@ fn match_unanswered(
             positions[*o] = Some(i + 1);
         }
     }
-    // Of several equal requests, only one may take effect. Each may have been given a refused entry of another one.
-    for &i in own_entries {
-        if owned[i] || is_refused(applied_log, i) {
-            continue;
+    // Of several equal requests, one may have been given the entry of another. Only refused entries need no owner.
+    let may_own = |i: usize, k: usize| may_own_unanswered(history, applied_log, open[k].1, i);
+    let mut entries: Vec<Option<usize>> = open
+        .iter()
+        .map(|(o, _)| positions[*o].map(|position| position - 1).filter(|i| !is_refused(applied_log, *i)))
+        .collect();
+    for i in own_entries.iter().copied().filter(|i| !owned[*i] && !is_refused(applied_log, *i)) {
+        if let Some(k) = free_position(i, &mut entries, &mut vec![false; open.len()], &may_own) {
+            entries[k] = Some(i);
         }
-        let is_mistaken = |(o, op): &&(usize, &Op)| {
-            positions[*o].is_some_and(|position| is_refused(applied_log, position - 1))
-                && may_own_unanswered(history, applied_log, op, i)
-        };
-        if let Some((o, _)) = open.iter().find(is_mistaken) {
-            let before = positions[*o].replace(i + 1).expect("it had an entry");
-            owned[before - 1] = false;
-            owned[i] = true;
+    }
+    for ((o, _), i) in open.iter().zip(entries) {
+        let Some(i) = i else { continue };
+        owned[i] = true;
+        if let Some(before) = positions[*o].replace(i + 1) {
+            owned[before - 1] = !is_refused(applied_log, before - 1);
         }
     }
 }

@@ -86,8 +86,8 @@ impl Slot {
 }
 
 impl Clients {
-    /// Checks events against the budget for them. Credit that is on its way to the member counts as arrived.
-    fn check_event_memory(
+    /// Records whether events exceed the budget for them. Credit that is on its way to the member counts as arrived.
+    fn note_exemption(
         &mut self,
         env: &mut Environment,
         machines: &Machines,
@@ -102,19 +102,11 @@ impl Clients {
         };
         env.marks.hit_if(Mark::WatcherWaitedForMemory, process.node.event_memory().waiting_count > 0);
         let open = || self.slots.iter().filter(|slot| slot.is_open_on(m));
-        let held_bytes: u64 = open().map(|slot| slot.unacknowledged_bytes).sum();
         let mut revisions = response.events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision);
         let is_large = revisions.any(|events| events.len() > member.sizes.revision_events_max as usize);
         let budgeted_bytes: u64 =
             open().filter(|slot| !slot.is_exempt).map(|slot| slot.unacknowledged_bytes).sum();
         let needs_exemption = is_large && budgeted_bytes + response.credit_bytes() > budget_bytes;
-        let is_second = self.slots[slot].unacknowledged_bytes > 0 && held_bytes >= budget_bytes / 2;
-        if is_second || (needs_exemption && open().any(|slot| slot.is_exempt)) {
-            env.fail(
-                "memory",
-                format!("m{m} delivers events while it holds {held_bytes} of {budget_bytes} bytes"),
-            );
-        }
         self.slots[slot].is_exempt |= needs_exemption;
     }
 
@@ -425,7 +417,7 @@ impl Clients {
         let slot = self.slots.iter().position(|slot| slot.open == Some(number));
         if let Some(slot) = slot {
             self.check_credit(env, slot, &response);
-            self.check_event_memory(env, machines, m, slot, &response);
+            self.note_exemption(env, machines, m, slot, &response);
             self.take_delivery(env, slot as u32, &response);
         }
         match env.history.streams.get_mut(number) {

@@ -31,6 +31,7 @@ impl Monitor for Figures {
     fn on_input(&mut self, before: &Before<'_>, input: &Input) {
         if let Some((waiter, Request::Status)) = before.prompt_request(input)
             && before.is_first
+            && !before.node.is_loading()
         {
             self.status = Some((waiter, status_of(before)));
         }

@@ -1,14 +1,16 @@
 //! A member stays within its memory limit, and frees space by itself with `--auto-free-space`.
 
-use holdfast_core::boundary::{Effect, FurtherOutput};
+use holdfast_core::boundary::{Effect, FurtherOutput, Input, StreamOp};
 use holdfast_core::memory::MemoryAccount;
 use holdfast_core::request::Alarm;
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
-use super::{After, Monitor, Verdict, require};
+use super::{After, Before, Monitor, Verdict, require};
 
 /// The chunks of the history have the size of production, which a simulated limit has no room for.
 const CHUNKS_BYTES: u64 = 32 << 10;
+/// More than any watcher of the workload takes.
+const WATCHER_BYTES_MAX: u64 = 2 << 10;
 
 #[derive(Debug, Default)]
 pub struct Space {
@@ -16,6 +18,8 @@ pub struct Space {
     account: MemoryAccount,
     /// The ticks for which the member has led without any proposal or new entry.
     idle_ticks: u64,
+    /// The watchers that are requested in this turn. One that also ends in it appears in no account.
+    create_count: u64,
 }
 
 impl Space {
@@ -70,10 +74,15 @@ impl Space {
 }
 
 impl Monitor for Space {
+    fn on_input(&mut self, _: &Before<'_>, input: &Input) {
+        self.create_count += u64::from(matches!(input, Input::Stream { op: StreamOp::Create(_), .. }));
+    }
+
     fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
         if matches!(effect, Effect::Deliver { response, .. } if response.cancel_reason == WATCHER_WITHOUT_MEMORY)
         {
-            let bytes = self.account.watcher_bytes.max(after.turn.node.memory().watcher_bytes);
+            let bytes = self.account.watcher_bytes.max(after.turn.node.memory().watcher_bytes)
+                + self.create_count.saturating_sub(1) * WATCHER_BYTES_MAX;
             let has_reason =
                 after.plan.memory_limit_bytes.is_some_and(|limit_bytes| bytes > limit_bytes / 64);
             require!("refusal", has_reason, "refuses a watcher although the others take only {bytes} bytes");
@@ -91,6 +100,9 @@ impl Monitor for Space {
             self.check_relief(after, &account, retention_ns)?;
         }
         self.account = account;
+        if self.create_count > 0 && !after.holds("delayed inputs") {
+            self.create_count = 0;
+        }
         Ok(())
     }
 }

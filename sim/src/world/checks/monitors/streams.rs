@@ -98,7 +98,7 @@ impl Streams {
         self.has_short_batch = last[0].kv.mod_revision < response.revision
             && self.watcher_count() == 1
             && 2 * (size_of_val(events) + size_of::<Event>()) as u64 <= collected_bytes_max
-            && after.plan.client_memory_bytes.is_none()
+            && after.plan.client_memory_bytes.or(after.plan.memory_limit_bytes).is_none()
             && has_room(events);
         Ok(())
     }
