@@ -190,6 +190,20 @@ async fn cluster_serves_clients_while_one_member_fails() {
 }
 
 #[tokio::test]
+async fn only_a_silent_death_costs_an_election_timeout() {
+    let lab = Lab::start(&["--", "--heartbeat-interval=500", "--election-timeout=50000"]);
+    lab.act("move leader n1");
+    lab.act("kill n1");
+    let put = tokio::time::timeout(Duration::from_secs(40), lab.client(1).put("a", "")).await;
+    put.expect("no member waits for its timeout").expect("another member leads");
+    for words in ["restart n1", "move leader n1", "crash leader down=until_started"] {
+        lab.act(words);
+    }
+    let put = tokio::time::timeout(Duration::from_secs(1), lab.client(1).put("a", "")).await;
+    assert!(put.is_err(), "{put:?}");
+}
+
+#[tokio::test]
 async fn restarted_member_receives_writes_while_time_stands_still() {
     let lab = Lab::start(&STABLE_LEADER);
     for words in ["move leader n1", "freeze", "kill n2"] {

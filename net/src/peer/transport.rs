@@ -16,6 +16,7 @@ mod real {
     use std::net::{IpAddr, SocketAddr};
     use std::pin::Pin;
     use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::{Context, Poll};
     use std::time::Duration;
 
@@ -43,6 +44,8 @@ mod real {
         local: Option<IpAddr>,
         /// Proxies in front of other members, by peer URL; `None`: members are reached directly.
         proxies: Option<Arc<BTreeMap<String, SocketAddr>>>,
+        /// See `with_closed_ports`.
+        closed_ports: BTreeMap<String, Arc<AtomicBool>>,
     }
 
     /// A peer URL with the addresses of its host.
@@ -87,9 +90,19 @@ mod real {
             PeerTransport { proxies: Some(Arc::new(proxies)), ..self }
         }
 
+        /// Refuses the connections to a peer URL while its flag is set. A proxy would lose its port if it closed it.
+        #[doc(hidden)]
+        #[must_use]
+        pub fn with_closed_ports(self, closed_ports: BTreeMap<String, Arc<AtomicBool>>) -> PeerTransport {
+            PeerTransport { closed_ports, ..self }
+        }
+
         /// Looks up the host of `url`, without a time limit of its own: the resolver has one.
         /// Errors: why there is no address, for a log line.
         pub async fn look_up(&self, url: &str) -> Result<Target, String> {
+            if self.closed_ports.get(url).is_some_and(|is_closed| is_closed.load(Ordering::Relaxed)) {
+                return Err("connection refused".to_owned());
+            }
             let proxy = self.proxies.as_ref().and_then(|proxies| proxies.get(url));
             let url = Url::parse(url)?;
             if let Some(proxy) = proxy {

@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_member::host::worker;
@@ -34,6 +36,8 @@ type Target = watch::Receiver<Option<SocketAddr>>;
 pub struct Links {
     /// By the index of the member that connects, then that of its target.
     proxies: Vec<Vec<SocketAddr>>,
+    /// In the same order: whether connections are refused.
+    closed_ports: Vec<Vec<Arc<AtomicBool>>>,
     targets: Vec<watch::Sender<Option<SocketAddr>>>,
     faults: watch::Sender<LinkFaults>,
     /// The proxies end when this is dropped.
@@ -87,12 +91,30 @@ impl Links {
             // Nothing is sent: the sender is dropped.
             ended.await.ok();
         })?;
-        Ok(Links { proxies, targets, faults, _running: running })
+        let closed_ports = proxies.iter().map(|row| row.iter().map(|_| Arc::default()).collect()).collect();
+        Ok(Links { proxies, closed_ports, targets, faults, _running: running })
     }
 
     /// The proxies through which a member reaches all others, by the index of the target.
     pub fn proxies(&self, from: usize) -> &[SocketAddr] {
         &self.proxies[from]
+    }
+
+    pub fn closed_ports(&self, from: usize) -> &[Arc<AtomicBool>] {
+        &self.closed_ports[from]
+    }
+
+    /// Refuses new connections to a member until it starts again, as its host would. No refusal passes a cut link.
+    pub fn close_port(&self, member: usize) {
+        let cut = &self.faults.borrow().cut;
+        for (other, row) in self.closed_ports.iter().enumerate() {
+            let is_cut = cut.contains(&(other, member)) || cut.contains(&(member, other));
+            row[member].store(!is_cut, Ordering::Relaxed);
+        }
+    }
+
+    pub fn open_port(&self, member: usize) {
+        self.closed_ports.iter().for_each(|row| row[member].store(false, Ordering::Relaxed));
     }
 
     /// Sets where a member listens. Connections to its previous address are closed.

@@ -121,6 +121,9 @@ impl LabMember {
         assert_eq!(peer_address.ip(), Ipv4Addr::LOCALHOST);
         let proxies = surroundings.links.proxies(self.index).iter().copied();
         let proxies = surroundings.peer_urls.iter().cloned().zip(proxies).collect();
+        let closed_ports = surroundings.links.closed_ports(self.index).iter().cloned();
+        let closed_ports = surroundings.peer_urls.iter().cloned().zip(closed_ports).collect();
+        surroundings.links.open_port(self.index);
         let is_killed = Arc::new(AtomicBool::new(false));
         let host = Host {
             disk: LabDisk {
@@ -132,7 +135,7 @@ impl LabMember {
             clock: LabClock::new(surroundings.time.clone(), Arc::clone(&self.pause), Arc::clone(&self.jump)),
             peer_listener: PeerListener {
                 listeners: vec![peer_port.into_bound(None)],
-                transport: PeerTransport::default().through(proxies),
+                transport: PeerTransport::default().through(proxies).with_closed_ports(closed_ports),
             },
             layout: LAYOUT,
             seed: rand::random(),

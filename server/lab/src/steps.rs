@@ -135,8 +135,11 @@ impl Lab {
             Step::CutLinks(links) => self.cut(members, links),
             Step::Heal(None) => Ok(self.heal(members)),
             Step::Heal(Some(name)) => self.end_partition(members, &name),
-            Step::Crash { members: group, down, .. } => {
+            Step::Crash { members: group, power, down } => {
                 for member in group.numbers() {
+                    if !power {
+                        self.surroundings.links.close_port(member);
+                    }
                     members[member].kill(&self.surroundings).await;
                 }
                 let killed = format!("{} was killed", names(members, &group));
