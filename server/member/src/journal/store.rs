@@ -32,8 +32,8 @@ const MOMENTS_KEPT_NS: u64 = 60 * DAY_NS;
 /// Maximum difference between the clocks of a client and of this member. If it is greater, one of them is wrong.
 const CLOCK_DIFFERENCE_MS_MAX: u64 = 60_000;
 
-/// Size of sled's cache.
-const CACHE_BYTES: u64 = 4 << 20;
+/// Size of sled's cache. sled counts the pages as they are on the disk; in memory they take several times as much.
+const CACHE_BYTES: u64 = 256 << 10;
 
 /// Interval between flushes: a crash can lose this much of the newest history.
 const FLUSH_MS: u64 = 1000;
