@@ -184,12 +184,18 @@ pub async fn status(endpoint: &str) -> Result<pb::StatusResponse, Status> {
 pub struct FailoverClient {
     clients: Vec<Client>,
     at: usize,
+    /// The puts that have failed in a row.
+    failure_count: u32,
 }
 
 impl FailoverClient {
     /// Starts with the endpoint at index `at`.
     pub fn new(endpoints: &[String], at: usize) -> FailoverClient {
-        FailoverClient { clients: endpoints.iter().map(|endpoint| Client::new(endpoint)).collect(), at }
+        FailoverClient {
+            clients: endpoints.iter().map(|endpoint| Client::new(endpoint)).collect(),
+            at,
+            failure_count: 0,
+        }
     }
 
     /// Sends a put once. After an error, it is unknown whether the put was applied.
@@ -199,6 +205,12 @@ impl FailoverClient {
         let put = put.unwrap_or_else(|_| Err(Status::deadline_exceeded("put")));
         if put.is_err() {
             self.at += 1;
+            self.failure_count += 1;
+        } else {
+            self.failure_count = 0;
+        }
+        // Like the client for Go, it tries the next member at once.
+        if self.failure_count > 1 {
             tokio::time::sleep(PAUSE).await;
         }
         put

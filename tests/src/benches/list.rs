@@ -94,7 +94,7 @@ impl Bench {
 
     /// Whether `--write` puts its results into the tables. The others are described in words.
     pub fn has_rows(self) -> bool {
-        !self.is_long() && !matches!(self, Bench::Records | Bench::Returning | Bench::Sockets)
+        !self.is_long() && !matches!(self, Bench::Records | Bench::Returning | Bench::Sockets | Bench::Loaded)
     }
 
     /// Whether it can measure this program. The empty server shows the limit of the machine.

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 
-use super::Figures;
+use super::{Figures, SETTLE};
 use crate::client::Client;
 use crate::cluster::{FailoverClient, ProcessCluster};
 use crate::load;
@@ -22,6 +22,12 @@ const TIMES: usize = 50;
 const PUT_INTERVAL: Duration = Duration::from_millis(20);
 /// Duration of the puts before and after a leader is stopped.
 const AROUND: Duration = Duration::from_millis(200);
+
+/// The figure that has a value for each step of time around one failure. It is only plotted.
+pub const COURSE: &str = "puts in each 20 ms";
+pub(super) const COURSE_STEP_MS: usize = 20;
+pub(super) const COURSE_STEPS: usize = 140;
+pub(super) const COURSE_KILL_STEP: usize = 25;
 
 fn figures(mut outages: Vec<Duration>, names: [&'static str; 2]) -> Figures {
     outages.sort_unstable();
@@ -78,7 +84,28 @@ pub async fn killed(program: &Program, parent: &Path) -> Figures {
         let mut cluster = ProcessCluster::start_in(parent, program.clone(), size, &[]);
         all.extend(figures(outages(&mut cluster, Signal::KILL, TIMES).await, names));
     }
+    all.extend(course(program, parent).await.map(|count| (COURSE, count)));
     all
+}
+
+/// The puts that a follower acknowledges in each step of time, while the leader is killed once.
+async fn course(program: &Program, parent: &Path) -> [f64; COURSE_STEPS] {
+    let cluster = ProcessCluster::start_in(parent, program.clone(), 3, &[]);
+    let leader = cluster.leader().await;
+    let follower = [Client::new(&cluster.members[(leader + 1) % 3].endpoint())];
+    tokio::time::sleep(SETTLE).await;
+    let mut counts = [0.0; COURSE_STEPS];
+    let mut doomed = Some(&cluster.members[leader]);
+    let started = Instant::now();
+    loop {
+        first_put(&follower).await;
+        let step = started.elapsed().as_millis() as usize / COURSE_STEP_MS;
+        let Some(count) = counts.get_mut(step) else { return counts };
+        *count += 1.0;
+        if let Some(leader) = doomed.take_if(|_| step >= COURSE_KILL_STEP) {
+            leader.signal(Signal::KILL);
+        }
+    }
 }
 
 /// The leader receives SIGSTOP, so that its connections stay open.

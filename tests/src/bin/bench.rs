@@ -476,7 +476,7 @@ async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut 
             }
         }
     }
-    for (_, figure) in figures {
+    for (_, figure) in figures.into_iter().filter(|(_, figure)| *figure != outage::COURSE) {
         println!("{}", results.line(&name, figure));
     }
 }

@@ -12,7 +12,10 @@ impl Results {
     /// All files of the report with their paths, relative to `docs`.
     pub fn files(&self) -> Vec<(PathBuf, String)> {
         let mut page = INTRODUCTION.to_owned();
-        let mut files = vec![(PathBuf::from(Results::FILE), self.to_text())];
+        let mut files = vec![
+            (PathBuf::from(Results::FILE), self.to_text()),
+            ("img/failover.svg".into(), plot::failover(self)),
+        ];
         for section in SECTIONS {
             let plot = format!("img/figures-{}.svg", section.name);
             let table = self.table(section);

@@ -248,7 +248,7 @@ const CLUSTERS: &[Benchmark] = &[
     Benchmark {
         name: "stopped",
         method: "The leader of three members receives SIGTERM, 50 times in a run. The outage is the longest \
-                 time between two acknowledged puts of one client.",
+                 time between two acknowledged puts of one client, which tries the next member at once.",
         figures: &[
             ("ms without puts, median", "outage after SIGTERM of the leader, median, ms"),
             ("ms without puts, worst", "outage after SIGTERM of the leader, worst, ms"),
