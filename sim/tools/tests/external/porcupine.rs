@@ -54,7 +54,8 @@ fn exports() -> Vec<String> {
 
 /// The history with a read of a value that was never written, and with two writes exchanged.
 fn corruptions(text: &str) -> [String; 2] {
-    let (before, read) = text.rsplit_once("\"saw\":{\"0x").expect("the history contains a read");
+    // To refute a read, the checker tries all orders of the calls before it. So this is the first one.
+    let (before, read) = text.split_once("\"saw\":{\"0x").expect("the history contains a read");
     // 16 digits of the key, the text between them, and 16 digits of the number.
     let invented = format!("{before}\"saw\":{{\"0x{}00000000000000ff{}", &read[..21], &read[37..]);
     let swapped =
