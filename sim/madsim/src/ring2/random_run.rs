@@ -198,7 +198,7 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     sleep(LAST_EVENTS_TIMEOUT).await;
     lock(&cluster).failure().map_err(|why| format!("died/member  {why}"))?;
     let revisions = revisions?;
-    check_leftovers(&lock(&cluster))?;
+    check_leftovers(&cluster).await?;
     report(&lock(&cluster), &shared, &revisions)
 }
 
@@ -275,8 +275,14 @@ pub async fn settle_members(seed: u64, cluster: &Mutex<SimCluster>, shared: &Sha
 }
 
 /// Checks after the end of all clients that no removed member is running, and no watch stream is left.
-fn check_leftovers(cluster: &SimCluster) -> Result<(), String> {
-    for member in &cluster.members {
+async fn check_leftovers(cluster: &Mutex<SimCluster>) -> Result<(), String> {
+    /// A removed leader repeats its notice for 60 election timeouts if no majority confirms it. Its clock may be slow.
+    const REMOVAL_NOTICE_MAX: Duration = Duration::from_secs(70);
+    let members = lock(cluster).members.clone();
+    for member in &members {
+        if member.is_removed_by_operator() && member.is_up() {
+            sleep(REMOVAL_NOTICE_MAX).await;
+        }
         if member.is_removed_by_operator() && member.is_up() {
             return Err(format!("safety/removed  m{} was removed and still runs", member.number));
         }
