@@ -212,10 +212,10 @@ marks! {
     /// A member dropped its data, and read a snapshot from its file.
     SnapshotReadFromFile,
     /// A follower gave up its leader because of evidence.
-LeaderEnded,
-/// A member had evidence that the leader had ended, which still led.
-FalseEvidence,
-/// An operator deleted leaked keys during NOSPACE.
+    LeaderEnded,
+    /// A member had evidence that the leader had ended, which still led.
+    FalseEvidence,
+    /// An operator deleted leaked keys during NOSPACE.
     LeakDeleted,
     /// A member compacted because it was nearly full.
     SpaceFreed,

@@ -2,7 +2,8 @@
 //!
 //! If such a member restarts under its old id with an empty disk, it must stop when a message of the leader shows that
 //! it lost entries. Until then Raft guarantees nothing: if it could vote, a member without the lost entries could be
-//! elected, here as in etcd. So the simulator ends the process when it receives a vote request.
+//! elected, here as in etcd. It has also forgotten its term, so it could confirm a deposed leader. So the simulator
+//! ends the process when it receives a vote request, or a message of such a leader.
 
 use holdfast_core::peer::PeerMessage;
 use holdfast_scenarios::{Action, MemberRef};
@@ -75,12 +76,18 @@ impl World {
         }
     }
 
-    /// Whether a message may be delivered to a member that lost its disk. A vote request ends the process instead.
+    /// Whether a message may be delivered to a member that lost its disk. If not, the process ends.
     pub(super) fn may_reach_wiped(&mut self, m: usize, message: &PeerMessage) -> bool {
         let PeerMessage::Raft(raft_message) = message else { return true };
+        let lost_term = self.checks.wiped_logs.get(&m).map_or(0, |log| log.term_on_disk());
+        let is_deposed = raft_message.term < lost_term;
         match raft_message.get_msg_type() {
             MessageType::MsgRequestVote => {
                 self.switch_off(m, "before it votes with an empty disk");
+                return false;
+            }
+            MessageType::MsgHeartbeat | MessageType::MsgAppend if is_deposed => {
+                self.switch_off(m, "before it follows a deposed leader with an empty disk");
                 return false;
             }
             MessageType::MsgHeartbeat

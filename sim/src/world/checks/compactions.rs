@@ -35,6 +35,8 @@ impl Checks {
         let process = machines[m].process.as_ref().expect("it has just started");
         let clock = process.clock.at(env.clock.now_ns).0.cast_signed();
         self.runs[m].revisions = vec![(clock, process.node.state().kv.revision())];
+        // A start can apply entries that no turn has applied yet.
+        self.note_revision(env, machines, m);
     }
 
     /// Records the revisions of earlier runs that a process receives.
@@ -56,12 +58,12 @@ impl Checks {
         *known = revisions;
     }
 
-    /// Records the revision after a turn, if it is higher than all before.
+    /// Records the revision after a start or a turn, if it is higher than all before.
     pub fn note_revision(&mut self, env: &Environment, machines: &Machines, m: usize) {
         if env.plan.settings.auto_compaction.is_none() && env.plan.member(m).free_space_ns.is_none() {
             return;
         }
-        let process = machines[m].process.as_ref().expect("it has just taken a turn");
+        let process = machines[m].process.as_ref().expect("it is running");
         let revision = process.node.state().kv.revision();
         let of_run = &mut self.runs[m].revisions;
         if of_run.last().is_none_or(|(_, earlier)| *earlier < revision) {

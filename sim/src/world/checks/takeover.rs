@@ -75,9 +75,12 @@ impl Checks {
     /// Checks that a new leader runs etcd, or that a majority does not.
     pub fn check_program_of_leader(&self, env: &mut Environment, m: usize) {
         let runs_holdfast = |m: usize| !env.plan.member(m).runs_etcd;
+        // A candidate counts the votes by the membership that it has applied, which may not be the newest.
+        let status = &self.statuses[m];
+        let mut memberships = self.configs.voters_within(status.applied_before, status.applied);
         if env.plan.settings.begins_with_etcd
             && runs_holdfast(m)
-            && !is_quorum(self.configs.voters(), runs_holdfast)
+            && !memberships.any(|voters| is_quorum(voters, runs_holdfast))
         {
             env.fail("takeover", format!("m{m} was elected with the vote of an etcd"));
         }
