@@ -27,6 +27,7 @@ pub mod member;
 pub mod member_arg;
 pub mod move_leader;
 pub mod put;
+pub mod revert;
 pub mod role;
 pub mod snapshot;
 pub mod top;

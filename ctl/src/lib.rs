@@ -5,6 +5,8 @@
 //! `output` prints responses, and `go` formats and parses text like Go. A program is a table of commands, which `main`
 //! runs.
 
+#[doc(hidden)]
+pub mod archive;
 pub mod cli;
 pub mod command;
 pub mod console;
@@ -16,6 +18,7 @@ mod probe;
 pub mod signals;
 mod survey;
 pub mod terminal;
+mod undo;
 
 /// The client of a cluster, from the crate `holdfast-client`.
 pub mod client {

@@ -1,4 +1,4 @@
-//! Password prompts and progress bars.
+//! Prompts and progress bars.
 
 use std::io::{self, BufRead, IsTerminal as _, Write as _};
 
@@ -19,6 +19,16 @@ pub fn prompt_hidden(prompt: &str) -> io::Result<String> {
         Typed::Line(line) => Ok(line),
         Typed::Interrupt => std::process::exit(INTERRUPTED),
     }
+}
+
+/// Asks a question, and returns whether the answer is yes. Connections are served meanwhile.
+pub(crate) async fn confirm(question: &str) -> io::Result<bool> {
+    io::stderr().write_all(question.as_bytes())?;
+    let answer = tokio::task::spawn_blocking(read_line).await??;
+    if !io::stdin().is_terminal() {
+        io::stderr().write_all(b"\n")?;
+    }
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 fn read_line() -> io::Result<String> {

@@ -136,3 +136,33 @@ groups:
         annotations:
           summary: 'No backup in {{ $labels.directory }} on {{ $labels.instance }} has succeeded for more than two intervals.'
           runbook: docs/operate/backup.md#scheduled-backups
+
+      - alert: HoldfastBackupChangesTooOld
+        expr: time() - holdfast_backup_last_delta_timestamp_seconds > 2 * holdfast_backup_delta_interval_seconds + 60
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The latest changes are not saved in {{ $labels.directory }}.'
+          runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+
+      - alert: HoldfastBackupNotChecked
+        expr: time() - holdfast_backup_last_check_timestamp_seconds > 2 * holdfast_backup_interval_seconds
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'No base in {{ $labels.directory }} has passed a check for more than two intervals.'
+          runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+
+      - alert: HoldfastBackupCheckFailed
+        expr: holdfast_backup_failed_generations > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'A generation in {{ $labels.directory }} is damaged, or has failed a check.'
+          runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+
+      - alert: HoldfastBackupNewGeneration
+        expr: holdfast_backup_generation > 1 and time() - holdfast_backup_generation_start_timestamp_seconds < 6 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: 'A new generation has begun in {{ $labels.directory }}, so the cluster may have lost its data.'
+          runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks

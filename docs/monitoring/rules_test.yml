@@ -188,3 +188,45 @@ tests:
             exp_annotations:
               summary: 'No backup in /backup on a:9100 has succeeded for more than two intervals.'
               runbook: docs/operate/backup.md#scheduled-backups
+
+  # A continuous backup that works for 20 minutes, then fails a check, begins a generation, and stops.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_backup_interval_seconds{directory="/b"}', values: '600+0x60' }
+      - { series: 'holdfast_backup_delta_interval_seconds{directory="/b"}', values: '10+0x60' }
+      - { series: 'holdfast_backup_last_delta_timestamp_seconds{directory="/b"}', values: '0+60x20 1200+0x40' }
+      - { series: 'holdfast_backup_last_check_timestamp_seconds{directory="/b"}', values: '0+0x10 600+0x50' }
+      - { series: 'holdfast_backup_failed_generations{directory="/b"}', values: '0+0x20 1+0x40' }
+      - { series: 'holdfast_backup_generation{directory="/b"}', values: '1+0x20 2+0x40' }
+      - { series: 'holdfast_backup_generation_start_timestamp_seconds{directory="/b"}', values: '0+0x20 1200+0x40' }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: [] }
+    alert_rule_test:
+      - alertname: HoldfastBackupChangesTooOld
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: critical, directory: /b }
+            exp_annotations:
+              summary: 'The latest changes are not saved in /b.'
+              runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+      - alertname: HoldfastBackupNotChecked
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: warning, directory: /b }
+            exp_annotations:
+              summary: 'No base in /b has passed a check for more than two intervals.'
+              runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+      - alertname: HoldfastBackupCheckFailed
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, directory: /b }
+            exp_annotations:
+              summary: 'A generation in /b is damaged, or has failed a check.'
+              runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+      - alertname: HoldfastBackupNewGeneration
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, directory: /b }
+            exp_annotations:
+              summary: 'A new generation has begun in /b, so the cluster may have lost its data.'
+              runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks

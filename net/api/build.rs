@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 const FILES: &[&str] = &[
     "auth.proto",
+    "backup.proto",
     "clients.proto",
     "election.proto",
     "health.proto",

@@ -4,6 +4,8 @@
 //! none of them. Each method first calls a function that makes the same checks as etcd's interceptors.
 
 mod auth;
+#[cfg(not(madsim))]
+mod backup;
 mod call_options;
 mod clients;
 mod cluster;
@@ -22,6 +24,8 @@ mod session;
 mod watch;
 
 pub use auth::AuthService;
+#[cfg(not(madsim))]
+pub(crate) use backup::BackupService;
 use call_options::CallOptions;
 pub use call_options::timeout_of;
 pub use clients::ClientsService;

@@ -9,7 +9,7 @@ use crate::rng::{mix, parse_seed};
 use crate::workspace::workspace;
 
 /// The folders with the code that the rings run.
-const FOLDERS: [&str; 6] = ["core", "incident", "net", "scenarios", "server", "sim"];
+const FOLDERS: [&str; 7] = ["archive", "core", "incident", "net", "scenarios", "server", "sim"];
 
 /// The base of this workspace, or the one in `HOLDFAST_SIM_BASE`.
 pub fn base() -> u64 {

@@ -6,6 +6,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 
 use crate::client::Client;
 
+pub mod backup;
 pub mod core_alone;
 pub mod distance;
 pub mod events;

@@ -23,6 +23,7 @@ pub mod power_loss;
 pub mod process;
 pub mod proxy_process;
 pub mod ring3;
+pub mod s3;
 pub mod script;
 pub mod send;
 pub mod send_auth;

@@ -4,6 +4,7 @@
 #![cfg(not(madsim))]
 
 mod access;
+mod archives;
 mod clients;
 mod cluster;
 mod compaction;

@@ -126,6 +126,15 @@ impl ParsedArgs {
         (is_global && !value.is_empty()).then_some(value)
     }
 
+    /// Errors: one of `flags` is on the command line, although what it needs is not.
+    #[doc(hidden)]
+    pub fn refuse_flags(&self, flags: &[FlagSpec], needed: &str) -> Result<(), Exit> {
+        match flags.iter().find(|flag| self.is_on_command_line(**flag)) {
+            Some(flag) => Err(Exit::arguments(format!("--{} can only be used with {needed}", flag.name))),
+            None => Ok(()),
+        }
+    }
+
     /// When a command ends that is subject to `--command-timeout`.
     pub fn deadline(&self) -> Instant {
         *self.began.get_or_init(Instant::now) + self.get(globals::COMMAND_TIMEOUT)

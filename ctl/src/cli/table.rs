@@ -4,8 +4,8 @@ use super::globals;
 use super::spec::{Group, Spec};
 use crate::command::{
     alarm, auth, check, cluster, compaction, completion, console, defrag, del, diff, downgrade, elect,
-    endpoint, get, history, incident, journal, lease, lock, make_mirror, member, move_leader, put, role,
-    snapshot, top, txn, user, version, watch, why,
+    endpoint, get, history, incident, journal, lease, lock, make_mirror, member, move_leader, put, revert,
+    role, snapshot, top, txn, user, version, watch, why,
 };
 
 pub static ROOT: Spec = Spec {
@@ -44,6 +44,7 @@ const COMMANDS: &[&Spec] = &[
     &downgrade::SPEC,
     &history::SPEC,
     &diff::SPEC,
+    &revert::SPEC,
     &journal::SPEC,
     &cluster::SPEC,
     &top::SPEC,

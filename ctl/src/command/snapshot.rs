@@ -2,15 +2,17 @@
 //!
 //! Source: etcd 3.7.4 client/v3/snapshot/v3_snapshot.go.
 
+mod archive_reports;
 mod backup_directory;
 mod backup_metrics;
+mod continuous_backup;
 mod download;
 mod newest;
 mod partial_file;
 mod retention;
 mod schedule;
 mod scheduled_backups;
-mod succession;
+mod source;
 
 use std::io::{IsTerminal as _, stdout};
 use std::path::{Path, PathBuf};
@@ -19,9 +21,11 @@ use std::time::Duration;
 use holdfast_api::go::system::error_text;
 use tokio::io::AsyncWriteExt as _;
 
+use self::continuous_backup::ContinuousBackup;
 use self::download::Download;
 use self::partial_file::PartialFile;
 use self::scheduled_backups::ScheduledBackups;
+use crate::archive::{ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_url};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
@@ -34,6 +38,11 @@ const STDOUT: &str = "-";
 /// The shortest interval of `--every`. Names of backups contain seconds.
 const EVERY_MIN: Duration = Duration::from_secs(1);
 
+const CHANGES_EVERY_MIN: Duration = Duration::from_millis(100);
+
+/// The interval of deltas if only the target or a key shows that an archive is meant.
+const CHANGES_EVERY_DEFAULT: Duration = Duration::from_secs(10);
+
 const EXAMPLES: &str = "  # Save a snapshot to a file
   {program} snapshot save /backup/etcd-snapshot.db
 
@@ -45,7 +54,10 @@ const EXAMPLES: &str = "  # Save a snapshot to a file
   {program} snapshot save - | gzip > etcd-snapshot.db.gz
 
   # Save a snapshot every hour, and keep the latest 48
-  {program} snapshot save --every 1h --keep 48 /backup";
+  {program} snapshot save --every 1h --keep 48 /backup
+
+  # Save all changes too, so that any moment of the last two days can be restored
+  {program} snapshot save --every 1h --keep 48 --changes-every 10s s3://backups/etcd";
 
 pub static SPEC: Spec =
     Spec::holder("snapshot <subcommand>", "Saves snapshots of the database as backups", &[&SAVE])
@@ -59,6 +71,8 @@ To inspect or restore a snapshot, use holdfastutl.",
 
 const EVERY: Flag<Duration> =
     Flag::duration("every", "0", "save a snapshot into the directory <filename> at this interval");
+const CHANGES_EVERY: Flag<Duration> =
+    Flag::duration("changes-every", "0", "with --every, also save all changes at this interval");
 const KEEP: Flag<u64> = Flag::uint("keep", "0", "with --every, the number of snapshots to keep (0: all)");
 const METRICS_FILE: Flag<String> =
     Flag::text("metrics-file", "", "with --every, write metrics to this *.prom file for node_exporter");
@@ -83,10 +97,23 @@ With --every, <filename> is an existing directory. Until it is interrupted, the 
 there at each interval, from the first of the --endpoints that responds and has a quorum. The file gets
 the name snapshot-TIME-REVISION.db, with the time in UTC, once it is flushed to disk and verified.
 A failed attempt is retried after a minute. This delay doubles with each failure, up to the interval.
---keep does not remove the last backup before the cluster was lost, emptied or restored.",
+--keep does not remove the last backup before the cluster was lost, emptied or restored.
+
+With --changes-every, <filename> is an archive: an existing directory, or s3://BUCKET/PREFIX. Any moment
+since its oldest snapshot can be restored. A target in S3 or --encryption-key-file implies
+--changes-every=10s. The server and the credentials for S3 come from the usual AWS_* variables.",
     )
     .example(EXAMPLES)
-    .flags(&[EVERY.spec, KEEP.spec, METRICS_ADDRESS.spec, METRICS_FILE.spec, NEWEST.spec]);
+    .flags(&[
+        CHANGES_EVERY.spec,
+        ENCRYPTION_KEY_FILE.spec,
+        EVERY.spec,
+        KEEP.spec,
+        METRICS_ADDRESS.spec,
+        METRICS_FILE.spec,
+        NEWEST.spec,
+        S3_INSTANCE_CREDENTIALS.spec,
+    ]);
 
 async fn save(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
@@ -97,6 +124,12 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     check_flags(parsed, &path)?;
     let mut config = globals::config(parsed).await?;
     parsed.printer()?;
+    if let Some(interval) = changes_every(parsed, &path) {
+        return ContinuousBackup::new(parsed, &config, path.as_os_str(), interval)
+            .await?
+            .run_until_signal()
+            .await;
+    }
     if parsed.is_on_command_line(EVERY) {
         return ScheduledBackups::new(parsed, config, &path)?.run_until_signal().await;
     }
@@ -119,13 +152,35 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     }
 }
 
+/// `None`: the target is not an archive.
+fn changes_every(parsed: &ParsedArgs, path: &Path) -> Option<Duration> {
+    if parsed.is_on_command_line(CHANGES_EVERY) {
+        return Some(parsed.get(CHANGES_EVERY));
+    }
+    (is_url(path.as_os_str()) || parsed.is_on_command_line(ENCRYPTION_KEY_FILE))
+        .then_some(CHANGES_EVERY_DEFAULT)
+}
+
 /// Refuses combinations of flags and the filename.
 fn check_flags(parsed: &ParsedArgs, path: &Path) -> CommandResult {
     let is_scheduled = parsed.is_on_command_line(EVERY);
-    let mut scheduled_only =
-        [KEEP.spec, METRICS_ADDRESS.spec, METRICS_FILE.spec].into_iter().filter(|_| !is_scheduled);
-    if let Some(flag) = scheduled_only.find(|flag| parsed.is_on_command_line(*flag)) {
-        return Err(Exit::arguments(format!("--{} can only be used with --every", flag.name)));
+    if !is_scheduled {
+        let flags = [
+            KEEP.spec,
+            METRICS_ADDRESS.spec,
+            METRICS_FILE.spec,
+            CHANGES_EVERY.spec,
+            ENCRYPTION_KEY_FILE.spec,
+        ];
+        parsed.refuse_flags(&flags, "--every")?;
+    }
+    if !is_url(path.as_os_str()) {
+        parsed.refuse_flags(&[S3_INSTANCE_CREDENTIALS.spec], "a target in S3")?;
+    } else if !is_scheduled {
+        return Err(Exit::arguments("a target in S3 can only be used with --every"));
+    }
+    if changes_every(parsed, path).is_some_and(|interval| interval < CHANGES_EVERY_MIN) {
+        return Err(Exit::arguments("--changes-every must be at least 100ms"));
     }
     if is_scheduled && parsed.get(NEWEST) {
         return Err(Exit::arguments("--newest cannot be used with --every"));

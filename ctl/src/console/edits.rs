@@ -1,16 +1,13 @@
 //! The writes of the console. Each succeeds only if its key is still as the user has seen it.
 
-use bytes::Bytes;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::queue::op;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
-use pb::request_op::Request as Op;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::failure::Failure;
 use super::text::Name;
 use super::{Answer, Console, keys};
+use crate::undo::swap;
 
 /// A console that may write.
 pub struct Editor<'a>(&'a Console);
@@ -89,21 +86,4 @@ impl<'a> Editor<'a> {
         let response = self.0.client().txn(request).await.map_err(Failure::of_write)?;
         Ok(json!({ "succeeded": response.succeeded }))
     }
-}
-
-/// A transaction that writes or, without `put`, deletes a key, unless it has another `mod_revision`.
-pub fn swap(key: &[u8], mod_revision: i64, put: Option<pb::PutRequest>) -> pb::TxnRequest {
-    let key = Bytes::copy_from_slice(key);
-    let is_unchanged = pb::Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(mod_revision)),
-        ..Default::default()
-    };
-    let write = match put {
-        Some(put) => Op::RequestPut(pb::PutRequest { key, ..put }),
-        None => Op::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() }),
-    };
-    pb::TxnRequest { compare: vec![is_unchanged], success: vec![op(write)], failure: Vec::new() }
 }

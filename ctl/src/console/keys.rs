@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
-use super::{Answer, Console, kubernetes, leases};
+use super::{Answer, Console, kubernetes};
+use crate::undo::lock_name;
 
 /// Number of entries on a page of a folder.
 const PAGE_ENTRIES: usize = 100;
@@ -80,7 +81,7 @@ pub async fn key(console: &Console, key: &[u8], revision: i64) -> Answer {
             "mod_revision": kv.mod_revision,
             "version": kv.version,
             "lease": lease(kv),
-            "lock": leases::lock_name(&kv.key, kv.lease.0).map(escaped),
+            "lock": lock_name(&kv.key, kv.lease.0).map(escaped),
             "digest": digest(&response),
             "kubernetes": kubernetes::describe(&kv.value),
         })

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
-use holdfast_client::queue::entry_key;
 use holdfast_core::status::Status as Refusal;
 use holdfast_incident::words;
 use pb::range_request::{SortOrder, SortTarget};
@@ -14,6 +13,7 @@ use serde_json::{Value, json};
 use super::text::{escaped, excerpt};
 use super::{Answer, Console, REQUESTS_AT_ONCE, past};
 use crate::command::why::lease_id;
+use crate::undo::lock_name;
 
 /// Number of leases on a page.
 const PAGE_LEASES: usize = 25;
@@ -23,11 +23,6 @@ const SEARCHED_LEASES_MAX: usize = 1000;
 const KEYS_MAX: usize = 5;
 /// Number of clients that are named for a lock.
 const QUEUE_MAX: i64 = 10;
-
-/// The name of the lock or election in whose queue a key with this lease stands.
-pub fn lock_name(key: &[u8], lease: i64) -> Option<&[u8]> {
-    key.strip_suffix(&entry_key(b"/", lease)[..]).filter(|_| lease != 0)
-}
 
 /// A page of the leases in the order of their ids, and the first part of the search for locks.
 pub async fn page(console: &Console, offset: usize) -> Answer {

@@ -1,34 +1,22 @@
 //! Undoes the changes of a prefix between two revisions, in one transaction unless the user accepts several.
-//!
-//! Each key has a transaction that compares it, so a later change is never lost, and a busy key prevents no other. One
-//! transaction contains all of these.
 
 pub mod plan;
 
 use bytes::Bytes;
 use futures_util::stream::TryStreamExt as _;
-use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_client::CallError;
-use holdfast_client::queue::op;
 use holdfast_core::status::Status as Refusal;
-use pb::request_op::Request as Op;
 use serde::Deserialize;
 use serde_json::json;
-use tonic::Code;
 
-use self::plan::{CHANGED, KeyList, LEASE_ENDED, Step, Write};
+use self::plan::KeyList;
 use super::edits::Editor;
 use super::failure::Failure;
 use super::past::{self, Span};
 use super::text::escaped;
 use super::{Answer, Console, REQUESTS_AT_ONCE};
 use crate::command::diff;
-
-/// Number of transactions in each one that only contains others. `--max-txn-ops` limits the sum of these numbers on
-/// the way to a key, so a deep tree needs little of it: 33 for 65,536 keys.
-///
-/// Source: etcd 3.7.4 server/etcdserver/api/v3rpc/key.go (checkTxnRequest).
-const NESTED_COUNT: usize = 4;
+use crate::undo::commit::{bytes_max, commit, is_too_large};
+use crate::undo::{CHANGED, LEASE_ENDED, Step, TOO_LARGE, Write};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -64,19 +52,25 @@ impl Restore {
                     Ok(write) => {
                         bytes += write.bytes();
                         keys.push(key.clone());
-                        txns.push(write.txn);
+                        txns.push(write.txn());
                     }
                     Err(why) => kept.add(key, why),
                 }
-                if bytes > plan::bytes_max(console) {
-                    return Err(too_large(format!("it has more than {} bytes", plan::bytes_max(console))));
+                if bytes > bytes_max(&console.client) {
+                    return Err(too_large(format!("it has more than {} bytes", bytes_max(&console.client))));
                 }
             }
             let Some(next) = &page.next else { break };
             self.span.advance(next);
         }
-        let (revision, results) =
-            if txns.is_empty() { (0, Vec::new()) } else { commit(console, txns).await? };
+        let failed = |error| {
+            if is_too_large(&error) { too_large(error.to_string()) } else { Failure::of_write(error) }
+        };
+        let (revision, results) = if txns.is_empty() {
+            (0, Vec::new())
+        } else {
+            commit(&console.client(), txns).await.map_err(failed)?
+        };
         let mut restored = 0;
         for (key, has_succeeded) in keys.iter().zip(results) {
             if has_succeeded { restored += 1 } else { kept.add(key, CHANGED) }
@@ -145,51 +139,12 @@ fn outcome(
 
 /// Returns why the key stays as it is, if it does.
 async fn write_alone(console: &Console, write: Write) -> Result<Option<&'static str>, Failure> {
-    match console.client().txn(write.txn).await {
+    match console.client().txn(write.txn()).await {
         Ok(response) => Ok((!response.succeeded).then_some(CHANGED)),
         Err(error) if error.is(Refusal::LeaseNotFound) => Ok(Some(LEASE_ENDED)),
-        Err(error) if is_too_large(&error) => Ok(Some("Its earlier value is too large for a request.")),
+        Err(error) if is_too_large(&error) => Ok(Some(TOO_LARGE)),
         Err(error) => Err(Failure::of_write(error)),
     }
-}
-
-/// Runs transactions as one. Returns its revision, and whether each of them has succeeded.
-async fn commit(console: &Console, mut txns: Vec<pb::TxnRequest>) -> Result<(i64, Vec<bool>), Failure> {
-    let mut depth = 0;
-    while txns.len() > 1 {
-        txns = txns.chunks(NESTED_COUNT).map(containing).collect();
-        depth += 1;
-    }
-    let request = txns.pop().expect("the caller passes a transaction");
-    let response = match console.client().txn(request).await {
-        Err(error) if is_too_large(&error) => return Err(too_large(error.to_string())),
-        response => response.map_err(Failure::of_write)?,
-    };
-    let revision = response.header.unwrap_or_default().revision;
-    let mut responses = vec![response];
-    for _ in 0..depth {
-        responses = responses.into_iter().flat_map(nested_responses).collect();
-    }
-    Ok((revision, responses.iter().map(|response| response.succeeded).collect()))
-}
-
-fn containing(txns: &[pb::TxnRequest]) -> pb::TxnRequest {
-    let success = txns.iter().cloned().map(Op::RequestTxn).map(op).collect();
-    pb::TxnRequest { success, ..Default::default() }
-}
-
-fn nested_responses(response: pb::TxnResponse) -> impl Iterator<Item = pb::TxnResponse> {
-    response.responses.into_iter().filter_map(|nested| match nested.response? {
-        pb::response_op::Response::ResponseTxn(txn) => Some(txn),
-        _ => None,
-    })
-}
-
-/// Whether a request was refused for its size: by the server, or by gRPC, which has only a text for that.
-fn is_too_large(error: &CallError) -> bool {
-    let is_long_message = matches!(error,
-        CallError::Status { code: Code::ResourceExhausted, text } if text.contains("message larger than max"));
-    is_long_message || error.is(Refusal::TooManyOps) || error.is(Refusal::RequestTooLarge)
 }
 
 fn too_large(error: String) -> Failure {

@@ -3,6 +3,8 @@
 //! `proto` and `wire` have the messages. `convert` turns a client's request into that of the core, and the core's
 //! response into a message; `request_message` and `core_response` convert in the other direction.
 
+#[doc(hidden)]
+pub mod accounts;
 pub mod clock;
 pub mod convert;
 pub mod core_response;

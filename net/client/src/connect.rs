@@ -45,6 +45,8 @@ pub struct Connector {
     endpoint: Arc<Endpoint>,
     tls: Option<Arc<tls::Config>>,
     handshake: Arc<watch::Sender<HandshakeResult>>,
+    /// Whether a channel may connect again after it has reached a server.
+    pub(crate) reconnects: bool,
 }
 
 impl Connector {
@@ -58,7 +60,7 @@ impl Connector {
                 None => Arc::new(tls::Config::system_roots()?),
             }),
         };
-        Ok(Connector { endpoint: Arc::new(endpoint), tls, handshake: Arc::default() })
+        Ok(Connector { endpoint: Arc::new(endpoint), tls, handshake: Arc::default(), reconnects: true })
     }
 
     /// The URI that requests to this endpoint begin with.
@@ -212,6 +214,9 @@ impl Service<Uri> for Connector {
     fn call(&mut self, _uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
+            if !connector.reconnects && *connector.handshake.borrow() == Some(Ok(())) {
+                return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the connection has ended"));
+            }
             let stream = connector.connect().await?;
             connector.handshake.send_replace(None);
             Ok(TokioIo::new(CheckedStream { stream, seen: 0, handshake: Some(connector.handshake) }))

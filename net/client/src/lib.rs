@@ -133,6 +133,16 @@ impl Client {
     /// Errors: there are no endpoints, TLS cannot be configured, the password is wrong, or no endpoint can be reached
     /// to check it.
     pub async fn new(config: Config) -> Result<Client, Exit> {
+        Client::open(config, true).await
+    }
+
+    /// Like `new`, but a connection that has ended is not replaced. So an endpoint is always the same process.
+    #[doc(hidden)]
+    pub async fn without_reconnection(config: Config) -> Result<Client, Exit> {
+        Client::open(config, false).await
+    }
+
+    async fn open(config: Config, reconnects: bool) -> Result<Client, Exit> {
         if config.receive_bytes_max > 0 && config.send_bytes_max > config.receive_bytes_max {
             return Err(Exit::new(
                 Code::BadConnection,
@@ -143,7 +153,8 @@ impl Client {
             ));
         }
         let config = Arc::new(config);
-        let pool = Pool::new(Arc::clone(&config)).map_err(|text| Exit::new(Code::BadConnection, text))?;
+        let pool = Pool::open(Arc::clone(&config), reconnects)
+            .map_err(|text| Exit::new(Code::BadConnection, text))?;
         let caller =
             Caller { identity: config.identity.clone(), token: Mutex::default(), requires_leader: false };
         let client = Client { config, pool: Arc::new(pool), caller: Arc::new(caller), deadline: None };

@@ -81,6 +81,7 @@ pub struct Pool {
     connect_until: Option<Instant>,
     /// Whether there has been a connection before.
     has_connected: AtomicBool,
+    reconnects: bool,
 }
 
 impl Pool {
@@ -88,6 +89,10 @@ impl Pool {
     ///
     /// Errors: there are no endpoints, or one requires TLS and the trusted authorities cannot be read.
     pub fn new(config: Arc<Config>) -> Result<Pool, String> {
+        Pool::open(config, true)
+    }
+
+    pub(crate) fn open(config: Arc<Config>, reconnects: bool) -> Result<Pool, String> {
         let now = Instant::now();
         let after = |timeout: Duration| (!timeout.is_zero()).then(|| now + timeout);
         let pool = Pool {
@@ -97,6 +102,7 @@ impl Pool {
             warn_at: after(config.dial_timeout),
             connect_until: after(config.connect_timeout),
             has_connected: AtomicBool::new(false),
+            reconnects,
             config,
         };
         pool.set_endpoints(&pool.config.endpoints)?;
@@ -127,7 +133,8 @@ impl Pool {
     }
 
     fn connect(&self, endpoint: &str) -> Result<Member, String> {
-        let connector = Connector::new(Endpoint::parse(endpoint), self.config.tls.clone())?;
+        let mut connector = Connector::new(Endpoint::parse(endpoint), self.config.tls.clone())?;
+        connector.reconnects = self.reconnects;
         let (sender, link) = watch::channel(Link::Trying(None));
         let lost = Arc::new(Notify::new());
         let reporter =

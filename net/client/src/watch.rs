@@ -143,7 +143,9 @@ impl Watcher {
         }
     }
 
-    async fn receive(&mut self) -> Result<pb::WatchResponse, CallError> {
+    /// Returns the next response as it is. A broken stream is not opened again.
+    #[doc(hidden)]
+    pub async fn receive(&mut self) -> Result<pb::WatchResponse, CallError> {
         if self.stream.is_none() {
             self.stream = Some(self.open().await?);
         }

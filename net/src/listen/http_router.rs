@@ -19,8 +19,9 @@ use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 use crate::journal::Journal;
 use crate::service::{
-    AuthService, ClientsService, ClusterService, ElectionService, HealthService, JournalService, KvService,
-    LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService, WatchService,
+    AuthService, BackupService, ClientsService, ClusterService, ElectionService, HealthService,
+    JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
+    WatchService,
 };
 
 /// The HTTP response of a service.
@@ -66,6 +67,7 @@ impl HttpRouter {
         services.add_health(HealthService::new(core_handle.clone()));
         services.add_journal(JournalService::new(core_handle.clone(), journal.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
+        services.add_backup(BackupService(core_handle.clone()));
         HttpRouter { services: Some(Arc::new(services)), plain }
     }
 

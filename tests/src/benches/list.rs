@@ -76,6 +76,10 @@ pub enum Bench {
     Lists,
     /// The CPU time that the journal and an exact recording add. docs/reference/figures.md has the results.
     Records,
+    /// Puts beside a continuous backup, also while its store is dead.
+    Uploader,
+    /// An undo of 100,000 keys, and a restore of all keys with 360 deltas.
+    Restores,
     /// The peak memory of a follower that has all keys, and receives a snapshot.
     Returning,
     /// The memory of an idle connection.
@@ -94,14 +98,25 @@ impl Bench {
 
     /// Whether `--write` puts its results into the tables. The others are described in words.
     pub fn has_rows(self) -> bool {
-        !self.is_long() && !matches!(self, Bench::Records | Bench::Returning | Bench::Sockets | Bench::Loaded)
+        !self.is_long()
+            && !matches!(
+                self,
+                Bench::Uploader
+                    | Bench::Restores
+                    | Bench::Records
+                    | Bench::Returning
+                    | Bench::Sockets
+                    | Bench::Loaded
+            )
     }
 
     /// Whether it can measure this program. The empty server shows the limit of the machine.
     pub fn measures(self, program: &Program) -> bool {
         match program {
             Program::Holdfast(_) => true,
-            Program::Etcd(_) => !matches!(self, Bench::Core | Bench::Records),
+            Program::Etcd(_) => {
+                !matches!(self, Bench::Core | Bench::Records | Bench::Uploader | Bench::Restores)
+            }
             Program::Empty(_) => {
                 use Bench::{Clients, Connection, Get, Kubernetes, Others, Put, Range};
                 matches!(self, Put | Clients | Get | Connection | Others | Range | Kubernetes)

@@ -15,8 +15,8 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::benches::list::Bench;
 use holdfast_tests::benches::report::Results;
 use holdfast_tests::benches::{
-    FINISH_WITHIN, Figures, SETTLE, compact_now, core_alone, distance, events, footprint, greedy, joining,
-    kubernetes, large, leases, outage, records, restart, secure, small,
+    FINISH_WITHIN, Figures, SETTLE, backup, compact_now, core_alone, distance, events, footprint, greedy,
+    joining, kubernetes, large, leases, outage, records, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -81,6 +81,7 @@ struct Cli {
 async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
     let length = Duration::from_secs(cli.seconds);
     match bench {
+        Bench::Restores => backup::restores(server, cli.keys).await,
         Bench::Put => put(server, cli).await,
         Bench::Clients => small::puts(server, length).await,
         Bench::Get => get(server, cli).await,
@@ -115,6 +116,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         | Bench::Core
         | Bench::Leases
         | Bench::Records
+        | Bench::Uploader
         | Bench::Three
         | Bench::Killed
         | Bench::Loaded
@@ -140,6 +142,7 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Stopped => outage::stopped(program, parent).await,
         Bench::Far => distance::far(program, parent, length).await,
         Bench::Leases => leases::distant(program, parent).await,
+        Bench::Uploader => backup::puts(program, parent, length).await,
         Bench::Records => records::costs(program, parent, length).await,
         Bench::Joined => joining::joined(program, parent, cli.keys, &[QUOTA]).await,
         Bench::Returning => footprint::returning(program, parent, cli.keys).await,

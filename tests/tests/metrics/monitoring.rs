@@ -41,7 +41,10 @@ async fn names_of_backups(cluster: &ProcessCluster) -> BTreeSet<String> {
     let file = cluster.scratch().join("backup.prom");
     let mut command = Command::new(built("holdfastctl"));
     command.args(["--endpoints", &cluster.endpoints().join(",")]);
-    command.args(["snapshot", "save", "--every", "1h", "--metrics-file"]).arg(&file).arg(cluster.scratch());
+    command
+        .args(["snapshot", "save", "--every", "1h", "--changes-every", "10s", "--metrics-file"])
+        .arg(&file)
+        .arg(cluster.scratch());
     let mut saving = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it was built");
     until("metrics are written", async || file.exists()).await;
     saving.kill().expect("it is ours");

@@ -229,6 +229,11 @@ fn security_prints_what_it_shows() {
 }
 
 #[test]
+fn continuous_backup_prints_what_it_shows() {
+    Page::new("operate/continuous-backup.md").after("operate/clustering.md", 1).check();
+}
+
+#[test]
 fn backup_prints_what_it_shows() {
     Page::new("operate/backup.md").after("operate/clustering.md", 1).check();
 }

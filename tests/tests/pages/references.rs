@@ -4,10 +4,11 @@
 use std::path::{Path, PathBuf};
 
 /// The folders at the root of the repository.
-const FOLDERS: [&str; 15] = [
+const FOLDERS: [&str; 16] = [
     ".cargo",
     ".ci",
     ".github",
+    "archive",
     "chart",
     "ci",
     "core",

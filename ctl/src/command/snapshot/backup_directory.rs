@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, NaiveDateTime, Utc};
 use holdfast_api::go::system::error_text;
+use holdfast_archive::names::TIME_FORMAT;
 
 use crate::exit::Exit;
-
-const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// The name of a backup, such as `snapshot-20261224T180000Z-4711.db`. Names sort by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

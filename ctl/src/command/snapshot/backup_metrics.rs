@@ -20,6 +20,9 @@ use prometheus::{Encoder as _, Gauge, IntCounter, IntGauge, Opts, Registry, Text
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
+use super::{EVERY, METRICS_ADDRESS, METRICS_FILE};
+use crate::archive::is_url;
+use crate::cli::parsed_args::ParsedArgs;
 use crate::exit::{CommandResult, Exit};
 
 /// Connections to the port must not use up the files that a backup needs.
@@ -35,7 +38,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct BackupMetrics {
     /// `None`: the metrics are not written.
     path: Option<PathBuf>,
-    registry: Registry,
+    pub set: MetricSet,
     pub attempts: IntCounter,
     pub failures: IntCounter,
     /// When the last good backup began, in seconds since 1970; 0 if there is none.
@@ -44,47 +47,64 @@ pub struct BackupMetrics {
     pub files: IntGauge,
 }
 
+/// The metrics of one directory or archive.
+#[derive(Clone)]
+pub struct MetricSet {
+    registry: Registry,
+    directory: String,
+}
+
 impl BackupMetrics {
+    pub fn of(parsed: &ParsedArgs, directory: &Path) -> Result<BackupMetrics, Exit> {
+        let path = parsed.is_on_command_line(METRICS_FILE).then(|| parsed.os_text(METRICS_FILE).into());
+        BackupMetrics::new(path, directory, parsed.get(EVERY))
+    }
+
+    /// Writes the file and opens the port, as far as the flags ask for them.
+    pub fn publish(&self, parsed: &ParsedArgs) -> CommandResult {
+        if parsed.is_on_command_line(METRICS_ADDRESS) {
+            let address = parsed.get(METRICS_ADDRESS);
+            let refused = |error| Exit::error(format!("--metrics-addr={address}: {}", error_text(&error)));
+            self.serve(&address).map_err(refused)?;
+        }
+        self.write()
+    }
+
     /// `directory`: that of the backups. It is a label of all metrics, because a machine may have several.
     ///
     /// Errors: the collector would ignore the file.
-    pub fn new(path: Option<PathBuf>, directory: &Path, interval: Duration) -> Result<BackupMetrics, Exit> {
+    fn new(path: Option<PathBuf>, directory: &Path, interval: Duration) -> Result<BackupMetrics, Exit> {
         if let Some(path) = path.as_ref().filter(|path| path.extension() != Some("prom".as_ref())) {
             let text = "node_exporter only reads files named *.prom";
             return Err(Exit::arguments(format!("--metrics-file={}: {text}", path.display())));
         }
-        let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_path_buf());
-        let directory = directory.to_string_lossy().into_owned();
-        let options = |name: &str, help: &str| {
-            Opts::new(format!("holdfast_backup_{name}"), help).const_label("directory", &directory)
-        };
-        let registry = Registry::new();
-        let counter = |name, help| register(&registry, IntCounter::with_opts(options(name, help)));
-        let gauge = |name, help| register(&registry, IntGauge::with_opts(options(name, help)));
-        let interval_seconds = options("interval_seconds", "Time between two scheduled backups.");
-        register(&registry, Gauge::with_opts(interval_seconds)).set(interval.as_secs_f64());
+        let absolute = std::path::absolute(directory).ok().filter(|_| !is_url(directory.as_os_str()));
+        let directory = absolute.as_deref().unwrap_or(directory).to_string_lossy().into_owned();
+        let set = MetricSet { registry: Registry::new(), directory };
+        set.constant("interval_seconds", "Time between two scheduled backups.", interval);
         Ok(BackupMetrics {
             path,
-            attempts: counter("attempts_total", "Backups that were begun since the start of the process."),
-            failures: counter("failures_total", "Backups that failed since the start of the process."),
-            last_success: gauge(
+            attempts: set
+                .counter("attempts_total", "Backups that were begun since the start of the process."),
+            failures: set.counter("failures_total", "Backups that failed since the start of the process."),
+            last_success: set.gauge(
                 "last_success_timestamp_seconds",
                 "When the last good backup began, in seconds since 1970; 0 if there is none.",
             ),
-            size: gauge("last_success_size_bytes", "Size of the last good backup."),
-            files: gauge("files", "Good backups in the directory."),
-            registry,
+            size: set.gauge("last_success_size_bytes", "Size of the last good backup."),
+            files: set.gauge("files", "Good backups in the directory."),
+            set,
         })
     }
 
     fn text(&self) -> Vec<u8> {
         let mut text = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut text).expect("memory takes every byte");
+        TextEncoder::new().encode(&self.set.registry.gather(), &mut text).expect("memory takes every byte");
         text
     }
 
     /// Serves the metrics at all paths, until the process ends.
-    pub fn serve(&self, address: &str) -> io::Result<()> {
+    fn serve(&self, address: &str) -> io::Result<()> {
         let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let listener = Arc::new(TcpListener::from_std(listener)?);
@@ -119,6 +139,24 @@ impl BackupMetrics {
         let part = path.with_extension("prom.part");
         let written = fs::write(&part, self.text()).and_then(|()| fs::rename(&part, path));
         written.map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))
+    }
+}
+
+impl MetricSet {
+    pub fn counter(&self, name: &str, help: &str) -> IntCounter {
+        register(&self.registry, IntCounter::with_opts(self.options(name, help)))
+    }
+
+    pub fn gauge(&self, name: &str, help: &str) -> IntGauge {
+        register(&self.registry, IntGauge::with_opts(self.options(name, help)))
+    }
+
+    pub fn constant(&self, name: &str, help: &str, value: Duration) {
+        register(&self.registry, Gauge::with_opts(self.options(name, help))).set(value.as_secs_f64());
+    }
+
+    fn options(&self, name: &str, help: &str) -> Opts {
+        Opts::new(format!("holdfast_backup_{name}"), help).const_label("directory", &self.directory)
     }
 }
 

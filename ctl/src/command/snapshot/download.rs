@@ -20,7 +20,7 @@ const BLOCK_BYTES: u64 = 512;
 
 /// A client of the member that sends the snapshot.
 pub struct Download {
-    pub client: Client,
+    client: Client,
     endpoint: String,
 }
 
@@ -34,14 +34,17 @@ pub struct Received {
 impl Download {
     /// `config`: with a single endpoint.
     pub async fn connect(config: Config, deadline: Option<Instant>) -> Result<Download, Exit> {
-        let endpoint = config.endpoints[0].clone();
         let client = Client::new(config).await;
         let client = client.map_err(|exit| Exit { code: Code::Interrupted as u8, ..exit })?;
         let client = match deadline {
             Some(deadline) => client.until(deadline),
             None => client,
         };
-        Ok(Download { client, endpoint })
+        Ok(Download::of(client))
+    }
+
+    pub fn of(client: Client) -> Download {
+        Download { endpoint: client.config().endpoints[0].clone(), client }
     }
 
     /// Passes the chunks of a new snapshot to `write`.

@@ -7,12 +7,15 @@ mod tests;
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use holdfast_api::go::system::error_text;
+use holdfast_archive::fingerprint::{Fingerprint, Succession};
+use holdfast_archive::objects::Visit;
+use holdfast_core::backup::Backup;
+use holdfast_etcd_files::backup::{CheckError, read_checked};
 
 use super::backup_directory::{BackupDirectory, BackupName};
-use super::succession::{Succession, Summary};
 use crate::log;
 
 /// The reasons in `NAME.keep`.
@@ -56,8 +59,8 @@ fn remove_or_mark(
     saved: BackupName,
 ) -> io::Result<()> {
     let path = directory.path_of(name);
-    let succession = match Summary::read(&path)? {
-        Some(summary) => compare(directory, &summary, later)?,
+    let succession = match unless_damaged(Fingerprint::read(|visit| read(&path, visit)))? {
+        Some(fingerprint) => compare(directory, &fingerprint, later)?,
         // Only the name of a damaged file can show that it has newer data, of which a part may be rescued.
         None if name.revision > saved.revision => Succession::OtherHistory,
         None => Succession::Continues,
@@ -79,16 +82,29 @@ fn remove_or_mark(
 /// Compares with the next intact backup of the same cluster. After that one, compactions remove more of the evidence.
 fn compare(
     directory: &BackupDirectory,
-    summary: &Summary,
+    fingerprint: &Fingerprint,
     later: impl Iterator<Item = BackupName>,
 ) -> io::Result<Succession> {
     for name in later {
-        match summary.compare(&directory.path_of(name))? {
+        match unless_damaged(fingerprint.compare(|visit| read(&directory.path_of(name), visit)))? {
             None | Some(Succession::OtherCluster) => {}
             Some(succession) => return Ok(succession),
         }
     }
     Ok(Succession::OtherCluster)
+}
+
+fn read(path: &Path, visit: Visit<'_>) -> Result<Backup, CheckError> {
+    Ok(read_checked(&fs::File::open(path)?, visit)?.backup)
+}
+
+/// `None`: the file is damaged. Errors: it cannot be read, so its contents are unknown.
+fn unless_damaged<T>(read: Result<T, CheckError>) -> io::Result<Option<T>> {
+    match read {
+        Err(CheckError::NoChecksum | CheckError::WrongChecksum) => Ok(None),
+        Err(CheckError::File(error)) => Err(error),
+        read => read.map(Some).map_err(io::Error::other),
+    }
 }
 
 /// Of the backups that are kept as `EMPTIED`, the newest and the largest remain. `backups`: the oldest first.

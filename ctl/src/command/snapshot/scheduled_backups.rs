@@ -3,37 +3,30 @@
 use std::convert::Infallible;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chrono::Utc;
 use holdfast_api::go::duration;
 use holdfast_api::go::system::error_text;
-use holdfast_client::{CallError, Config};
-use holdfast_etcd_files::backup::{CheckError, check};
+use holdfast_client::Config;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::backup_directory::{BackupDirectory, BackupName};
 use super::backup_metrics::BackupMetrics;
-use super::download::Download;
 use super::partial_file::PartialFile;
 use super::schedule::Schedule;
-use super::{EVERY, KEEP, METRICS_ADDRESS, METRICS_FILE};
-use super::{interrupted, not_written, retention};
-use crate::cli::globals;
+use super::source::Source;
+use super::{EVERY, KEEP, not_written, retention};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::log;
 use crate::output::print_line;
 use crate::signals::Signals;
-use crate::{diagnosis, log};
 
 /// The name of an incomplete backup.
 const PART_NAME: &str = "snapshot.part";
-
-/// How long a member may take to send a snapshot, unless `--command-timeout` is set.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 pub struct ScheduledBackups<'a> {
     parsed: &'a ParsedArgs,
@@ -51,9 +44,7 @@ impl<'a> ScheduledBackups<'a> {
     /// Errors: mistakes in the flags or paths, which no later attempt would mend.
     pub fn new(parsed: &'a ParsedArgs, config: Config, path: &Path) -> Result<ScheduledBackups<'a>, Exit> {
         let interval = parsed.get(EVERY);
-        let metrics_file = Some(PathBuf::from(parsed.os_text(METRICS_FILE)));
-        let metrics_file = metrics_file.filter(|_| parsed.is_on_command_line(METRICS_FILE));
-        let metrics = BackupMetrics::new(metrics_file, path, interval)?;
+        let metrics = BackupMetrics::of(parsed, path)?;
         let directory = BackupDirectory::open(path)?;
         let failed =
             |error: io::Error| Exit::error(format!("read {}: {}", path.display(), error_text(&error)));
@@ -69,11 +60,7 @@ impl<'a> ScheduledBackups<'a> {
             metrics,
         };
         backups.update_metrics(last)?;
-        if parsed.is_on_command_line(METRICS_ADDRESS) {
-            let address = parsed.get(METRICS_ADDRESS);
-            let refused = |error| Exit::error(format!("--metrics-addr={address}: {}", error_text(&error)));
-            backups.metrics.serve(&address).map_err(refused)?;
-        }
+        backups.metrics.publish(parsed)?;
         Ok(backups)
     }
 
@@ -151,73 +138,12 @@ impl<'a> ScheduledBackups<'a> {
     /// Saves one backup. It gets its name when it has been checked.
     async fn save(&self) -> Result<BackupName, Exit> {
         let began = Utc::now();
-        let (download, latest_revision) = self.connect().await?;
+        // After a failure, the search begins with the next endpoint.
+        let source = Source::connect(self.parsed, &self.config, self.schedule.failures as usize).await?;
         let part = PartialFile::create(self.directory.path().join(PART_NAME))?;
-        let limit = if self.parsed.is_set(globals::COMMAND_TIMEOUT) {
-            self.parsed.get(globals::COMMAND_TIMEOUT)
-        } else {
-            DOWNLOAD_TIMEOUT
-        };
-        let received = timeout(limit, download.receive(async |bytes| part.write(bytes))).await;
-        received.map_err(|_| not_written(format!("not complete within {}", duration::format(limit))))??;
-        let revision = check_file(part.path().to_path_buf()).await?;
-        if revision < latest_revision {
-            let text = format!("the snapshot ends at revision {revision}, before {latest_revision}");
-            return Err(interrupted(text));
-        }
-        let name = BackupName::new(began, revision);
+        let file = File::options().read(true).write(true).open(part.path()).map_err(not_written)?;
+        let name = BackupName::new(began, source.download(&file).await?.revision);
         part.rename(&self.directory.path_of(name))?;
         Ok(name)
     }
-
-    /// Connects to the first endpoint that responds, and returns the latest revision of the cluster. After a failure,
-    /// the search begins with the next endpoint.
-    async fn connect(&self) -> Result<(Download, i64), Exit> {
-        let mut endpoints = self.config.endpoints.clone();
-        let first = self.schedule.failures as usize % endpoints.len();
-        endpoints.rotate_left(first);
-        let limit = self.parsed.get(globals::COMMAND_TIMEOUT);
-        let mut failures = Vec::new();
-        for endpoint in &endpoints {
-            let error = match timeout(limit, self.connect_to(endpoint)).await {
-                Ok(Ok(connected)) => return Ok(connected),
-                Ok(Err(exit)) => exit.text.unwrap_or_default(),
-                Err(_) => CallError::TimedOut.to_string(),
-            };
-            let cause = diagnosis::of_endpoint(self.parsed, endpoint).await;
-            failures.push(match cause.strip_prefix(": ") {
-                Some(cause) => cause.to_owned(),
-                None => format!("{endpoint}: {error}"),
-            });
-        }
-        Err(interrupted(failures.join("; ")))
-    }
-
-    /// A member that has lost the others would send an old state as its snapshot. The read before it is linearizable,
-    /// so such a member cannot serve it, and one that lags catches up first.
-    async fn connect_to(&self, endpoint: &str) -> Result<(Download, i64), Exit> {
-        // The files of certificates are read again, because they may have been replaced.
-        let server_name = self.config.tls.as_ref().map_or("", |tls| &tls.server_name);
-        let config = Config {
-            tls: globals::tls(self.parsed, server_name)?,
-            // The caller has the time limit, and reports the failure.
-            dial_timeout: Duration::ZERO,
-            connect_timeout: Duration::ZERO,
-            ..self.config.at(endpoint)
-        };
-        let download = Download::connect(config, None).await?;
-        let response = download.client.get(b"\0").await?;
-        Ok((download, response.header.map_or(0, |header| header.revision)))
-    }
-}
-
-/// Flushes a snapshot to the disk and checks whether it can be restored. Returns its revision.
-async fn check_file(path: PathBuf) -> Result<i64, Exit> {
-    let checked = spawn_blocking(move || -> Result<i64, CheckError> {
-        let mut file = File::open(path)?;
-        file.sync_all()?;
-        check(&mut file)
-    });
-    let failed = |error: String| interrupted(format!("the snapshot cannot be restored: {error}"));
-    checked.await.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
 }

@@ -1,13 +1,18 @@
 //! Checks whether a snapshot file can be restored.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 
-use holdfast_core::backup::{Restore, RestoreError};
+use holdfast_core::backup::{Backup, Restore, RestoreError};
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::mvcc::Record;
 use sha2::{Digest, Sha256};
 
 use super::HASH_BYTES;
-use super::read::{ReadError, Snapshot};
+use super::read::{ReadError, Scope, Snapshot};
+
+/// Stands for the version of a cluster that has not decided on one yet.
+const OLDEST_VERSION: ClusterVersion = ClusterVersion { major: 3, minor: 5 };
 
 /// The SHA-256 of a snapshot, compared with the database before it.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,25 +71,49 @@ pub enum CheckError {
     Content(#[from] ContentError),
 }
 
-/// Reads a whole snapshot with all checks of a restore, from the start of the file. Returns its revision.
-/// Cost: reads the file three times. Memory for the names of all keys, but not for their values and history.
+/// What `read_checked` has found besides the history.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CheckedSnapshot {
+    pub backup: Backup,
+    /// The version of the cluster.
+    pub version: ClusterVersion,
+    /// The SHA-256 with which the file ends.
+    pub hash: [u8; HASH_BYTES],
+}
+
+/// Reads a whole snapshot with all checks of a restore. Returns its revision.
 pub fn check(file: &mut File) -> Result<i64, CheckError> {
-    match Checksum::read(file)? {
+    Ok(read_checked(file, &mut drop)?.backup.revision)
+}
+
+/// Like `check`, and visits the history in order. Cost: reads the file three times, and keeps no key in memory.
+pub fn read_checked(mut file: &File, visit: &mut dyn FnMut(Record)) -> Result<CheckedSnapshot, CheckError> {
+    file.rewind()?;
+    match Checksum::read(&mut file.try_clone()?)? {
         Checksum::Missing => return Err(CheckError::NoChecksum),
         Checksum::Wrong { .. } => return Err(CheckError::WrongChecksum),
         Checksum::Correct => {}
     }
-    let snapshot = Snapshot::read(&*file).map_err(ContentError::from)?;
+    let mut hash = [0; HASH_BYTES];
+    file.seek(SeekFrom::End(-(HASH_BYTES as i64)))?;
+    file.read_exact(&mut hash)?;
+    let snapshot = Snapshot::read_within(file, Scope::WithoutCount).map_err(ContentError::from)?;
     let backup = snapshot.backup().clone();
-    let revision = backup.revision;
-    let mut restore = Restore::begin(backup, Vec::new()).map_err(ContentError::from)?;
-    snapshot.for_each_record::<ContentError>(&mut |record| Ok(restore.check_record(&record)?))?;
-    Ok(revision)
+    let mut restore = Restore::begin(backup.clone(), Vec::new()).map_err(ContentError::from)?;
+    snapshot.for_each_record::<ContentError>(&mut |record| {
+        restore.check_record(&record)?;
+        visit(record);
+        Ok(())
+    })?;
+    let version =
+        snapshot.cluster().version.as_deref().and_then(ClusterVersion::parse).unwrap_or(OLDEST_VERSION);
+    Ok(CheckedSnapshot { backup, version, hash })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Seek as _, Write as _};
+    use std::io::Write as _;
 
     use super::*;
 

@@ -1,13 +1,13 @@
 //! Encodes and decodes the records of etcd's database.
 
-use holdfast_api::convert;
+use holdfast_api::accounts;
 use holdfast_api::proto::{authpb, etcdserverpb as pb};
 use holdfast_api::wire;
 use holdfast_core::auth::{ROOT, UserBackup};
 use holdfast_core::base::{KeyValue, LeaseId, LogIndex, MemberId};
 use holdfast_core::lease::LeaseRecord;
 use holdfast_core::mvcc::Record;
-use holdfast_core::request::{Alarm, Member, Permission, Secret};
+use holdfast_core::request::{Alarm, Member, Permission};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -128,13 +128,7 @@ pub fn read_alarm(key: &[u8]) -> Option<(MemberId, Alarm)> {
 }
 
 pub fn user(user: &UserBackup) -> Vec<u8> {
-    let message = authpb::User {
-        name: user.name.clone().into(),
-        password: user.password_hash.0.clone(),
-        roles: user.roles.iter().cloned().collect(),
-        options: Some(authpb::UserAddOptions { no_password: user.no_password }),
-    };
-    message.encode_to_vec()
+    accounts::user_message(user).encode_to_vec()
 }
 
 /// Decodes a user. etcd finds users by the key of their record, so the name has to be equal to it.
@@ -143,12 +137,7 @@ pub fn read_user(key: &[u8], value: &[u8]) -> Option<UserBackup> {
     if !finds_root(&user.roles) {
         user.roles.retain(|role| role != ROOT);
     }
-    Some(UserBackup {
-        name: String::from_utf8(user.name.to_vec()).ok()?,
-        password_hash: Secret(user.password),
-        no_password: user.options.is_some_and(|options| options.no_password),
-        roles: user.roles.into_iter().collect(),
-    })
+    accounts::user(user)
 }
 
 /// Whether etcd finds the role `root` among the roles of a user. Its binary search can miss it if they are not sorted.
@@ -167,15 +156,12 @@ fn finds_root(roles: &[String]) -> bool {
 }
 
 pub fn role(name: &str, permissions: &[Permission]) -> Vec<u8> {
-    let key_permission = permissions.iter().cloned().map(convert::permission_message).collect();
-    authpb::Role { name: name.to_owned().into(), key_permission }.encode_to_vec()
+    accounts::role_message(name, permissions).encode_to_vec()
 }
 
 /// Decodes a role. etcd finds roles by the key of their record, so the name has to be equal to it.
 pub fn read_role(key: &[u8], value: &[u8]) -> Option<(String, Vec<Permission>)> {
-    let role = authpb::Role::decode(value).ok().filter(|role| role.name == key)?;
-    let permissions = role.key_permission.into_iter().map(convert::permission).collect();
-    Some((String::from_utf8(role.name.to_vec()).ok()?, permissions))
+    accounts::role(authpb::Role::decode(value).ok().filter(|role| role.name == key)?)
 }
 
 /// Encodes a member's id as the key of its record.

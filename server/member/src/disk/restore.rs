@@ -15,6 +15,7 @@ use holdfast_core::backup::{Backup, Restore};
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::members::Bootstrap;
+use holdfast_core::mvcc::Record;
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
 use holdfast_core::wal::{Identity, Layout, LayoutConfig, Resume};
@@ -91,6 +92,18 @@ impl RestoreOptions {
         self.create(self.read(snapshot)?, identity).await
     }
 
+    /// Creates the directory from a state, and from the records of its history in their order.
+    #[doc(hidden)]
+    pub async fn restore_records(&self, backup: Backup, records: Vec<Record>) -> Result<(), Failure> {
+        let identity = self.check_target()?;
+        let failed =
+            |error| Failure::Content { path: self.snapshot.clone(), error: ContentError::Restore(error) };
+        let mut restore =
+            Restore::begin(self.with_raised_revision(backup)?, self.bootstrap.members()).map_err(failed)?;
+        records.into_iter().try_for_each(|record| restore.record(record)).map_err(failed)?;
+        self.create(restore.finish(), identity).await
+    }
+
     /// Checks that the directory can be created, and returns the identity of its member.
     pub fn check_target(&self) -> Result<Identity, Failure> {
         if !is_empty_or_missing(&self.data_dir) {
@@ -136,7 +149,8 @@ impl RestoreOptions {
 
     /// Raises the revision. Clients may have seen revisions of the old cluster that are later than the snapshot, and
     /// must not confuse them with new ones. Everything before the new revision counts as compacted.
-    fn with_raised_revision(&self, backup: Backup) -> Result<Backup, Failure> {
+    #[doc(hidden)]
+    pub fn with_raised_revision(&self, backup: Backup) -> Result<Backup, Failure> {
         if self.bump_revision == 0 {
             return Ok(backup);
         }

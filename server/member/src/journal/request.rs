@@ -32,7 +32,7 @@ pub struct PendingRequest {
 impl PendingRequest {
     pub fn new(request: &Request, at: Instant, origin: Origin, credentials: Credentials) -> PendingRequest {
         let (name, is_operator_action) = name_of(request);
-        // A member that follows etcd reads its own users and leases in this way.
+        // A member reads its own users and leases in this way: for a continuous backup, and while it follows etcd.
         let is_operator_action =
             is_operator_action && (origin, request) != (Origin::Member, &Request::Backup);
         PendingRequest {

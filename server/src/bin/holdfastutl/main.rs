@@ -3,6 +3,8 @@
 //!
 //! Commands, flags, texts and exit codes are those of etcdutl 3.7.4, as far as they are supported.
 
+mod archive_restore;
+mod archive_status;
 mod directory;
 mod hashkv;
 mod incident;

@@ -5,6 +5,7 @@
 use std::path::Path;
 
 use holdfast_api::go::humanize;
+use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
@@ -14,7 +15,8 @@ use holdfast_net::backup::{Contents, Snapshot};
 use holdfast_server::disk::restore::check_hash;
 use serde_json::json;
 
-use crate::{rescue, snapshot_file, snapshot_restore};
+use crate::snapshot_restore::ARCHIVE;
+use crate::{archive_status, rescue, snapshot_file, snapshot_restore};
 
 pub static SPEC: Spec = Spec::holder(
     "snapshot <subcommand>",
@@ -30,7 +32,7 @@ To save a snapshot, use holdfastctl.",
 static STATUS: Spec = Spec::leaf(
     "status <filename>",
     "Shows the hash, revision, number of keys and size of a snapshot",
-    |parsed| Box::pin(async { status(parsed) }),
+    |parsed| Box::pin(status(parsed)),
 )
 .long(
     "Shows the hash, revision, number of keys and size of a snapshot.
@@ -38,23 +40,36 @@ static STATUS: Spec = Spec::leaf(
 The argument may also be the data directory of a stopped member. A snapshot with a wrong SHA-256
 checksum is refused.
 
-The simple format has these fields: hash, revision, total keys, total size, storage version.",
-)
-.flags(&[rescue::SKIP_HASH_CHECK.spec, rescue::SOURCE_WAL_DIR.spec]);
+The simple format has these fields: hash, revision, total keys, total size, storage version.
 
-fn status(parsed: &ParsedArgs) -> CommandResult {
+For an archive of continuous backups, the command shows the generations, the periods that can be restored,
+and the gaps. It reads and checks all objects, unless --skip-hash-check is set.",
+)
+.flags(&[
+    ENCRYPTION_KEY_FILE.spec,
+    S3_INSTANCE_CREDENTIALS.spec,
+    rescue::SKIP_HASH_CHECK.spec,
+    rescue::SOURCE_WAL_DIR.spec,
+]);
+
+async fn status(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
     let [path] = words.as_slice() else {
         return Err(Exit::arguments("snapshot status requires exactly one argument"));
     };
+    let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
+        .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"));
+    if is_archive(path) {
+        let archive = Archive::open(parsed, path)?.with_progress();
+        return archive_status::print(archive, printer?, parsed.get(rescue::SKIP_HASH_CHECK)).await;
+    }
+    parsed.refuse_flags(&[ENCRYPTION_KEY_FILE.spec, S3_INSTANCE_CREDENTIALS.spec], ARCHIVE)?;
     let path = Path::new(path);
     let contents = match rescue::snapshot_of(path, parsed)? {
         Some(snapshot) => Snapshot::read(snapshot.as_slice()).map_err(Exit::error)?.contents().clone(),
         None => contents_of_file(path, parsed.get(rescue::SKIP_HASH_CHECK))?,
     };
-    let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
-        .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"))?;
-    printer.print(&Status(contents))
+    printer?.print(&Status(contents))
 }
 
 fn contents_of_file(path: &Path, skip_hash_check: bool) -> Result<Contents, Exit> {

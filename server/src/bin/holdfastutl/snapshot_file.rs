@@ -11,7 +11,7 @@ use holdfast_net::backup::HASH_BYTES;
 use holdfast_net::bolt::stated_bytes;
 
 /// Formats of other files: the offset of their signature, the signature, and the description with the remedy.
-const FORMATS: [(usize, &[u8], &str); 9] = [
+const FORMATS: [(usize, &[u8], &str); 10] = [
     (0, b"\x1f\x8b", "it is compressed with gzip; decompress it with gunzip"),
     (0, b"\x28\xb5\x2f\xfd", "it is compressed with zstd; decompress it with unzstd"),
     (0, b"\xfd7zXZ\0", "it is compressed with xz; decompress it with unxz"),
@@ -19,6 +19,7 @@ const FORMATS: [(usize, &[u8], &str); 9] = [
     (0, b"\x04\x22\x4d\x18", "it is compressed with lz4; decompress it with unlz4"),
     (0, b"PK\x03\x04", "it is a zip archive; extract it with unzip"),
     (257, b"ustar", "it is a tar archive; extract it with `tar -xf`"),
+    (0, b"HFASTENC", "it is an encrypted part of an archive; pass the archive and its key instead"),
     (0, b"HFASTWAL", "it is a segment of a member's log; pass the member's data directory instead"),
     (0, b"HFASTCKP", "it is a checkpoint of a member; pass the member's data directory instead"),
 ];

@@ -6,8 +6,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::members::Bootstrap;
+use holdfast_ctl::archive::moment::{AT, GENERATION, REVISION};
+use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
-use holdfast_ctl::cli::spec::{Flag, Spec};
+use holdfast_ctl::cli::spec::{Flag, FlagSpec, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
@@ -15,9 +17,13 @@ use holdfast_server::config::{self, ClusterError, ClusterSettings, ReadContext, 
 use holdfast_server::disk::restore::RestoreOptions;
 use serde_json::{Value, json};
 
-use crate::{rescue, snapshot_file};
+use crate::{archive_restore, rescue, snapshot_file};
 
-const BUMP_REVISION: Flag<u64> =
+/// What some flags need, in errors.
+pub const ARCHIVE: &str =
+    "an archive, which is s3://BUCKET/PREFIX or a directory that contains `generations`";
+
+pub const BUMP_REVISION: Flag<u64> =
     Flag::uint("bump-revision", "0", "amount to add to the snapshot's revision (requires --mark-compacted)");
 const DATA_DIR: Flag<String> = Flag::text("data-dir", "", "data directory to create (default: <name>.etcd)");
 const INITIAL_ADVERTISE_PEER_URLS: Flag<String> =
@@ -30,12 +36,23 @@ const INITIAL_MEMORY_MAP_SIZE: Flag<u64> = Flag::uint("initial-memory-map-size",
 const MARK_COMPACTED: Flag<bool> =
     Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)");
 const NAME: Flag<String> = Flag::text("name", "default", "name of this member");
-const UNIQUE: Flag<bool> = Flag::bool(
+const OUTPUT: Flag<String> =
+    Flag::text("output", "", "from an archive, write this snapshot file instead of a data directory");
+pub const UNIQUE: Flag<bool> = Flag::bool(
     "unique",
     "take the revision and the ids from the clock, so that no earlier restore has used them",
 );
 const WAL_DIR: Flag<String> =
     Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)");
+
+const ARCHIVE_FLAGS: [FlagSpec; 6] = [
+    AT.spec,
+    ENCRYPTION_KEY_FILE.spec,
+    GENERATION.spec,
+    OUTPUT.spec,
+    REVISION.spec,
+    S3_INSTANCE_CREDENTIALS.spec,
+];
 
 pub static SPEC: Spec = Spec::leaf(
     "restore <filename>",
@@ -53,17 +70,27 @@ controllers do, set --bump-revision and --mark-compacted so that the revision do
 
 If one snapshot is restored twice, both clusters use the same revisions. --unique prevents that: it raises
 the revision to at least the microseconds since 1970, and adds them to the token. It needs --bump-revision,
-and a cluster of one member, which the others join later.",
+and a cluster of one member, which the others join later.
+
+The argument may also be an archive of continuous backups. --at or --rev selects the moment; the default is
+the latest. Unless --bump-revision is set, the new cluster gets a revision that was never used, and the
+archive records it. --output writes an ordinary snapshot, which etcd can restore too.",
 )
 .flags(&[
+    AT.spec,
     BUMP_REVISION.spec,
     DATA_DIR.spec,
+    ENCRYPTION_KEY_FILE.spec,
+    GENERATION.spec,
     INITIAL_ADVERTISE_PEER_URLS.spec,
     INITIAL_CLUSTER.spec,
     INITIAL_CLUSTER_TOKEN.spec,
     INITIAL_MEMORY_MAP_SIZE.spec,
     MARK_COMPACTED.spec,
     NAME.spec,
+    OUTPUT.spec,
+    REVISION.spec,
+    S3_INSTANCE_CREDENTIALS.spec,
     rescue::SKIP_HASH_CHECK.spec,
     rescue::SOURCE_WAL_DIR.spec,
     UNIQUE.spec,
@@ -88,27 +115,30 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         skip_hash_check: parsed.get(rescue::SKIP_HASH_CHECK),
         bump_revision,
     };
-    if parsed.get(UNIQUE) && (bump_revision == 0 || options.bootstrap.members.len() > 1) {
+    let archive =
+        is_archive(path).then(|| Archive::open(parsed, path)).transpose()?.map(Archive::with_progress);
+    let is_reserved = archive.is_some() && !parsed.is_on_command_line(BUMP_REVISION);
+    let keeps_revision = bump_revision == 0 && !is_reserved;
+    if parsed.get(UNIQUE) && (keeps_revision || options.bootstrap.members.len() > 1) {
         // Each member would get another revision.
         return Err(Exit::arguments(
             "--unique needs --bump-revision, and an --initial-cluster with one member",
         ));
     }
+    match &archive {
+        Some(archive) if parsed.is_on_command_line(OUTPUT) => return export(parsed, archive, options).await,
+        Some(_) => {}
+        None => parsed.refuse_flags(&ARCHIVE_FLAGS, ARCHIVE)?,
+    }
     let paths_json = paths(&options);
     log("restoring snapshot", &paths_json);
     options.check_target().map_err(Exit::error)?;
-    let rescued = rescue::snapshot_of(&options.snapshot, parsed)?;
-    if parsed.get(UNIQUE) {
-        make_unique(&mut options, rescued.as_deref());
+    if let Some(archive) = &archive {
+        let restored = archive_restore::read(parsed, archive, &mut options).await?;
+        options.restore_records(restored.backup, restored.records).await.map_err(Exit::error)?;
+    } else {
+        restore_snapshot(parsed, &mut options).await?;
     }
-    let restored = match rescued {
-        Some(snapshot) => options.restore_from(&snapshot).await,
-        None => {
-            snapshot_file::check(&options.snapshot)?;
-            options.restore().await
-        }
-    };
-    restored.map_err(|why| snapshot_file::explain(why, &options.snapshot))?;
     let cluster_id = format!("{:x}", options.bootstrap.cluster_id());
     for member in options.bootstrap.members() {
         let fields = json!({
@@ -122,17 +152,45 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
     Ok(())
 }
 
-/// No cluster creates a million revisions in each second, so none that was restored earlier has overtaken the clock.
-fn make_unique(options: &mut RestoreOptions, rescued: Option<&[u8]>) {
-    let revision = match rescued {
-        Some(bytes) => Snapshot::read(bytes).ok().map(|snapshot| snapshot.backup().revision),
-        None => File::open(&options.snapshot)
-            .ok()
-            .and_then(|file| Some(Snapshot::read(&file).ok()?.backup().revision)),
+async fn restore_snapshot(parsed: &ParsedArgs, options: &mut RestoreOptions) -> CommandResult {
+    let rescued = rescue::snapshot_of(&options.snapshot, parsed)?;
+    if parsed.get(UNIQUE) {
+        let revision = match rescued.as_deref() {
+            Some(bytes) => Snapshot::read(bytes).ok().map(|snapshot| snapshot.backup().revision),
+            None => File::open(&options.snapshot)
+                .ok()
+                .and_then(|file| Some(Snapshot::read(&file).ok()?.backup().revision)),
+        };
+        // If the snapshot cannot be read, the restore reports why.
+        make_unique(options, revision.unwrap_or(0));
+    }
+    let restored = match rescued {
+        Some(snapshot) => options.restore_from(&snapshot).await,
+        None => {
+            snapshot_file::check(&options.snapshot)?;
+            options.restore().await
+        }
     };
+    restored.map_err(|why| snapshot_file::explain(why, &options.snapshot))
+}
+
+/// `--output`.
+async fn export(parsed: &ParsedArgs, archive: &Archive, mut options: RestoreOptions) -> CommandResult {
+    let of_members =
+        [DATA_DIR.spec, INITIAL_CLUSTER.spec, INITIAL_CLUSTER_TOKEN.spec, NAME.spec, WAL_DIR.spec];
+    parsed.refuse_flags(&of_members, "a restore into a data directory, and not with --output")?;
+    let path = PathBuf::from(parsed.os_text(OUTPUT));
+    if path.exists() {
+        return Err(Exit::error(format!("--output={}: the file exists", path.display())));
+    }
+    let restored = archive_restore::read(parsed, archive, &mut options).await?;
+    archive_restore::write_snapshot(restored, &options, &path)
+}
+
+/// No cluster creates a million revisions in each second, so none that was restored earlier has overtaken the clock.
+pub fn make_unique(options: &mut RestoreOptions, revision: i64) {
     let now_us = chrono::Utc::now().timestamp_micros();
-    // If the snapshot cannot be read, the restore reports why.
-    let bump = u64::try_from(now_us - revision.unwrap_or(0)).unwrap_or(0);
+    let bump = u64::try_from(now_us - revision).unwrap_or(0);
     options.bump_revision = options.bump_revision.max(bump);
     options.bootstrap.token += &format!("-{now_us}");
 }

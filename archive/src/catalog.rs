@@ -1,0 +1,135 @@
+//! What an archive contains. Cost: a list of all objects, and a read of one small link for each base.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::link::{Base, Head, Moment, Verdict};
+use crate::names::{BaseName, LinkName, Name, Reservation};
+use crate::objects::{Damage, Fault, Objects, ReadError, unless_damaged};
+
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// The generations that have a link, oldest first.
+    pub generations: Vec<Generation>,
+    pub reservations: BTreeSet<Reservation>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Generation {
+    pub number: u32,
+    /// The last link that is intact.
+    pub head: Option<Head>,
+    /// The bases that are kept, oldest first.
+    pub bases: Vec<Base>,
+    /// The damage that shows without a read of all objects.
+    pub damage: Vec<Damage>,
+    /// The links at which a gap ends.
+    pub(crate) gaps: BTreeSet<u64>,
+    pub(crate) listed_links: BTreeSet<u64>,
+    pub(crate) listed_bases: BTreeSet<BaseName>,
+}
+
+impl Catalog {
+    pub fn read(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+        let catalog = Catalog::read_once(objects)?;
+        if catalog.generations.iter().all(|generation| generation.damage.is_empty()) {
+            return Ok(catalog);
+        }
+        // A list is not atomic, so an object may only seem to be missing while an uploader is at work.
+        Catalog::read_once(objects)
+    }
+
+    fn read_once(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+        let mut catalog = Catalog::default();
+        let mut listed: BTreeMap<u32, Generation> = BTreeMap::new();
+        for name in objects.list()? {
+            match name {
+                Name::Link(link) => {
+                    listed.entry(link.generation).or_default().listed_links.insert(link.number)
+                }
+                Name::Base { generation, name } => {
+                    listed.entry(generation).or_default().listed_bases.insert(name)
+                }
+                Name::Reservation(reservation) => catalog.reservations.insert(reservation),
+            };
+        }
+        listed.retain(|_, generation| !generation.listed_links.is_empty());
+        for (number, mut generation) in listed {
+            generation.number = number;
+            generation.read_bases(objects)?;
+            generation.find_missing();
+            catalog.generations.push(generation);
+        }
+        Ok(catalog)
+    }
+
+    pub fn generation(&self, number: u32) -> Option<&Generation> {
+        self.generations.iter().find(|generation| generation.number == number)
+    }
+}
+
+impl Generation {
+    /// The number of the last link, even if that is damaged.
+    pub fn last_link(&self) -> u64 {
+        self.listed_links.last().copied().unwrap_or(0)
+    }
+
+    /// The first and the last moment, without regard to gaps and damage.
+    pub fn extent(&self) -> Option<(Moment, Moment)> {
+        let last = self.head.as_ref()?.summary.end().not_before(self.bases.last()?.moment());
+        Some((self.bases.first()?.moment(), last))
+    }
+
+    pub fn has_failed(&self) -> bool {
+        !self.damage.is_empty()
+            || self.head.as_ref().is_none_or(|head| head.summary.verdict() != Verdict::Passed)
+    }
+
+    /// After a mismatch, the moment of the last base that has passed its check. Later ones may be wrong.
+    pub fn disputed_after(&self) -> Option<Moment> {
+        let summary = &self.head.as_ref()?.summary;
+        let checked = self.bases.iter().rfind(|base| base.number <= summary.checked_base);
+        (summary.verdict() == Verdict::Mismatch).then(|| checked.map(Base::moment).unwrap_or_default())
+    }
+
+    pub(crate) fn link_name(&self, number: u64) -> LinkName {
+        LinkName { generation: self.number, number }
+    }
+
+    pub(crate) fn base_name(&self, name: BaseName) -> Name {
+        Name::Base { generation: self.number, name }
+    }
+
+    /// Walks from the last link back from base to base. Where a link is damaged, the one before it shows the way.
+    fn read_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+        let mut number = self.last_link();
+        while number >= self.head.as_ref().map_or(1, |head| head.summary.first_base.max(1)) {
+            let Some(link) = unless_damaged(objects.link(self.link_name(number)), &mut self.damage)? else {
+                number = self.listed_links.range(..number).next_back().copied().unwrap_or(0);
+                continue;
+            };
+            self.head.get_or_insert_with(|| link.head());
+            let base = link.contents.base;
+            let earlier = base.as_ref().map_or(link.contents.summary.last_base, |base| base.previous_base);
+            number = earlier.min(number - 1);
+            self.gaps.extend(base.as_ref().and_then(|base| base.gap_after.and(Some(base.number))));
+            self.bases.extend(base);
+        }
+        self.bases.reverse();
+        Ok(())
+    }
+
+    /// Of several missing links in a row, only the first is named.
+    fn find_missing(&mut self) {
+        let Some(oldest) = self.bases.first() else { return };
+        let successors = self.listed_links.range(oldest.first_link..).map(|number| number.saturating_add(1));
+        let links = [oldest.first_link].into_iter().chain(successors);
+        let links = links.filter(|number| *number < self.last_link() && !self.listed_links.contains(number));
+        let bases =
+            self.bases.iter().map(|base| base.file.name).filter(|name| !self.listed_bases.contains(name));
+        let links = links.map(|number| Name::Link(self.link_name(number)));
+        let missing: Vec<Name> = links.chain(bases.map(|name| self.base_name(name))).collect();
+        self.damage.extend(missing.into_iter().map(|name| Damage { name, fault: Fault::Missing }));
+        self.damage.sort();
+        self.damage.dedup();
+    }
+}

@@ -1,0 +1,82 @@
+//! How the plans read an archive.
+
+use holdfast_core::backup::Backup;
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::mvcc::Record;
+
+use crate::link::{BaseFile, Link};
+use crate::names::{LinkName, Name};
+
+/// The objects of an archive, in a real store or in a simulated one.
+pub trait Objects {
+    /// All names, in any order.
+    fn list(&self) -> Result<Vec<Name>, ReadError>;
+
+    fn link(&self, name: LinkName) -> Result<Link, ReadError>;
+
+    /// Reads several links. A distant store reads them at the same time.
+    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ReadError>> {
+        names.iter().map(|name| self.link(*name)).collect()
+    }
+
+    /// Compares a base with its hash, and visits its history in order.
+    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError>;
+}
+
+pub type Visit<'a> = &'a mut dyn FnMut(Record);
+
+/// A snapshot without its history.
+#[derive(Clone, Debug)]
+pub struct BaseState {
+    pub backup: Backup,
+    pub version: ClusterVersion,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The store has failed, so nothing is known about the object. A later attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The object needs another key, or a later release.
+    #[error("{0}")]
+    Unreadable(String),
+    #[error(transparent)]
+    Damaged(Damage),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{name} {fault}")]
+pub struct Damage {
+    pub name: Name,
+    pub fault: Fault,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Fault {
+    #[error("is missing")]
+    Missing,
+    #[error("is cut or altered")]
+    Altered,
+    #[error("does not fit the objects around it")]
+    Foreign,
+}
+
+impl Fault {
+    pub fn of(self, name: Name) -> ReadError {
+        ReadError::Damaged(Damage { name, fault: self })
+    }
+}
+
+/// Returns `None` for a damaged object, which is added to `found`. Other errors remain errors.
+pub(crate) fn unless_damaged<T>(
+    read: Result<T, ReadError>,
+    found: &mut Vec<Damage>,
+) -> Result<Option<T>, ReadError> {
+    match read {
+        Err(ReadError::Damaged(damage)) => {
+            found.push(damage);
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
+}

@@ -1,0 +1,188 @@
+//! Applies the deltas after a base, up to a moment.
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use holdfast_core::mvcc::Record;
+
+use crate::catalog::Generation;
+use crate::chain::Chain;
+use crate::link::{Base, Change, Contents, Moment, Sample, TableChanges};
+use crate::objects::{BaseState, Damage, Objects, ReadError, unless_damaged};
+use crate::tables::Tables;
+
+/// The moment that a user asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    Latest,
+    Revision(i64),
+    /// Milliseconds since 1970. The result contains no write that began later.
+    Time(i64),
+}
+
+/// What a replay keeps of the keys.
+pub(crate) trait Keys: Clone {
+    fn apply(&mut self, record: Record);
+}
+
+pub(crate) struct Replay<K> {
+    pub keys: K,
+    pub base: BaseState,
+    /// The revision of `keys`, and the time of the last sample up to it.
+    pub moment: Moment,
+    /// The tables of the last sample up to the goal. `None`: there is none after the base.
+    pub tables: Option<Tables>,
+    /// The changes of the tables in the first sample after the goal.
+    pub later_tables: Option<TableChanges>,
+    /// Damaged objects that the replay has met.
+    pub damage: Vec<Damage>,
+    goal: Goal,
+    /// The moment of the base.
+    start: Moment,
+    /// The first sample after the goal.
+    next: Option<Moment>,
+    /// The changes of which it is not known yet whether they are complete, and before the goal.
+    pending: VecDeque<Change>,
+    /// The tables were read before the base was made.
+    has_older_tables: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("{0}")]
+    Unreachable(Unreachable),
+}
+
+/// Why a goal cannot be reached, with the nearest moments that can.
+#[derive(Debug)]
+pub struct Unreachable {
+    pub damage: Vec<Damage>,
+    pub before: Option<Moment>,
+    pub after: Option<Moment>,
+}
+
+impl Goal {
+    fn includes(self, moment: Moment) -> bool {
+        match self {
+            Goal::Latest => true,
+            Goal::Revision(revision) => moment.revision <= revision,
+            Goal::Time(unix_ms) => moment.unix_ms <= unix_ms,
+        }
+    }
+}
+
+impl<K: Keys> Replay<K> {
+    /// Begins with the newest intact base before the goal.
+    pub fn run(
+        objects: &dyn Objects,
+        generation: &Generation,
+        goal: Goal,
+        empty: &K,
+    ) -> Result<Self, ReplayError> {
+        let mut damage = Vec::new();
+        let next_base = generation.bases.iter().map(Base::moment).find(|moment| !goal.includes(*moment));
+        for base in generation.bases.iter().rev().filter(|base| goal.includes(base.moment())) {
+            let mut keys = empty.clone();
+            let read = objects.base(generation.number, &base.file, &mut |record| keys.apply(record));
+            let Some(state) = unless_damaged(read, &mut damage)? else { continue };
+            let replay = Replay {
+                keys,
+                base: state,
+                moment: base.moment(),
+                tables: None,
+                later_tables: None,
+                damage,
+                goal,
+                start: base.moment(),
+                next: None,
+                pending: VecDeque::new(),
+                has_older_tables: false,
+            };
+            return replay.follow(Chain::after(objects, generation, base), next_base);
+        }
+        if damage.is_empty() {
+            damage.clone_from(&generation.damage);
+        }
+        Err(ReplayError::Unreachable(Unreachable { damage, before: None, after: next_base }))
+    }
+
+    fn follow(mut self, mut chain: Chain<'_>, next_base: Option<Moment>) -> Result<Self, ReplayError> {
+        while self.later_tables.is_none()
+            && let Some(link) = chain.next(&mut self.damage)?
+        {
+            self.apply_link(link);
+        }
+        let is_reached = match self.goal {
+            Goal::Latest => chain.is_at_end(),
+            Goal::Revision(revision) => revision == self.moment.revision,
+            Goal::Time(unix_ms) => {
+                unix_ms == self.moment.unix_ms
+                    || self.next.is_some_and(|next| self.moment.stands_for(unix_ms, next))
+            }
+        };
+        if !is_reached {
+            let why = Unreachable {
+                damage: self.damage,
+                before: Some(self.moment),
+                after: self.next.or(next_base),
+            };
+            return Err(ReplayError::Unreachable(why));
+        }
+        self.tables.take_if(|_| self.has_older_tables);
+        Ok(self)
+    }
+
+    fn apply_link(&mut self, link: Contents) {
+        if self.next.is_none() && self.goal != Goal::Revision(self.moment.revision) {
+            self.pending.extend(link.changes.into_iter().filter(|change| change.main > self.start.revision));
+        }
+        let complete = link.summary.cursor.complete_revision();
+        match self.goal {
+            Goal::Latest => self.advance_to(complete),
+            Goal::Revision(revision) => self.advance_to(complete.min(revision)),
+            Goal::Time(_) => {}
+        }
+        link.samples.into_iter().for_each(|sample| self.apply_sample(sample));
+    }
+
+    fn apply_sample(&mut self, sample: Sample) {
+        let moment = sample.moment.not_before(self.start);
+        if self.next.is_some() || !self.goal.includes(moment) {
+            self.next.get_or_insert(moment);
+            self.later_tables = self.later_tables.take().or(sample.tables);
+            return;
+        }
+        self.advance_to(moment.revision);
+        self.moment.unix_ms = moment.unix_ms;
+        if let Some(changes) = sample.tables.filter(|changes| changes.is_complete || self.tables.is_some()) {
+            self.tables.get_or_insert_default().apply(changes);
+            self.has_older_tables = sample.moment.revision < self.start.revision;
+        }
+    }
+
+    fn advance_to(&mut self, revision: i64) {
+        while let Some(change) = self.pending.pop_front_if(|change| change.main <= revision) {
+            self.keys.apply(change.to_record());
+        }
+        self.moment.revision = self.moment.revision.max(revision);
+    }
+}
+
+impl fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.damage.is_empty() {
+            write!(f, "the archive does not have that moment; ")?;
+        }
+        self.damage.iter().try_for_each(|damage| write!(f, "{damage}; "))?;
+        match (self.before, self.after) {
+            (Some(before), Some(after)) => {
+                write!(f, "the nearest moments that can be restored are {before} and {after}")
+            }
+            (Some(before), None) => write!(f, "the last moment that can be restored is {before}"),
+            (None, Some(after)) => write!(f, "the first moment that can be restored is {after}"),
+            (None, None) => write!(f, "no moment of this generation can be restored"),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The state of a cluster at a moment, and the revision with which a new cluster continues it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use holdfast_core::backup::Backup;
+use holdfast_core::base::{Key, KeyRange, LeaseId, LogIndex};
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::lease::LeaseRecord;
+use holdfast_core::mvcc::Record;
+
+use crate::catalog::{Catalog, Generation};
+use crate::link::Moment;
+use crate::names::Reservation;
+use crate::objects::{BaseState, Damage, Objects};
+use crate::replay::{Goal, Keys, Replay, ReplayError};
+
+/// The TTL of a lease that no sample has seen. Without a lease, a restored lock would be held for ever.
+pub const UNKNOWN_TTL_S: i64 = 60;
+
+/// More revisions than a cluster is expected to create without a backup.
+const REVISION_STEP: i64 = 1_000_000_000;
+
+/// A state without earlier revisions, since those of an hour may not fit in memory.
+#[derive(Debug)]
+pub struct Restored {
+    pub moment: Moment,
+    /// Its users and roles are those of the base.
+    pub backup: Backup,
+    pub version: ClusterVersion,
+    /// Later users and roles, as in `Tables`.
+    pub accounts: Option<Vec<u8>>,
+    /// The next sample has other users or roles, so these may have changed before the moment.
+    pub has_uncertain_accounts: bool,
+    /// The last put of each key, in the order of revisions.
+    pub records: Vec<Record>,
+    /// Damaged objects without which the moment could be restored.
+    pub damage: Vec<Damage>,
+}
+
+#[derive(Clone)]
+struct LiveKeys<'a> {
+    range: &'a KeyRange,
+    records: HashMap<Key, Record>,
+}
+
+impl Keys for LiveKeys<'_> {
+    fn apply(&mut self, record: Record) {
+        if record.is_tombstone() {
+            self.records.remove(&record.key);
+        } else if self.range.contains(&record.key) {
+            self.records.insert(record.key.clone(), record);
+        }
+    }
+}
+
+impl Restored {
+    /// Cost: memory for the keys and values in `range`.
+    pub fn read(
+        objects: &dyn Objects,
+        generation: &Generation,
+        goal: Goal,
+        range: &KeyRange,
+    ) -> Result<Restored, ReplayError> {
+        let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
+        let Replay {
+            keys, base: BaseState { backup, version }, moment, tables, later_tables, damage, ..
+        } = replay;
+        let mut records: Vec<Record> = keys.records.into_values().collect();
+        records.sort_unstable_by_key(|record| (record.main, record.sub));
+
+        let later = later_tables.unwrap_or_default();
+        let (mut leases, accounts) = match tables {
+            Some(tables) => (tables.leases, tables.accounts),
+            None => (BTreeMap::from_iter(backup.leases.iter().map(|lease| (lease.id.0, lease.ttl_s))), None),
+        };
+        for id in records.iter().map(|record| record.lease.0).filter(|id| *id != 0) {
+            leases.entry(id).or_insert_with(|| later.granted.get(&id).copied().unwrap_or(UNKNOWN_TTL_S));
+        }
+        let lease =
+            |(id, ttl_s)| LeaseRecord { id: LeaseId(id), ttl_s, remaining_s: 0, granted: LogIndex(0) };
+        let backup = Backup {
+            revision: moment.revision,
+            compact_revision: moment.revision,
+            leases: leases.into_iter().map(lease).collect(),
+            // Those of the base may have been disarmed since, and a cause that remains raises them again.
+            alarms: Vec::new(),
+            ..backup
+        };
+        let has_uncertain_accounts =
+            later.accounts.is_some() && accounts.is_some() && later.accounts != accounts;
+        Ok(Restored { moment, backup, version, accounts, has_uncertain_accounts, records, damage })
+    }
+}
+
+impl Catalog {
+    /// The generation of a goal. `None`: the user must choose, because the newest may be that of an empty cluster, and
+    /// because revisions can repeat.
+    pub fn generation_of(&self, goal: Goal) -> Option<&Generation> {
+        let has_goal = |generation: &&Generation| match (goal, generation.extent()) {
+            (Goal::Time(unix_ms), Some((first, last))) => (first.unix_ms..=last.unix_ms).contains(&unix_ms),
+            _ => true,
+        };
+        match (&self.generations[..], &self.generations.iter().filter(has_goal).collect::<Vec<_>>()[..]) {
+            ([only], _) | (_, &[only]) => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Chooses a revision that no generation and no earlier restore has used. The members of one cluster get the same
+    /// one, until one of them is restored a second time.
+    pub fn reserve(&self, cluster: u64, member: u64) -> Reservation {
+        let reserved = self.reservations.last().map_or(0, |last| last.revision);
+        let joined = Reservation { revision: reserved, cluster, member };
+        let has_begun = self.reservations.iter().any(|other| Reservation { member, ..*other } == joined);
+        if has_begun && !self.reservations.contains(&joined) {
+            return joined;
+        }
+        let heads = self.generations.iter().filter_map(|generation| generation.head.as_ref());
+        let highest = heads.map(|head| head.summary.cursor.revision).fold(reserved, i64::max);
+        Reservation { revision: highest.saturating_add(REVISION_STEP), cluster, member }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_share_a_revision_and_no_later_restore_gets_it() {
+        let mut catalog = Catalog::default();
+        let steps = [(7, 1), (7, 2), (7, 3), (7, 2), (7, 1), (8, 3), (7, 3)].map(|(cluster, member)| {
+            let reservation = catalog.reserve(cluster, member);
+            catalog.reservations.insert(reservation);
+            reservation.revision / REVISION_STEP
+        });
+        assert_eq!(steps, [1, 1, 1, 2, 2, 3, 4]);
+    }
+}

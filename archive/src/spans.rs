@@ -1,0 +1,81 @@
+//! The moments that a generation offers.
+
+use crate::catalog::Generation;
+use crate::chain::Chain;
+use crate::link::{Base, Moment};
+use crate::objects::{Damage, Objects, ReadError, unless_damaged};
+
+#[derive(Clone, Debug)]
+pub struct Spans {
+    /// Oldest first. Between two spans there is a gap, or damage.
+    pub spans: Vec<Span>,
+    pub damage: Vec<Damage>,
+}
+
+/// Every revision of a span can be restored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub first: Moment,
+    pub last: Moment,
+    /// The revisions between each of these pairs have no known times, because no uploader saw them happen.
+    pub untimed: Vec<(Moment, Moment)>,
+}
+
+impl Span {
+    fn of(base: &Base) -> Span {
+        Span { first: base.moment(), last: base.moment(), untimed: Vec::new() }
+    }
+}
+
+impl Spans {
+    /// Reads every object that a restore could need.
+    pub fn read(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
+        let mut spans = Vec::new();
+        let mut damage = generation.damage.clone();
+        let mut next_number = 0;
+        for base in &generation.bases {
+            let read = objects.base(generation.number, &base.file, &mut drop);
+            if unless_damaged(read, &mut damage)?.is_none() || base.number < next_number {
+                continue;
+            }
+            let mut span = Span::of(base);
+            // A restore begins with the newest base, even if a stray link has taken the place of a lost one.
+            if let Some(Span { first, last, .. }) = spans.last_mut().filter(|_| !damage.is_empty()) {
+                *last = last.not_after(span.first).not_before(*first);
+            }
+            let mut chain = Chain::after(objects, generation, base);
+            let mut last = span.first;
+            while let Some(link) = chain.next(&mut damage)? {
+                for next in link.samples.iter().map(|sample| sample.moment.not_before(span.first)) {
+                    if !last.stands_for(next.unix_ms, next) {
+                        span.untimed.push((last, next));
+                    }
+                    last = next;
+                }
+                span.last = link.summary.end().not_before(span.first);
+            }
+            next_number = chain.next_number;
+            spans.push(span);
+        }
+        damage.sort();
+        damage.dedup();
+        Ok(Spans { spans, damage })
+    }
+
+    /// The spans as they are if all objects are intact. It does not find the revisions without times.
+    pub fn assume(generation: &Generation) -> Spans {
+        let mut spans: Vec<Span> = Vec::new();
+        for base in &generation.bases {
+            match (spans.last_mut(), base.gap_after) {
+                (Some(_), None) => continue,
+                (Some(span), Some(last)) => span.last = last.not_before(span.first),
+                (None, _) => {}
+            }
+            spans.push(Span::of(base));
+        }
+        if let (Some(span), Some(head)) = (spans.last_mut(), &generation.head) {
+            span.last = head.summary.end().not_before(span.first);
+        }
+        Spans { spans, damage: generation.damage.clone() }
+    }
+}

@@ -1,0 +1,110 @@
+//! What all phases of the uploader share: the time, the effects of a step, and the pauses after failures.
+
+use super::{Effect, Input, Note, Now, Settings, Task};
+
+/// The first pause after a failure.
+const PAUSE_MS_MIN: u64 = 500;
+/// The longest pause before work on a whole base is repeated.
+const PAUSE_MS_MAX: u64 = 600_000;
+
+pub struct Context {
+    pub settings: Settings,
+    pub now: Now,
+    /// When the uploader was told to stop.
+    pub stop_unix_ms: Option<i64>,
+    effects: Vec<Effect>,
+    /// Failed tasks, with the times at which they are repeated.
+    retries: Vec<(u64, Task)>,
+    small_tasks: Backoff,
+    large_tasks: Backoff,
+    downloads: Backoff,
+}
+
+/// A pause that doubles with each failure, and starts anew after its longest value has passed without one.
+#[derive(Default)]
+struct Backoff {
+    pause_ms: u64,
+    pause_ms_max: u64,
+    until_ms: u64,
+}
+
+impl Context {
+    pub fn new(settings: Settings) -> Context {
+        let backoff = |interval_ms: u64| Backoff {
+            pause_ms_max: interval_ms.clamp(PAUSE_MS_MIN, PAUSE_MS_MAX),
+            ..Backoff::default()
+        };
+        Context {
+            settings,
+            now: Now::default(),
+            stop_unix_ms: None,
+            effects: Vec::new(),
+            retries: Vec::new(),
+            small_tasks: backoff(settings.delta_interval_ms),
+            large_tasks: backoff(settings.base_interval_ms),
+            downloads: backoff(settings.base_interval_ms),
+        }
+    }
+
+    /// Repeats failed tasks, so that the phases see only their successes. Returns the input for the phase.
+    pub fn begin_step(&mut self, now: Now, input: Input) -> Input {
+        self.now = now;
+        let due = self.retries.extract_if(.., |(at_ms, _)| *at_ms <= now.steady_ms);
+        self.effects.extend(due.map(|(_, task)| Effect::Store(task)));
+        match input {
+            Input::StoreFailed(task) => self.retry(task),
+            Input::Stop => self.stop_unix_ms = Some(now.unix_ms),
+            other => return other,
+        }
+        Input::Tick
+    }
+
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    pub fn push(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    pub fn start(&mut self, task: Task) {
+        self.push(Effect::Store(task));
+    }
+
+    pub fn note(&mut self, note: Note) {
+        self.push(Effect::Note(note));
+    }
+
+    pub fn retry(&mut self, task: Task) {
+        let backoff = match task {
+            Task::ReadCatalog | Task::Create(..) | Task::Read(_) => &mut self.small_tasks,
+            Task::Compare(_) | Task::Upload(_) | Task::Check(..) | Task::Remove(_) => &mut self.large_tasks,
+        };
+        backoff.on_failure(self.now.steady_ms);
+        self.retries.push((backoff.until_ms, task));
+    }
+
+    pub fn reset(&mut self) {
+        self.retries.clear();
+        self.push(Effect::Reset);
+    }
+
+    /// Follows each failure that leads to a new snapshot, so that a lasting one does not keep a member busy.
+    pub fn delay_downloads(&mut self) {
+        self.downloads.on_failure(self.now.steady_ms);
+    }
+
+    pub fn may_download(&self) -> bool {
+        self.now.steady_ms >= self.downloads.until_ms
+    }
+}
+
+impl Backoff {
+    fn on_failure(&mut self, now_ms: u64) {
+        if now_ms > self.until_ms + self.pause_ms_max {
+            self.pause_ms = 0;
+        }
+        self.pause_ms = (2 * self.pause_ms).clamp(PAUSE_MS_MIN, self.pause_ms_max);
+        self.until_ms = now_ms + self.pause_ms;
+    }
+}

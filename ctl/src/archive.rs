@@ -1,0 +1,236 @@
+//! An archive of continuous backups, in a directory or in S3. `holdfast-archive` has its format and its logic.
+//!
+//! The methods block, so they are called inside `Archive::run`.
+
+mod credentials;
+mod directory;
+mod http;
+pub mod moment;
+mod progress;
+mod s3;
+mod seal;
+mod store;
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Seek as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use bytes::Bytes;
+use holdfast_api::go::system::error_text;
+use holdfast_archive::link::{BaseFile, Link};
+use holdfast_archive::names::{GENERATIONS, LinkName, Name, RESTORES};
+use holdfast_archive::objects::{BaseState, Fault, Objects, ReadError, Visit};
+use holdfast_etcd_files::backup::{CheckError, read_checked};
+use tokio::task::spawn_blocking;
+
+use self::directory::Directory;
+use self::progress::Progress;
+use self::s3::S3;
+use self::seal::{Key, OpenError};
+use self::store::Store;
+use crate::cli::parsed_args::ParsedArgs;
+use crate::cli::spec::Flag;
+use crate::exit::Exit;
+
+pub const ENCRYPTION_KEY_FILE: Flag<String> =
+    Flag::text("encryption-key-file", "", "file with the key of an encrypted archive");
+pub const S3_INSTANCE_CREDENTIALS: Flag<bool> = Flag::bool(
+    "s3-instance-credentials",
+    "without other credentials for S3, ask the metadata service of this machine or container",
+);
+
+/// The object with which a store is tested. It also makes the uploader the owner of this directory, which it could not
+/// read if a restore as root had created it.
+const PROBE: &str = "restores/probe";
+
+#[derive(Clone)]
+pub struct Archive {
+    /// As the user has written it.
+    target: String,
+    store: Arc<dyn Store>,
+    key: Option<Arc<Key>>,
+    /// Where snapshots wait for their upload.
+    scratch: PathBuf,
+    progress: Option<Arc<Progress>>,
+    /// Nobody waits for the result of this `run` any more.
+    is_abandoned: Arc<AtomicBool>,
+}
+
+struct AbandonOnDrop(Arc<AtomicBool>);
+
+pub fn is_url(target: &OsStr) -> bool {
+    target.to_string_lossy().starts_with(s3::SCHEME)
+}
+
+pub fn is_archive(target: &OsStr) -> bool {
+    is_url(target) || Path::new(target).join(GENERATIONS).is_dir()
+}
+
+impl Archive {
+    /// Errors: mistakes in the target, the key or the credentials. No request is sent yet.
+    pub fn open(parsed: &ParsedArgs, target: &OsStr) -> Result<Archive, Exit> {
+        let key_file =
+            parsed.is_on_command_line(ENCRYPTION_KEY_FILE).then(|| parsed.os_text(ENCRYPTION_KEY_FILE));
+        let key = key_file.map(|path| Key::read(path.as_ref())).transpose()?.map(Arc::new);
+        let text = target.to_string_lossy().trim_end_matches('/').to_owned();
+        let store: Arc<dyn Store> = if is_url(target) {
+            Arc::new(S3::open(&text, parsed.get(S3_INSTANCE_CREDENTIALS))?)
+        } else {
+            Arc::new(Directory::open(target.as_ref())?)
+        };
+        // The disk of an encrypted archive must not get the plain text.
+        let scratch = if is_url(target) || key.is_some() { std::env::temp_dir() } else { target.into() };
+        Ok(Archive { target: text, store, key, scratch, progress: None, is_abandoned: Arc::default() })
+    }
+
+    /// Returns this archive, which reports long reads on standard error.
+    #[must_use]
+    pub fn with_progress(self) -> Archive {
+        Archive { progress: Some(Arc::new(Progress::new())), ..self }
+    }
+
+    /// Does the work on another thread. If the future is dropped, the work fails at its next object.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Archive) -> T + Send + 'static) -> T {
+        let archive = Archive { is_abandoned: Arc::default(), ..self.clone() };
+        let _guard = AbandonOnDrop(Arc::clone(&archive.is_abandoned));
+        spawn_blocking(move || work(&archive)).await.expect("the work does not panic")
+    }
+
+    pub fn target(&self) -> &str {
+        &self.target
+    }
+
+    pub(crate) fn scratch_file(&self) -> io::Result<File> {
+        store::scratch_file(&self.scratch)
+    }
+
+    /// Errors: the store cannot be written, or would let two uploaders overwrite each other's links.
+    pub(crate) fn test_store(&self) -> Result<(), String> {
+        self.scratch_file().map_err(|error| error.to_string())?;
+        let create = || {
+            let created =
+                self.store.create(PROBE, Bytes::from_static(b"Holdfast tests the store with this.\n"));
+            created.map_err(|error| format!("cannot write to {}: {}", self.target, error_text(&error)))
+        };
+        if create()? && create()? {
+            return Err(format!("{} ignores the header If-None-Match, which an archive needs", self.target));
+        }
+        Ok(())
+    }
+
+    /// Returns false if the object exists.
+    pub fn create(&self, name: Name, bytes: &[u8]) -> Result<bool, ReadError> {
+        let path = name.to_string();
+        let packed = seal::pack(self.key.as_deref(), &path, bytes);
+        packed.and_then(|packed| self.store.create(&path, packed.into())).map_err(self.failed("create", name))
+    }
+
+    pub(crate) fn upload(&self, name: Name, mut snapshot: &File) -> Result<(), ReadError> {
+        let path = name.to_string();
+        let uploaded = snapshot.rewind().and_then(|()| {
+            let Some(key) = &self.key else { return self.store.upload(&path, snapshot) };
+            let mut sealed = self.scratch_file()?;
+            key.seal(&path, snapshot, &sealed)?;
+            sealed.rewind()?;
+            self.store.upload(&path, &sealed)
+        });
+        uploaded.map_err(self.failed("write", name))
+    }
+
+    pub(crate) fn remove(&self, names: &[Name]) -> Result<(), ReadError> {
+        for name in names {
+            match self.store()?.remove(&name.to_string()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.map_err(self.failed("remove", *name))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn store(&self) -> Result<&dyn Store, ReadError> {
+        if self.is_abandoned.load(Ordering::Relaxed) {
+            return Err(ReadError::Unavailable("the work was abandoned".to_owned()));
+        }
+        Ok(&*self.store)
+    }
+
+    fn failed(&self, action: &str, name: impl std::fmt::Display) -> impl FnOnce(io::Error) -> ReadError {
+        move |error| {
+            ReadError::Unavailable(format!("{action} {}/{name}: {}", self.target, error_text(&error)))
+        }
+    }
+
+    fn unread(&self, name: Name, error: impl Into<OpenError>) -> ReadError {
+        match error.into() {
+            OpenError::Io(error) if error.kind() == io::ErrorKind::NotFound => Fault::Missing.of(name),
+            OpenError::Io(error) => self.failed("read", name)(error),
+            OpenError::Altered => Fault::Altered.of(name),
+            OpenError::Key(why) => ReadError::Unreadable(format!("{}/{name} {why}", self.target)),
+        }
+    }
+
+    fn count(&self, name: Name, bytes: usize) {
+        if let Some(progress) = &self.progress {
+            progress.add(name, bytes);
+        }
+    }
+
+    fn unsealed(&self, name: Name, file: File) -> Result<File, OpenError> {
+        let Some(key) = &self.key else { return Ok(file) };
+        let plain = self.scratch_file()?;
+        key.open(&name.to_string(), file, &plain)?;
+        Ok(plain)
+    }
+}
+
+impl Objects for Archive {
+    fn list(&self) -> Result<Vec<Name>, ReadError> {
+        let mut names = Vec::new();
+        for directory in [GENERATIONS, RESTORES] {
+            let listed = self.store()?.list(directory).map_err(self.failed("list", directory))?;
+            names.extend(listed.iter().filter_map(|path| Name::parse(path)));
+        }
+        Ok(names)
+    }
+
+    fn link(&self, link: LinkName) -> Result<Link, ReadError> {
+        let name = Name::Link(link);
+        let path = name.to_string();
+        let packed = self.store()?.read(&path).map_err(|error| self.unread(name, error))?;
+        self.count(name, packed.len());
+        let bytes =
+            seal::unpack(self.key.as_deref(), &path, &packed).map_err(|error| self.unread(name, error))?;
+        Link::decode(link, bytes.into())
+    }
+
+    fn links(&self, names: &[LinkName]) -> Vec<Result<Link, ReadError>> {
+        thread::scope(|scope| {
+            let reads: Vec<_> = names.iter().map(|name| scope.spawn(|| self.link(*name))).collect();
+            reads.into_iter().map(|read| read.join().expect("a read does not panic")).collect()
+        })
+    }
+
+    fn base(&self, generation: u32, base: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
+        let name = Name::Base { generation, name: base.name };
+        let fetched = self.store()?.fetch(&name.to_string(), &|bytes| self.count(name, bytes));
+        let file = fetched.map_err(OpenError::Io).and_then(|file| self.unsealed(name, file));
+        match read_checked(&file.map_err(|error| self.unread(name, error))?, visit) {
+            Ok(read) if read.hash[..] == base.hash => {
+                Ok(BaseState { backup: read.backup, version: read.version })
+            }
+            Ok(_) => Err(Fault::Foreign.of(name)),
+            Err(CheckError::File(error)) => Err(self.unread(name, error)),
+            Err(_) => Err(Fault::Altered.of(name)),
+        }
+    }
+}
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,94 @@
+//! Continuous backups in simulated worlds. The real uploaders and plans run against a model of a cluster and a store.
+//!
+//! The cluster is a model, because the checks of ring 1 know only one history, and these worlds need several. Ring 1
+//! compares what this model stands for: watches, snapshots and linearizable reads.
+
+mod checks;
+mod cluster;
+mod process;
+mod store;
+mod world;
+
+use std::collections::BTreeSet;
+use std::panic::catch_unwind;
+
+use holdfast_archive::catalog::Catalog;
+use holdfast_report::{number, show};
+use holdfast_sim::rng::{derive, parse_seed};
+
+use crate::world::World;
+
+const SEEDS: u64 = 1000;
+const FAILURES_MAX: usize = 10;
+
+/// What must happen in some run. Otherwise the runs would prove nothing.
+const MARKS: [&str; 14] = [
+    "base removed",
+    "check failed",
+    "continued",
+    "damage named",
+    "full buffer",
+    "gap",
+    "late request",
+    "new generation",
+    "open revision",
+    "restore",
+    "seamless",
+    "standby",
+    "stray link",
+    "untimed revisions",
+];
+
+/// Seeds that have found bugs.
+const KEPT_SEEDS: [u64; 5] = [
+    // An uploader took objects that another had removed for damage, and began a generation.
+    4_896_956_471_330_830_952,
+    // A paused uploader gave an old revision the time at which it woke up.
+    8_437_299_590_875_501_463,
+    // A base got the time at which its slow download had ended.
+    15_253_774_510_009_283_125,
+    // A stale uploader replaced a lost link, whose times were offered but could not be restored.
+    611_583_555_087_328_089,
+    // Such a link with a gap was reported as a mismatch, and not as damage.
+    6_910_300_731_813_651_981,
+];
+
+#[test]
+fn archives_offer_only_true_moments_and_keep_their_bases() {
+    if let Ok(seed) = std::env::var("HOLDFAST_ARCHIVE_SEED") {
+        World::new(parse_seed(&seed).expect("it is a seed"), true).run();
+        return;
+    }
+    let base = holdfast_sim::seeds::base();
+    let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(SEEDS);
+    let mut marks = BTreeSet::new();
+    let mut failed = Vec::new();
+    for seed in (0..count).map(|number| derive(base, number)).chain(KEPT_SEEDS) {
+        match catch_unwind(|| World::new(seed, false).run()) {
+            Ok(reached) => marks.extend(reached),
+            Err(_) if failed.len() == FAILURES_MAX => break,
+            Err(_) => failed.push(seed),
+        }
+    }
+    assert!(failed.is_empty(), "replay each of {failed:?} with HOLDFAST_ARCHIVE_SEED, in the test `archive`");
+    show(&format!("archives: {count} seeds have passed"));
+    if count >= SEEDS {
+        assert_eq!(marks, MARKS.into());
+    }
+}
+
+#[test]
+fn mismatch_ends_a_generation_and_nothing_of_it_is_removed() {
+    for seed in 0..20 {
+        let mut world = World::new(seed, false);
+        world.run_calmly(60_000);
+        world.clusters[0].corrupt();
+        world.is_damaged = true;
+        world.run_calmly(120_000);
+        let catalog = Catalog::read(&world.store).expect("the store works");
+        let [failed, new] = &catalog.generations[..] else { panic!("seed {seed}: {catalog:?}") };
+        assert!(failed.disputed_after().is_some_and(|checked| checked.revision > 0), "seed {seed}");
+        assert_eq!(failed.damage, [], "seed {seed}");
+        assert!(!new.has_failed(), "seed {seed}");
+    }
+}

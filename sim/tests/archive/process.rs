@@ -1,0 +1,231 @@
+//! The process of an uploader, and what its effects do.
+
+use std::rc::Rc;
+
+use holdfast_archive::catalog::Catalog;
+use holdfast_archive::check::{self, Continuity, Finding};
+use holdfast_archive::names::Name;
+use holdfast_archive::objects::{Objects as _, ReadError};
+use holdfast_archive::tables::Tables;
+use holdfast_archive::uploader::{Download, Effect, Input, Note, Now, Reading, Task, Uploader};
+
+use crate::store::{Object, Snapshot};
+use crate::world::{Event, World};
+
+pub struct Process {
+    pub uploader: Uploader,
+    pub clock_ahead_ms: i64,
+    /// The process is down or paused until then.
+    pub sleeps_until_ms: u64,
+    /// Counts resets and crashes. Only the results of the current session arrive.
+    pub session: u64,
+    pub is_connected: bool,
+    /// The next revision of the watch, and the position of its next record.
+    watch: Option<(i64, usize)>,
+    snapshot: Option<Rc<Snapshot>>,
+    /// The generation in which it has last created a link.
+    generation: u32,
+}
+
+/// A task on its way to the store.
+pub struct Request {
+    task: Task,
+    snapshot: Option<Rc<Snapshot>>,
+    /// The process and its session. `None`: it has been told of a failure.
+    sender: Option<(usize, u64)>,
+}
+
+impl Process {
+    pub fn new(uploader: Uploader, clock_ahead_ms: i64) -> Process {
+        Process {
+            uploader,
+            clock_ahead_ms,
+            sleeps_until_ms: 0,
+            session: 0,
+            is_connected: false,
+            watch: None,
+            snapshot: None,
+            generation: 0,
+        }
+    }
+
+    pub fn reset(&mut self) {
+        self.session += 1;
+        self.is_connected = false;
+        self.watch = None;
+        self.snapshot = None;
+    }
+}
+
+impl World {
+    pub fn step(&mut self, p: usize, input: Input) {
+        if !matches!(input, Input::Tick) {
+            self.trace(|| format!("{p} <- {input:?}"));
+        }
+        let now = Now { steady_ms: self.now_ms, unix_ms: self.unix_ms() + self.processes[p].clock_ahead_ms };
+        for effect in self.processes[p].uploader.step(now, input) {
+            self.trace(|| format!("{p} -> {effect:?}"));
+            self.perform(p, effect);
+        }
+    }
+
+    /// Passes on the next response of the watch. Returns whether there was one.
+    pub fn deliver_events(&mut self, p: usize) -> bool {
+        let process = &mut self.processes[p];
+        let cluster = self.clusters.last().expect("there is a cluster");
+        let Some((revision, from)) = process.watch else { return false };
+        let rest = cluster.records.get(from..).unwrap_or_default();
+        let input = if !process.uploader.wants_events() {
+            self.marks.insert("full buffer");
+            return false;
+        } else if !process.is_connected {
+            Input::Disconnected
+        } else if revision < cluster.compact_revision {
+            Input::Compacted
+        } else if rest.is_empty() {
+            return false;
+        } else {
+            let (sent, rest) = rest.split_at(rest.len().min(self.rng.log_between(1, 30) as usize));
+            let last = sent[sent.len() - 1].main;
+            let is_fragment = rest.first().is_some_and(|next| next.main == last);
+            process.watch = Some((last + i64::from(!is_fragment), from + sent.len()));
+            Input::Events { kvs: sent.iter().map(|record| record.as_ref().to_kv()).collect(), is_fragment }
+        };
+        self.step(p, input);
+        true
+    }
+
+    fn perform(&mut self, p: usize, effect: Effect) {
+        let fails = self.fails();
+        let process = &mut self.processes[p];
+        let cluster = self.clusters.last().expect("there is a cluster");
+        match effect {
+            Effect::Connect if self.now_ms < self.cluster_down_until_ms => {
+                self.respond(p, 1000, Input::Disconnected)
+            }
+            Effect::Connect => {
+                process.is_connected = true;
+                self.respond(p, 100, Input::Connected);
+            }
+            Effect::Sample { .. } if !process.is_connected => self.respond(p, 1000, Input::Disconnected),
+            Effect::Sample { with_tables } => {
+                let accounts = cluster.tables.accounts.clone().filter(|_| !self.is_etcd);
+                let tables = with_tables.then(|| Tables { accounts, ..cluster.tables.clone() });
+                let reading = Reading { cluster_id: cluster.id, revision: cluster.revision, tables };
+                self.respond(p, 200, Input::Sampled(reading));
+            }
+            Effect::Watch { start_revision } => {
+                process.watch = Some((start_revision, cluster.position_of(start_revision)))
+            }
+            Effect::CancelWatch => process.watch = None,
+            Effect::Download if fails || !process.is_connected => {
+                self.respond(p, 1000, Input::DownloadFailed)
+            }
+            Effect::Download => {
+                process.snapshot = Some(cluster.snapshot().into());
+                let hash = std::array::from_fn(|_| self.rng.next() as u8);
+                let download = Download { revision: cluster.revision, hash, bytes: 0 };
+                self.respond(p, 4000, Input::Downloaded(download));
+            }
+            Effect::DiscardSnapshot => process.snapshot = None,
+            Effect::Store(task) => self.send(p, task, fails || self.now_ms < self.store_down_until_ms),
+            Effect::Reset => process.reset(),
+            Effect::Note(note) => self.on_note(note),
+        }
+    }
+
+    fn respond(&mut self, p: usize, within_ms: u64, input: Input) {
+        self.schedule(within_ms, Event::Response(p, self.processes[p].session, input));
+    }
+
+    fn send(&mut self, p: usize, task: Task, fails: bool) {
+        let process = &mut self.processes[p];
+        match &task {
+            Task::Create(name, _) => process.generation = name.generation,
+            Task::Remove(names) => {
+                let own = format!("generations/{}/", process.generation);
+                assert!(
+                    names.iter().all(|name| name.to_string().starts_with(&own)),
+                    "{names:?} are not in {own}"
+                );
+            }
+            _ => {}
+        }
+        let sender = (!fails).then_some((p, process.session));
+        let request = Request { task: task.clone(), snapshot: process.snapshot.clone(), sender };
+        if !fails {
+            let within_ms = if self.fails() { 30_000 } else { 200 };
+            return self.schedule(within_ms, Event::Request(request));
+        }
+        self.respond(p, 10_000, Input::StoreFailed(task));
+        if self.rng.chance(0.5) {
+            self.marks.insert("late request");
+            self.schedule(60_000, Event::Request(request));
+        }
+    }
+
+    pub fn on_request(&mut self, Request { task, snapshot, sender }: Request) {
+        let reads_left = self.fails().then(|| self.rng.below(10));
+        self.store.reads_left.set(reads_left);
+        let result = self.perform_task(task.clone(), snapshot);
+        self.store.reads_left.set(None);
+        if matches!(task, Task::Remove(_)) {
+            self.check_retention();
+        }
+        if let Some((p, session)) = sender {
+            self.schedule(200, Event::Response(p, session, result.unwrap_or(Input::StoreFailed(task))));
+        }
+    }
+
+    fn perform_task(&mut self, task: Task, snapshot: Option<Rc<Snapshot>>) -> Result<Input, ReadError> {
+        let snapshot = || snapshot.expect("the uploader has downloaded a snapshot");
+        let is_contended = self.fails();
+        let store = &mut self.store;
+        Ok(match task {
+            Task::ReadCatalog => Input::Listed(Catalog::read(store)?),
+            Task::Create(name, _) if is_contended || store.objects.contains_key(&Name::Link(name)) => {
+                Input::Exists
+            }
+            Task::Create(name, bytes) => {
+                let later = store.objects.range(Name::Link(name)..).next();
+                let is_stray =
+                    matches!(later, Some((Name::Link(later), _)) if later.generation == name.generation);
+                self.marks.extend(is_stray.then_some("stray link"));
+                store.objects.insert(Name::Link(name), Object::Bytes(bytes));
+                Input::Created
+            }
+            Task::Read(name) => match store.link(name) {
+                Err(ReadError::Damaged(damage)) => Input::Read(Err(damage.fault)),
+                link => Input::Read(Ok(link?.head().into())),
+            },
+            Task::Compare(generation) => {
+                let continuity = check::continuity(store, &generation, |visit| Ok(snapshot().read(visit)))?;
+                self.marks.extend((continuity == Continuity::Seamless).then_some("seamless"));
+                Input::Compared(continuity)
+            }
+            Task::Upload(name) => {
+                store.objects.insert(name, Object::Snapshot(snapshot()));
+                Input::Uploaded
+            }
+            Task::Check(generation, base) => Input::Checked(check::check_base(store, *generation, &base)?),
+            Task::Remove(names) => {
+                self.marks.extend(matches!(names[0], Name::Base { .. }).then_some("base removed"));
+                let count = store.reads_left.get().map_or(names.len(), |left| names.len().min(left as usize));
+                store.objects.retain(|name, _| !names[..count].contains(name));
+                if count == names.len() { Input::Removed } else { Input::StoreFailed(Task::Remove(names)) }
+            }
+        })
+    }
+
+    fn on_note(&mut self, note: Note) {
+        self.marks.insert(match note {
+            Note::Head(head) if head.summary.cursor.is_open => "open revision",
+            Note::Continued { .. } => "continued",
+            Note::NewGeneration { generation: 2.., .. } => "new generation",
+            Note::Gap { .. } => "gap",
+            Note::CheckFailed(Finding::Damaged(_)) => "check failed",
+            Note::StandingBy => "standby",
+            _ => return,
+        });
+    }
+}

@@ -1,0 +1,67 @@
+//! The objects of a simulated store. The world decides when a request takes effect, and what its sender learns.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use holdfast_archive::link::{BaseFile, Link};
+use holdfast_archive::names::{LinkName, Name};
+use holdfast_archive::objects::{BaseState, Fault, Objects, ReadError, Visit};
+use holdfast_core::backup::Backup;
+use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::mvcc::Record;
+
+#[derive(Default)]
+pub struct Store {
+    pub objects: BTreeMap<Name, Object>,
+    /// Reads fail after this many more.
+    pub reads_left: Cell<Option<u64>>,
+}
+
+pub enum Object {
+    Bytes(Bytes),
+    Snapshot(Rc<Snapshot>),
+}
+
+pub struct Snapshot {
+    pub backup: Backup,
+    pub records: Vec<Record>,
+}
+
+impl Snapshot {
+    pub fn read(&self, visit: Visit<'_>) -> BaseState {
+        self.records.iter().cloned().for_each(visit);
+        BaseState { backup: self.backup.clone(), version: ClusterVersion::OURS }
+    }
+}
+
+impl Store {
+    fn get(&self, name: Name) -> Result<&Object, ReadError> {
+        if self.reads_left.replace(self.reads_left.get().map(|left| left.saturating_sub(1))) == Some(0) {
+            return Err(ReadError::Unavailable("the store has failed".to_owned()));
+        }
+        self.objects.get(&name).ok_or(Fault::Missing.of(name))
+    }
+}
+
+impl Objects for Store {
+    fn list(&self) -> Result<Vec<Name>, ReadError> {
+        Ok(self.objects.keys().copied().collect())
+    }
+
+    fn link(&self, name: LinkName) -> Result<Link, ReadError> {
+        let Object::Bytes(bytes) = self.get(Name::Link(name))? else {
+            panic!("a snapshot has the name of a link")
+        };
+        Link::decode(name, bytes.clone())
+    }
+
+    fn base(&self, generation: u32, file: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
+        let name = Name::Base { generation, name: file.name };
+        match self.get(name)? {
+            Object::Snapshot(snapshot) => Ok(snapshot.read(visit)),
+            Object::Bytes(_) => Err(Fault::Altered.of(name)),
+        }
+    }
+}
