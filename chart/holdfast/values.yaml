@@ -23,11 +23,20 @@ backup:
   enabled: true
   every: 1h
   keep: 24
+  # With an interval such as 10s, all changes are saved too. See docs/operate/continuous-backup.md.
+  changesEvery: ""
+  # With changesEvery: s3://BUCKET/PREFIX instead of the volume, and a Secret whose entries are the AWS_* variables.
+  s3: { url: "", secret: "" }
+  # With changesEvery: a Secret whose entry `key` encrypts the archive.
+  encryptionSecret: ""
   storage: { size: 50Gi, class: "" }
   resources: {}
 
 # The name of a backup. While it is set, no member runs, and a Job restores the backup. See docs/operate/kubernetes.md.
+# With backup.changesEvery, it may also be `latest`, a time such as 2026-12-24T18:00:00Z, or a revision as in rev-4711.
 restore: ""
+# The generation to restore, if the archive has several.
+restoreGeneration: 0
 
 # A PodMonitor and a PrometheusRule, which need the Prometheus Operator. `labels` are those by which it selects them.
 monitoring: { enabled: false, labels: {} }

@@ -54,7 +54,7 @@ class Pod:
         for volume in self.spec["volumes"]:
             if volume["name"] == name:
                 [source] = (fields for kind, fields in volume.items() if kind != "name")
-                return next(iter(source.values()))
+                return next(iter(source.values()), f"{name}-{self.name}")
         return f"{name}-{self.name}"
 
     def start(self):

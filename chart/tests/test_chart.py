@@ -113,6 +113,36 @@ def test_lost_majority_waits_for_a_restore(release):
         revision, ids = written, restored
 
 
+def test_continuous_backup_restores_a_revision(release):
+    values = ["backup.every=1h", "backup.changesEvery=1s", "backup.encryptionSecret=backup-key"]
+    (release.volume("backup-key") / "key").write_text("k" * 64)
+    release.apply(*values)
+    release.settle(3)
+    release.until(lambda: "Snapshot saved" in release["backup"].log.read_text())
+    for colour in ["blue", "wrong"]:
+        assert release[0].ctl(f"put colour {colour}") == "OK"
+    revert = "revert colour --dry-run --rev=3 --from=/backups --encryption-key-file=/etc/holdfast/backup/key"
+    release.until(lambda: "nothing to write" in release["backup"].ctl(revert))
+
+    for number in range(3):
+        release.lose_volume(number)
+    release.apply(*values, "restore=rev-2", "restoreGeneration=1")
+    assert release["restore"].process.wait() == 0
+    release.apply(*values)
+    release.settle(3)
+    assert release[2].ctl("get colour --print-value-only") == "blue"
+
+
+def test_archive_in_s3_reaches_the_uploader_and_the_restore():
+    values = "backup.s3.url=s3://b/p,backup.s3.secret=aws,restore=2026-12-24T18:00:00Z"
+    assert "need backup.changesEvery" in template(values).stderr
+    objects = {each["kind"]: each for each in yaml.safe_load_all(template(f"{values},backup.changesEvery=9s").stdout)}
+    for kind, flag in [("Deployment", "--changes-every=9s"), ("Job", "--at=2026-12-24T18:00:00Z")]:
+        [container] = objects[kind]["spec"]["template"]["spec"]["containers"]
+        assert {"s3://b/p", flag} <= set(container["command"])
+        assert container["envFrom"] == [{"secretRef": {"name": "aws"}}]
+
+
 def template(value):
     return subprocess.run(["helm", "template", os.environ["CHART"], "--set", value], capture_output=True, text=True)
 

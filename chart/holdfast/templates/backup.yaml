@@ -1,6 +1,10 @@
 {{- if .Values.backup.enabled }}
 {{- $name := print (include "holdfast.name" .) "-backup" }}
 {{- $labels := print (include "holdfast.labels" .) ", app.kubernetes.io/component: backup" }}
+{{- $isContinuous := .Values.backup.changesEvery }}
+{{- if and (or (.Values.backup.s3).url .Values.backup.encryptionSecret) (not $isContinuous) }}
+{{- fail "backup.s3 and backup.encryptionSecret need backup.changesEvery" }}
+{{- end }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -34,17 +38,23 @@ spec:
             - --every={{ .Values.backup.every }}
             - --keep={{ .Values.backup.keep }}
             - --metrics-addr=0.0.0.0:2381
-            - /backups
+            {{- if $isContinuous }}
+            - --changes-every={{ .Values.backup.changesEvery }}
+            {{- end }}
+            {{- include "holdfast.archiveArguments" . | nindent 12 }}
+          {{- if $isContinuous }}{{ include "holdfast.archiveVariables" . | nindent 10 }}{{ end }}
           env: {{- include "holdfast.clientEnvironment" . | nindent 12 }}
           ports: [{ name: backup-metrics, containerPort: 2381 }]
           resources: {{ toJson .Values.backup.resources }}
           volumeMounts:
             - { name: backups, mountPath: /backups }
+            {{- if $isContinuous }}{{ include "holdfast.archiveMounts" . | nindent 12 }}{{ end }}
             {{- if .Values.tls.enabled }}
             - { name: client, mountPath: /etc/holdfast/client, readOnly: true }
             {{- end }}
       volumes:
         - { name: backups, persistentVolumeClaim: { claimName: {{ $name }} } }
+        {{- if $isContinuous }}{{ include "holdfast.archiveVolumes" . | nindent 8 }}{{ end }}
         {{- if .Values.tls.enabled }}
         - { name: client, secret: { secretName: {{ include "holdfast.secret" (list . "client") | quote }} } }
         {{- end }}
