@@ -31,12 +31,14 @@ fn two_uploaders_write_one_encrypted_archive() {
     site.ctl("del --prefix 0");
     site.put_many("k", 40, 10);
 
-    let uploaders = [(); 2].map(|()| site.upload(&format!("--every=1h {archive}")));
+    let mut uploaders = [(); 2].map(|()| site.upload(&format!("--every=1h {archive}")));
     block_until("one stands by", || uploaders.iter().any(|uploader| uploader.count("stands by") > 0));
-    let standby = uploaders.into_iter().find(|uploader| uploader.count("stands by") > 0);
-    site.ctl("put k1 after-the-kill");
+    uploaders.sort_by_key(|uploader| uploader.count("stands by"));
+    let [writer, standby] = &mut uploaders;
+    assert!(writer.stop());
+    site.ctl("put k1 after-the-stop");
     site.wait_saved(archive);
-    drop(standby);
+    assert!(standby.stop());
 
     site.ctl("compact 12 --physical");
     let mut last = site.upload(&format!("--every=2s --keep=1 {archive}"));
