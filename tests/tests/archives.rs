@@ -97,10 +97,7 @@ fn compaction_leaves_a_gap_and_an_empty_cluster_begins_a_generation() {
     let refused = site.utl("snapshot restore archive --rev=3").expect_err("it is in the gap");
     assert!(refused.contains("(revision 2) and") && refused.contains("(revision 5)"), "{refused}");
 
-    site.server.kill();
-    fs::remove_dir_all(site.server.directory()).expect("scratch is ours");
-    site.server.spawn();
-    site.server.wait_ready();
+    site.start_empty();
     site.put_many("other", 9, 1);
     let kept = site.files("archive/generations/1");
     let uploader = site.upload("--every=1s --keep=1 archive");
@@ -112,6 +109,19 @@ fn compaction_leaves_a_gap_and_an_empty_cluster_begins_a_generation() {
     );
     site.restore("archive --generation=1");
     assert_eq!(site.keys(), before);
+}
+
+#[test]
+fn same_revisions_with_other_values_begin_a_generation() {
+    let mut site = Site::new(Program::holdfast(), &[]);
+    let mut uploader = site.upload("--every=1h archive");
+    // With so many revisions, the next uploader compares their checksums first, and not a snapshot.
+    site.put_many("k", 40, 1);
+    site.wait_saved("archive");
+    assert!(uploader.stop());
+    site.start_empty();
+    site.put_many("k", 41, 2);
+    assert_eq!(site.upload("--every=1h archive").count("do not continue the previous generation"), 1);
 }
 
 #[test]

@@ -102,6 +102,14 @@ impl Site {
         time
     }
 
+    /// Replaces the data of the server by a new cluster with the same ids.
+    pub fn start_empty(&mut self) {
+        self.server.kill();
+        fs::remove_dir_all(self.server.directory()).expect("scratch is ours");
+        self.server.spawn();
+        self.server.wait_ready();
+    }
+
     /// Replaces the server by a restored one.
     pub fn restore(&mut self, arguments: &str) {
         self.restore_with(&built("holdfastutl"), Program::holdfast(), arguments);
