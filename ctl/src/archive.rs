@@ -56,7 +56,7 @@ pub struct Archive {
     /// Where snapshots wait for their upload.
     scratch: PathBuf,
     progress: Option<Arc<Progress>>,
-    /// Nobody waits for the result of this `run` any more.
+    /// The caller of this `run` has dropped its future.
     is_abandoned: Arc<AtomicBool>,
 }
 

@@ -123,7 +123,7 @@ pub fn unpack(key: Option<&Key>, name: &str, packed: &[u8]) -> Result<Vec<u8>, O
     match (key, salt_of(packed)) {
         (None, None) => decompress(packed),
         (None, Some(_)) => Err(OpenError::Key("is encrypted; pass --encryption-key-file")),
-        // Whoever can write to the store could otherwise forge a link.
+        // Otherwise, write access to the store would suffice to forge a link.
         (Some(_), None) => {
             decompress(packed).and(Err(OpenError::Key("is not encrypted, but a key was given")))
         }
