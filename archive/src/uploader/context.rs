@@ -10,7 +10,7 @@ const PAUSE_MS_MAX: u64 = 600_000;
 pub struct Context {
     pub settings: Settings,
     pub now: Now,
-    /// When the uploader was told to stop.
+    /// When the uploader received the request to stop.
     pub stop_unix_ms: Option<i64>,
     effects: Vec<Effect>,
     /// Failed tasks, with the times at which they are repeated.
@@ -20,7 +20,7 @@ pub struct Context {
     downloads: Backoff,
 }
 
-/// A pause that doubles with each failure, and starts anew after its longest value has passed without one.
+/// A pause that doubles with each failure, and is reset after its longest value has passed without one.
 #[derive(Default)]
 struct Backoff {
     pause_ms: u64,

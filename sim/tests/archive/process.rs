@@ -31,7 +31,7 @@ pub struct Process {
 pub struct Request {
     task: Task,
     snapshot: Option<Rc<Snapshot>>,
-    /// The process and its session. `None`: it has been told of a failure.
+    /// The process and its session. `None`: it has received a failure.
     sender: Option<(usize, u64)>,
 }
 
