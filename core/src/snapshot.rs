@@ -226,9 +226,10 @@ impl StateDecoder {
         StateDecoder { version_max, state: None, last: None, has_all_history: false, keeps_data: true }
     }
 
-    /// Like `new`, but the resulting state has no keys, leases and users.
-    pub(crate) fn without_data(version_max: u32) -> StateDecoder {
-        StateDecoder { keeps_data: false, ..StateDecoder::new(version_max) }
+    /// Keeps no further keys, leases and users. Returns what has been decoded so far.
+    pub(crate) fn skip_data(&mut self) -> Option<&mut State> {
+        self.keeps_data = false;
+        self.state.as_mut()
     }
 
     /// What has been decoded so far.
@@ -337,6 +338,12 @@ impl LeaseKeyLoader {
 
     pub(crate) fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Attaches no further keys. Returns the state.
+    pub(crate) fn skip_data(&mut self) -> &mut State {
+        self.is_done = true;
+        &mut self.state
     }
 
     /// Attaches all keys in one call.

@@ -119,6 +119,12 @@ impl State {
         }
     }
 
+    /// Frees the keys and the leases.
+    pub(crate) fn drop_data(&mut self) {
+        self.kv = Mvcc::restore(self.kv.revision(), self.kv.compact_revision());
+        self.leases = Leases::new();
+    }
+
     /// Starts the hash that a client receives for a revision.
     pub(crate) fn hash_of_revision(&self, revision: Revision) -> HashRun {
         let compacted = self.kv.compacted();

@@ -159,6 +159,7 @@ impl Checkpointing {
         if self.incoming().is_some_and(|incoming| incoming.is_overtaken(state.applied)) {
             self.drop_incoming();
         }
+        self.avoid_two_states(config, state);
         if self.is_step_pending {
             return;
         }

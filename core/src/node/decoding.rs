@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::auth::Auth;
 use crate::checkpoint::{Fault, Header, Reader, Record};
 use crate::snapshot::{LeaseKeyLoader, StateDecoder};
 use crate::state::{STATE_IS_NEWER, State};
@@ -49,6 +50,20 @@ impl Decoding {
             && let Decoding::Attaching(loader) = std::mem::replace(self, Decoding::Ended)
         {
             *self = Decoding::Complete(Box::new(loader.into_state()));
+        }
+    }
+
+    /// Frees the keys, leases and users. Further chunks are only checked.
+    pub fn drop_data(&mut self) {
+        let state = match self {
+            Decoding::Reading(reading) => reading.1.skip_data(),
+            Decoding::Attaching(loader) => Some(loader.skip_data()),
+            Decoding::Complete(state) => Some(&mut **state),
+            Decoding::Ended => None,
+        };
+        if let Some(state) = state {
+            state.drop_data();
+            state.auth = Auth::new();
         }
     }
 

@@ -71,17 +71,15 @@ enum Load {
 }
 
 impl SnapshotReceiver {
-    fn begin(from: MemberId, chunk: &SnapshotChunk, version_max: u32, load: Load) -> SnapshotReceiver {
-        let new_decoder =
-            if matches!(load, Load::Later) { StateDecoder::without_data } else { StateDecoder::new };
+    fn begin(from: MemberId, chunk: &SnapshotChunk, version_max: u32) -> SnapshotReceiver {
         SnapshotReceiver {
             from,
             transfer: chunk.transfer,
             index: chunk.index,
             next: 0,
             waiting: VecDeque::new(),
-            decoding: Decoding::new(new_decoder(version_max)),
-            load,
+            decoding: Decoding::new(StateDecoder::new(version_max)),
+            load: Load::AtOnce,
             file_bytes: 0,
             announcement: None,
             acknowledge: false,
@@ -236,9 +234,8 @@ impl Checkpointing {
                 return;
             }
             turn.note(Note::SnapshotReceiving { from, index: chunk.index });
-            let has_much_data = state.memory().used_bytes() > config.limits.checkpoint_piece_bytes_max as u64;
-            let load = if self.may_read && has_much_data { Load::Later } else { Load::AtOnce };
-            self.begin_incoming(SnapshotReceiver::begin(from, &chunk, config.state_version_max, load));
+            self.begin_incoming(SnapshotReceiver::begin(from, &chunk, config.state_version_max));
+            self.avoid_two_states(config, state);
         }
         let identity = config.identity;
         let is_current =
@@ -255,6 +252,19 @@ impl Checkpointing {
                 return turn.halt(what.to_owned());
             }
             turn.note(Note::PeerRefused { from, what });
+        }
+    }
+
+    /// Stops decoding a snapshot if this member has much data. It can still receive entries during a transfer, so this
+    /// is decided in every turn.
+    pub fn avoid_two_states(&mut self, config: &Config, state: &State) {
+        if self.may_read
+            && let Some(incoming) = self.incoming()
+            && matches!(incoming.load, Load::AtOnce)
+            && state.memory().used_bytes() > config.limits.checkpoint_piece_bytes_max as u64
+        {
+            incoming.decoding.drop_data();
+            incoming.load = Load::Later;
         }
     }
 
@@ -323,7 +333,7 @@ mod tests {
             bytes: Bytes::new(),
             last: None,
         };
-        let mut incoming = SnapshotReceiver::begin(MemberId(3), &chunk(0), STATE_VERSION, Load::AtOnce);
+        let mut incoming = SnapshotReceiver::begin(MemberId(3), &chunk(0), STATE_VERSION);
         for number in 0..2 {
             incoming.take(chunk(number), identity).expect("the chunk is valid");
         }

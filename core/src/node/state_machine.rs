@@ -10,8 +10,7 @@ use crate::base::{Instant, Revision};
 use crate::boundary::{EndedLease, Note};
 use crate::entry_report::EntryReport;
 use crate::holdings::Holdings;
-use crate::lease::Leases;
-use crate::mvcc::{CompactionHash, CompactionHashes, Mvcc};
+use crate::mvcc::{CompactionHash, CompactionHashes};
 use crate::raft::Committed;
 use crate::read::ReadContext;
 use crate::state::State;
@@ -98,8 +97,7 @@ impl StateMachine {
     /// Frees the keys and the leases, to make room for those of a snapshot. Nothing may read them until
     /// `replace_state`.
     pub fn drop_data(&mut self) {
-        self.state.kv = Mvcc::restore(self.state.kv.revision(), self.state.kv.compact_revision());
-        self.state.leases = Leases::new();
+        self.state.drop_data();
         self.applier.reset();
         self.hashes.clear();
     }

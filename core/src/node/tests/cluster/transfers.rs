@@ -149,6 +149,44 @@ fn member_writes_checkpoints_after_a_transfer_that_never_ends() {
 }
 
 #[test]
+fn member_that_grows_during_a_transfer_frees_the_keys_of_the_snapshot() {
+    const CHUNK_BYTES: usize = 256 << 10;
+    let new_cluster = || TestCluster::new(3, Limits { checkpoint_piece_bytes_max: CHUNK_BYTES, ..tight() });
+    let fill = |cluster: &mut TestCluster, key_count: u32| {
+        let leader = cluster.leader();
+        for n in 0..key_count {
+            cluster.put(leader, &format!("k{n}"), &[0; 1_000]);
+        }
+    };
+    let mut future = new_cluster();
+    let leader = future.leader();
+    let receiver = future.others(leader)[0];
+    future.disconnected.insert(receiver);
+    fill(&mut future, 2_000);
+    future.disconnected.clear();
+    let mut chunks = Vec::new();
+    future.until("the first chunks arrive", |cluster| {
+        let is_chunk =
+            |input: &mut Input| matches!(input, Input::Peer { message: PeerMessage::SnapshotChunk(_), .. });
+        let machine = cluster.machines.get_mut(&receiver).expect("a running member");
+        chunks.extend(machine.inputs.extract_if(.., is_chunk));
+        chunks.len() >= 3
+    });
+
+    let mut cluster = new_cluster();
+    assert_eq!(cluster.leader(), leader);
+    let machine = cluster.machines.get_mut(&receiver).expect("a running member");
+    machine.node.checkpoint.may_read = true;
+    machine.inputs.extend(chunks.drain(..3));
+    cluster.rounds(10);
+    let snapshot_bytes =
+        |cluster: &TestCluster| cluster.machines[&receiver].node.memory().snapshot_bytes as usize;
+    assert!(snapshot_bytes(&cluster) > CHUNK_BYTES, "a small member decodes at once");
+    fill(&mut cluster, 500);
+    assert!((1..CHUNK_BYTES / 4).contains(&snapshot_bytes(&cluster)), "{}", snapshot_bytes(&cluster));
+}
+
+#[test]
 fn member_serves_clients_if_its_publication_arrives_in_a_snapshot() {
     let mut cluster = TestCluster::new(3, tight());
     let leader = cluster.leader();
