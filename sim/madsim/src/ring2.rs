@@ -11,6 +11,7 @@
 mod cluster;
 mod cluster_fault;
 pub mod disk;
+mod evidence;
 mod firewalls;
 mod joining;
 mod member;

@@ -3,7 +3,7 @@
 //!
 //! Checks: every response must match the revisions that are read at the end, the black-box checker must accept the
 //! whole history with its watches, all members must have the same hash, and they must make progress after the faults.
-//! A further, short fault must then cost no write (`single_fault`).
+//! A further, short fault must then cost no write (`single_fault`), and a dead leader little time (`evidence`).
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ use super::firewalls::Firewalls;
 use super::joining::JoiningMember;
 use super::member::{Parts, Start, config};
 use super::orchestrator::{self, Orchestrator};
-use super::{on_own_thread, replay, single_fault};
+use super::{evidence, on_own_thread, replay, single_fault};
 use crate::clients::client::{Client, Server, Shared};
 use crate::clients::history::{History, Keys, Marks};
 use crate::clients::watcher::Watcher;
@@ -52,7 +52,7 @@ const PATIENT: Duration = Duration::from_secs(15);
 const DRIFT: f64 = 0.1;
 
 /// Events that must happen at least once in a large set of seeds.
-pub const MARKS: [&str; 36] = [
+pub const MARKS: [&str; 38] = [
     "cancelled",
     "checkpoints_found",
     "clocks_wrong",
@@ -62,6 +62,7 @@ pub const MARKS: [&str; 36] = [
     "deaths",
     "elections",
     "failovers",
+    "false_evidence",
     "firewalls",
     "full_disks",
     "kills",
@@ -85,6 +86,7 @@ pub const MARKS: [&str; 36] = [
     "server_timeouts",
     "single_faults",
     "slow_watchers",
+    "true_evidence",
     "two_way_cuts",
     "volumes_lost",
     "watch_events",
@@ -181,6 +183,7 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
         settle_members(seed, &cluster, &shared).await?;
         if ends_with_single_fault {
             single_fault::check(seed, &cluster, &shared).await?;
+            evidence::check(seed, &cluster, &shared).await?;
         }
         read_revisions(seed, &cluster, &shared).await
     };

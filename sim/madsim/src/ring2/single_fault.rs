@@ -47,7 +47,7 @@ pub async fn check(seed: u64, cluster: &Mutex<SimCluster>, shared: &Shared) -> R
         let delay = Duration::from_nanos(rng.between(NOTICE_NS, duration_ns));
         async move {
             sleep(delay).await;
-            is_write_lost(seed, m, cluster, shared).await.then_some(m)
+            is_write_lost(seed, 3000 + m as u64, m, cluster, shared).await.then_some(m)
         }
     });
     let writes = join_all(writes.collect::<Vec<_>>());
@@ -76,12 +76,18 @@ pub async fn check(seed: u64, cluster: &Mutex<SimCluster>, shared: &Shared) -> R
 }
 
 /// Sends a put to the member, unless the fault has ended its process.
-async fn is_write_lost(seed: u64, m: usize, cluster: &Mutex<SimCluster>, shared: &Shared) -> bool {
+pub async fn is_write_lost(
+    seed: u64,
+    client_number: u64,
+    m: usize,
+    cluster: &Mutex<SimCluster>,
+    shared: &Shared,
+) -> bool {
     if !lock(cluster).members[m].serves() {
         return false;
     }
     let (servers, clients) = servers_and_clients(cluster);
     let mut client =
-        Client::new(3000 + m as u64, seed, shared.clone(), &servers[m..=m]).without_early_cancellation();
+        Client::new(client_number, seed, shared.clone(), &servers[m..=m]).without_early_cancellation();
     !matches!(clients.spawn(async move { client.put_random().await }).await, Ok(Some(_)))
 }
