@@ -125,4 +125,5 @@ async fn observations_of_clients_are_linearizable_under_faults() {
          events={events} undecided={undecided}",
         seeds.len()
     );
+    assert!(2 * undecided < seeds.len() as u64, "the black-box checker has decided too few histories");
 }
