@@ -127,3 +127,27 @@ cargo_tool() {
         CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo install --quiet --locked --root "$tools/$1-$2" "$1@$2" "${@:3}"
     offer "$1-$2" "$1"
 }
+
+# install_earlier_server COMMIT: sets `earlier_server` to the server of that commit.
+# shellcheck disable=SC2034 # The caller reads the variable.
+install_earlier_server() {
+    local commit
+    commit=$(git rev-parse --quiet --verify "$1^{commit}") || {
+        echo "${0##*/}: this repository has no commit $1; a shallow clone needs \`git fetch --unshallow\`" >&2
+        exit 2
+    }
+    earlier_server=$tools/holdfast-$commit/holdfast
+    once "holdfast-$commit" build_earlier_server "$commit"
+}
+
+build_earlier_server() {
+    local work
+    work=$(realpath -m "${CARGO_TARGET_DIR:-target}/upgrade/$1")
+    rm -rf "$work/source" && mkdir -p "$work/source"
+    # With the time of the commit, the files could look older than a build of other sources.
+    git archive "$1" | tar -x --touch -C "$work/source"
+    env --chdir="$work/source" CARGO_INCREMENTAL=0 \
+        cargo build --quiet --locked --workspace --bin holdfast --target-dir ../target
+    install -D "$work/target/debug/holdfast" "$earlier_server"
+    rm -rf "$work"
+}

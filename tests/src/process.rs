@@ -399,19 +399,12 @@ impl Server {
 
     /// Resident memory in MB (10^6 bytes).
     pub fn rss_mb(&self) -> f64 {
-        self.memory_mb("VmRSS:")
+        memory_mb(self.pid(), "VmRSS:")
     }
 
     /// The highest `rss_mb` since the process started.
     pub fn peak_rss_mb(&self) -> f64 {
-        self.memory_mb("VmHWM:")
-    }
-
-    fn memory_mb(&self, field: &str) -> f64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("running");
-        let line = status.lines().find(|line| line.starts_with(field)).expect("a running process");
-        let kib: f64 = line.split_whitespace().nth(1).expect("a value").parse().expect("a number");
-        kib * 1024.0 / 1e6
+        memory_mb(self.pid(), "VmHWM:")
     }
 
     /// What the process has written to the disk, in MB (10^6 bytes).
@@ -448,6 +441,14 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.end();
     }
+}
+
+/// A line of `/proc/PID/status`, in MB (10^6 bytes).
+pub fn memory_mb(pid: u32, field: &str) -> f64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("running");
+    let line = status.lines().find(|line| line.starts_with(field)).expect("a running process");
+    let kib: f64 = line.split_whitespace().nth(1).expect("a value").parse().expect("a number");
+    kib * 1024.0 / 1e6
 }
 
 /// Sends a plain HTTP GET to the loopback interface. Returns the body if the status is 200.

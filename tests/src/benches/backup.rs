@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::Figures;
 use crate::client::Client;
 use crate::load::{self, Measured};
-use crate::process::{Program, Server, Signal, built, ctl_command, send_signal};
+use crate::process::{Program, Server, Signal, built, ctl_command, memory_mb, send_signal};
 use crate::wait::until;
 
 const CLIENTS: u32 = 64;
@@ -44,11 +44,7 @@ impl Uploader {
 
     /// `field`: a line of `/proc/PID/status`.
     fn memory_mb(&self, field: &str) -> f64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).expect("it runs");
-        let kib = status
-            .lines()
-            .find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse::<f64>().ok());
-        kib.expect("Linux has the field") * 1024.0 / 1e6
+        memory_mb(self.process.id(), field)
     }
 
     /// The links, and then the base.

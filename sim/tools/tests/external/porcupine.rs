@@ -79,7 +79,20 @@ fn porcupine_accepts_correct_histories_and_refuses_corrupted_ones() {
     let mut expected = vec!["Ok"; HISTORIES];
     expected.extend(["Illegal", "Illegal"]);
     assert_eq!(output.lines().collect::<Vec<_>>(), expected);
+    check_register_model(&checker);
     let ops: usize = texts.iter().map(|text| text.lines().count()).sum();
     let line = format!("porcupine: {HISTORIES} histories linearizable, 2 not, {ops} operations\n");
     std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
+}
+
+/// A read may miss a write that has no response, but not one that was acknowledged before.
+fn check_register_model(checker: &Path) {
+    let path = checker.with_file_name("register.jsonl");
+    for (returned, saw, verdict) in [("2", "a", "Ok"), ("2", "", "Illegal"), ("null", "", "Ok")] {
+        let write = format!(r#"{{"call":1,"return":{returned},"set":"a"}}"#);
+        let read = format!(r#"{{"call":3,"return":4,"saw":"{saw}"}}"#);
+        std::fs::write(&path, format!("{write}\n{read}")).expect("the target directory can be written");
+        let run = Command::new(checker).arg("-register").arg(&path).output().expect("it was just built");
+        assert_eq!(String::from_utf8_lossy(&run.stdout).trim(), verdict, "{write} {read}");
+    }
 }

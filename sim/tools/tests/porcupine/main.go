@@ -1,9 +1,11 @@
 // Checks histories that `holdfast-sim history --format porcupine` prints, and prints Ok or Illegal for each file.
+// With -register, the files are histories of `ci/soak`.
 package main
 
 import (
 	"bufio"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"math"
 	"os"
@@ -56,7 +58,23 @@ func step(from, input, _ any) (bool, any) {
 	return true, next
 }
 
-func checkHistory(path string) (porcupine.CheckResult, error) {
+func (r record) operation() porcupine.Operation {
+	if r.Return < 0 {
+		r.Return = math.MaxInt64
+	}
+	return porcupine.Operation{ClientId: r.Client, Input: r, Call: r.Call, Return: r.Return}
+}
+
+var storeModel = porcupine.Model{
+	Init: func() any { return state{1, nil} },
+	Step: step,
+	// Each revision has one writer, so it determines the values of the registers.
+	Equal: func(a, b any) bool { return a.(state).revision == b.(state).revision },
+}
+
+type line interface{ operation() porcupine.Operation }
+
+func checkHistory[R line](model porcupine.Model, path string) (porcupine.CheckResult, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return porcupine.Unknown, err
@@ -66,27 +84,24 @@ func checkHistory(path string) (porcupine.CheckResult, error) {
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<24)
 	for lines.Scan() {
-		var r record
+		var r R
 		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
 			return porcupine.Unknown, fmt.Errorf("%s: %w", path, err)
 		}
-		if r.Return < 0 {
-			r.Return = math.MaxInt64
-		}
-		history = append(history, porcupine.Operation{ClientId: r.Client, Input: r, Call: r.Call, Return: r.Return})
-	}
-	model := porcupine.Model{
-		Init: func() any { return state{1, nil} },
-		Step: step,
-		// Each revision has one writer, so it determines the values of the registers.
-		Equal: func(a, b any) bool { return a.(state).revision == b.(state).revision },
+		history = append(history, r.operation())
 	}
 	return porcupine.CheckOperationsTimeout(model, history, 30*time.Second), lines.Err()
 }
 
 func main() {
-	for _, path := range os.Args[1:] {
-		result, err := checkHistory(path)
+	isRegister := flag.Bool("register", false, "each file is the history of one register")
+	flag.Parse()
+	check, model := checkHistory[record], storeModel
+	if *isRegister {
+		check, model = checkHistory[registerCall], registerModel
+	}
+	for _, path := range flag.Args() {
+		result, err := check(model, path)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
