@@ -154,6 +154,8 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     supervisor::notify_stopping();
     info!(name = config.cluster.name, "closing etcd server");
     hand_over(&member, config.raft.election_timeout).await;
+    // While any handle of a port is open, the kernel accepts connections, which would wait until the process ends.
+    drop((client_ports, http_ports, metrics_ports));
     shut_down(&mut member, &context.stop, serving).await;
     info!(name = config.cluster.name, "closed etcd server");
     Ok(ending)

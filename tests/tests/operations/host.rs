@@ -1,7 +1,7 @@
 //! One member and its machine: service managers, signals, limits, and missing files.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::ExitStatusExt;
@@ -96,6 +96,24 @@ fn sigterm_stops_a_member_that_waits_for_others() {
         server.log().contains("serving peer traffic")
     });
     assert_eq!(server.terminate().signal(), Some(SIGTERM));
+}
+
+#[test]
+fn stopping_member_refuses_connections_while_it_waits_for_a_call() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let server = Server::start(Program::holdfast(), scratch.path(), &[]);
+    let connect = || TcpStream::connect(("127.0.0.1", server.client_port));
+    let call = connect().expect("the member serves");
+    let header =
+        "POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n";
+    (&call).write_all(header.as_bytes()).expect("the connection is open");
+    let mut statuses =
+        BufReader::new(&call).lines().map_while(Result::ok).filter(|line| line.starts_with("HTTP/"));
+    assert_eq!(statuses.next().as_deref(), Some("HTTP/1.1 100 Continue"));
+    server.signal(Signal::TERM);
+    block_until("connections are refused", || connect().is_err());
+    (&call).write_all(b"{}").expect("the connection is open");
+    assert!(statuses.next().is_some(), "the port was open until the process ended");
 }
 
 #[test]
