@@ -109,7 +109,17 @@ impl Standby {
         match input {
             Input::Read(Ok(head)) => return Some(Standby::after(context, head)),
             Input::Read(Err(_)) if now_ms - self.found_ms > 2 * interval_ms + TAKEOVER_MARGIN_MS => {
-                return Some(Phase::pause(context));
+                // The other uploader may have written the link, and removed it together with an old base.
+                context.start(Task::ReadCatalog);
+            }
+            Input::Listed(catalog) => {
+                let head = catalog.generation(self.next.generation).and_then(|it| it.head.clone());
+                return Some(match head {
+                    Some(head) if head.name.number >= self.next.number => {
+                        Standby::after(context, head.into())
+                    }
+                    _ => Phase::pause(context),
+                });
             }
             Input::Read(Err(_)) => self.read_at_ms = Some(now_ms + interval_ms / 2),
             _ => {}

@@ -40,7 +40,7 @@ const MARKS: [&str; 14] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 5] = [
+const KEPT_SEEDS: [u64; 6] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -51,6 +51,8 @@ const KEPT_SEEDS: [u64; 5] = [
     611_583_555_087_328_089,
     // Such a link with a gap was reported as a mismatch, and not as damage.
     6_910_300_731_813_651_981,
+    // A standby took a removed link for silence, displaced a working uploader, and delayed a delta.
+    18_205_218_505_794_371_681,
 ];
 
 #[test]
