@@ -106,6 +106,9 @@ async fn timelines_survive_kill_9_and_are_read_from_the_directories() {
     block_until("the timelines have the new leader", || {
         ctl(&cluster.members[other], &["why", "leader"]).contains("became the leader")
     });
+    // A follower that outlived the new leader would record a second loss, and `explain` describes the last one.
+    let follower = 3 - leader - cluster.leader().await;
+    cluster.members[follower].kill();
     cluster.members.iter_mut().for_each(Server::kill);
 
     let utl = built("holdfastutl");
