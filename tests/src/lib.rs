@@ -28,5 +28,6 @@ pub mod script;
 pub mod send;
 pub mod send_auth;
 pub mod transcript;
+pub mod uploader;
 pub mod wait;
 pub mod watch_stream;

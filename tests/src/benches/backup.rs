@@ -1,8 +1,8 @@
 //! Measures a continuous backup into a directory, a restore from it, and an undo.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use holdfast_net::proto::etcdserverpb as pb;
@@ -11,8 +11,8 @@ use tokio::time::sleep;
 use super::Figures;
 use crate::client::Client;
 use crate::load::{self, Measured};
-use crate::process::{Program, Server, Signal, built, ctl_command, memory_mb, send_signal};
-use crate::wait::until;
+use crate::process::{Program, Server, Signal, built, ctl_command, send_signal};
+use crate::uploader::Uploader;
 
 const CLIENTS: u32 = 64;
 const DELTAS: usize = 360;
@@ -20,48 +20,10 @@ const DELTA_INTERVAL: Duration = Duration::from_millis(100);
 const KEYS_PER_DELTA: u32 = 1000;
 const UNDONE_KEYS: u32 = 100_000;
 
-struct Uploader {
-    process: Child,
-    archive: PathBuf,
-}
-
-impl Uploader {
-    /// Returns when the first base is checked.
-    async fn start(server: &Server, interval: Duration) -> Uploader {
-        let archive = server.directory().with_file_name("archive");
-        let log = archive.with_extension("log");
-        fs::create_dir(&archive).expect("scratch is writable");
-        let mut command = ctl_command(&built("holdfastctl"), &server.endpoint());
-        command
-            .args(["snapshot", "save", "--every=1h", &format!("--changes-every={interval:?}")])
-            .arg(&archive);
-        command.stdout(Stdio::null()).stderr(File::create(&log).expect("scratch is writable"));
-        let uploader = Uploader { process: command.spawn().expect("it was built"), archive };
-        until("a base is checked", async || fs::read_to_string(&log).is_ok_and(|log| log.contains("passed")))
-            .await;
-        uploader
-    }
-
-    /// `field`: a line of `/proc/PID/status`.
-    fn memory_mb(&self, field: &str) -> f64 {
-        memory_mb(self.process.id(), field)
-    }
-
-    /// The links, and then the base.
-    fn objects(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.archive.join("generations/1")).expect("it exists");
-        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("it is readable").path()).collect();
-        paths.sort();
-        paths
-    }
-}
-
-impl Drop for Uploader {
-    fn drop(&mut self) {
-        // Fails if the process has ended.
-        self.process.kill().ok();
-        self.process.wait().expect("the process is ours");
-    }
+async fn start_uploader(server: &Server, interval: Duration) -> Uploader {
+    let ctl = ctl_command(&built("holdfastctl"), &server.endpoint());
+    let flags = ["--every=1h", &format!("--changes-every={interval:?}")];
+    Uploader::start(ctl, &flags, server.directory().with_file_name("archive")).await
 }
 
 /// Puts without an uploader, with one, and with one whose directory is gone. Each has a new server.
@@ -70,7 +32,7 @@ pub async fn puts(program: &Program, parent: &Path, length: Duration) -> Figures
         let scratch = tempfile::tempdir_in(parent).expect("a scratch directory");
         let server = Server::start(program.clone(), scratch.path(), &[]);
         let uploader =
-            if has_uploader { Some(Uploader::start(&server, Duration::from_secs(10)).await) } else { None };
+            if has_uploader { Some(start_uploader(&server, Duration::from_secs(10)).await) } else { None };
         if let Some(uploader) = uploader.as_ref().filter(|_| !has_store) {
             fs::rename(&uploader.archive, scratch.path().join("gone")).expect("scratch is writable");
         }
@@ -113,7 +75,7 @@ pub async fn restores(server: &Server, keys: u32) -> Figures {
 
     load::fill(&endpoint, (0..keys).collect(), 0).await;
     super::compact_now(&endpoint).await;
-    let mut uploader = Uploader::start(server, DELTA_INTERVAL).await;
+    let mut uploader = start_uploader(server, DELTA_INTERVAL).await;
     let mut indexes = (0..keys).cycle();
     while uploader.objects().len() < DELTAS {
         let changed = indexes.by_ref().take(KEYS_PER_DELTA as usize).collect();

@@ -145,7 +145,7 @@ impl Activity for Watches {
     }
 }
 
-/// Logs in, takes the lock, and checks that nobody else writes while it holds the lock.
+/// Logs in, takes the lock, and checks that no other client writes while it holds the lock.
 pub struct Locks;
 
 impl Activity for Locks {

@@ -1,44 +1,13 @@
-//! The continuous backup, and its restore beside the running cluster.
+//! Restores the continuous backup beside the running cluster.
 
-use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::process::Command;
 
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Schemes, Server};
 use holdfast_tests::wait::until;
 
 use crate::site::{SPARED, Site, USER, read_keys, run};
-
-pub struct Uploader(Child);
-
-impl Uploader {
-    /// Returns when the first base is checked.
-    pub async fn start(site: &Site) -> Uploader {
-        let log = site.path("uploader.log");
-        fs::create_dir(site.path("archive")).expect("scratch is writable");
-        let mut command = site.ctl();
-        command
-            .args(["snapshot", "save", "--every=3m", "--keep=2", "--changes-every=2s"])
-            .arg(site.path("archive"));
-        command.stdout(Stdio::null()).stderr(File::create(&log).expect("scratch is writable"));
-        let uploader = Uploader(command.spawn().expect("it has run before"));
-        until("a base is checked", async || fs::read_to_string(&log).is_ok_and(|log| log.contains("passed")))
-            .await;
-        uploader
-    }
-
-    pub fn pid(&mut self) -> u32 {
-        assert!(matches!(self.0.try_wait(), Ok(None)), "the uploader has ended");
-        self.0.id()
-    }
-}
-
-impl Drop for Uploader {
-    fn drop(&mut self) {
-        self.0.kill().expect("it is a child process");
-        self.0.wait().expect("it is a child process");
-    }
-}
 
 /// Restores the current revision from the archive, starts a server on it, and compares its keys with the cluster's.
 pub async fn restore_beside(site: &Site) {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_tests::load::Measured;
+use holdfast_tests::uploader::Uploader;
 
 use crate::plot;
 use crate::site::{MEMORY_LIMIT_BYTES, SPARED, Site};
@@ -29,7 +30,7 @@ pub struct Series {
 }
 
 impl Samples {
-    pub async fn add(&mut self, at: Duration, site: &Site, uploader: u32, updates: &Measured) {
+    pub async fn add(&mut self, at: Duration, site: &Site, uploader: &Uploader, updates: &Measured) {
         for member in &site.cluster.members {
             let peak_mb = member.peak_rss_mb();
             assert!(peak_mb * 1e6 < MEMORY_LIMIT_BYTES as f64, "{} has used {peak_mb} MB", member.name());
@@ -44,9 +45,9 @@ impl Samples {
             ("disk of m1, MB", size_mb(member.directory()), 70.0),
             ("median of updates, ms", updates.quantile_ms(0.5), 2.0),
             ("p99 of updates, ms", updates.quantile_ms(0.99), 20.0),
-            ("memory of the uploader, MB", holdfast_tests::process::memory_mb(uploader, "VmRSS:"), 5.0),
-            ("open files of the uploader", count(uploader, "fd"), 3.0),
-            ("archive, MB", size_mb(&site.path("archive")), 20.0),
+            ("memory of the uploader, MB", uploader.memory_mb("VmRSS:"), 5.0),
+            ("open files of the uploader", count(uploader.process.id(), "fd"), 3.0),
+            ("archive, MB", size_mb(&uploader.archive), 20.0),
         ];
         if self.series.is_empty() {
             self.series.extend(measures.map(|(name, _, noise)| Series { name, values: Vec::new(), noise }));

@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use holdfast_sim::rng::Rng;
+use holdfast_tests::uploader::Uploader;
 use tokio::time::sleep;
 
-use backup::Uploader;
 use faults::Schedule;
 use growth::Samples;
 use load::Load;
@@ -63,7 +63,8 @@ async fn main() {
     let seed = options.seed.unwrap_or_else(rand::random);
     println!("seed {seed}");
     let mut site = Site::start(&options).await;
-    let mut uploader = Uploader::start(&site).await;
+    let backup_flags = ["--every=3m", "--keep=2", "--changes-every=2s"];
+    let mut uploader = Uploader::start(site.ctl(), &backup_flags, site.path("archive")).await;
     let load = Load::start(&site, options.nodes);
     let mut schedule = Schedule::new(Rng::named(seed, "soak"));
     let mut samples = Samples::default();
@@ -82,7 +83,8 @@ async fn main() {
         load.await_progress().await;
         load.take_latencies();
         sleep(CALM).await;
-        samples.add(began.elapsed(), &site, uploader.pid(), &load.take_latencies()).await;
+        assert!(matches!(uploader.process.try_wait(), Ok(None)), "the uploader has ended");
+        samples.add(began.elapsed(), &site, &uploader, &load.take_latencies()).await;
         samples.write(&options.directory);
         checked_count += load.registers.check_window(&options.directory).await;
     }

@@ -53,7 +53,7 @@ impl Registers {
         *lock(&self.0) = Window::new(window.number + 1);
         until("the calls of a window end", async || Arc::strong_count(&window) == 1).await;
         let calls = lock(&window.calls);
-        // Each call without a response doubles the orders to try. If nobody saw its value, no order needs it.
+        // Each call without a response doubles the orders to try. If no client saw its value, no order needs it.
         let was_seen = |call: &Call| call.set.is_some() && calls.iter().any(|other| other.saw == call.set);
         let needed = calls.iter().filter(|call| call.returned_ns.is_some() || was_seen(call));
         let line = |call: &Call| {
