@@ -6,6 +6,9 @@ tools=${HOLDFAST_TOOLS:-${HOLDFAST_PACKAGE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache
 # Only root has the last two by default, and nginx, haproxy and ip are there.
 export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 
+# shellcheck disable=SC2034 # Other scripts read them.
+readonly etcd_version=v3.7.4 kubernetes_version=1.34.3 apiserver_version=v0.37.2
+
 # skipped REASON: reports a check that cannot run on this machine. With HOLDFAST_NO_SKIPS, the script fails.
 skipped() {
     echo "${0##*/}: SKIPPED: $*" >&2
@@ -87,8 +90,12 @@ install_package_tools() {
     npm --prefix ctl/console ci --loglevel=error > /dev/null
     conda kubernetes-helm 4.2.0
     offer kubernetes-helm-4.2.0 helm
-    conda kubernetes-server 1.34.3
-    offer kubernetes-server-1.34.3 kube-apiserver
+    install_kubernetes
+}
+
+install_kubernetes() {
+    conda kubernetes-server $kubernetes_version
+    offer kubernetes-server-$kubernetes_version kube-apiserver kube-controller-manager
 }
 
 create_python_environment() {
@@ -150,4 +157,38 @@ build_earlier_server() {
         cargo build --quiet --locked --workspace --bin holdfast --target-dir ../target
     install -D "$work/target/debug/holdfast" "$earlier_server"
     rm -rf "$work"
+}
+
+# All scripts select the same packages, because the features of dependencies, and so their builds, depend on that.
+build_release() { cargo build --locked --release --workspace --bins; }
+
+# The flags with which the tests call Go (tests/src/foreign.rs), so that all builds share their cache.
+go_in() { GOFLAGS="-gcflags=all=-dwarf=false -ldflags=-w -mod=mod -buildvcs=false" GOGC=400 go -C "$@"; }
+
+# go_module FOLDER MODULE@VERSION...: creates a module that requires these.
+go_module() {
+    mkdir -p "$1" && echo 'module suite' > "$1/go.mod"
+    go_in "$1" get "${@:2}"
+}
+
+# go_sources FOLDER MODULE: prints where Go keeps the sources of a module that the one in FOLDER requires.
+go_sources() { go_in "$1" mod download -json "$2" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p'; }
+
+# install_etcd: sets `etcd` to a folder with etcd's three programs. It is also a module that requires etcd's tests.
+install_etcd() {
+    etcd=$tools/etcd-$etcd_version
+    once etcd-$etcd_version build_etcd
+}
+
+build_etcd() {
+    go_module "$etcd" go.etcd.io/etcd/{tests,server,etcdctl,etcdutl}/v3@$etcd_version
+    go_in "$etcd" build -o . go.etcd.io/etcd/{server,etcdctl,etcdutl}/v3
+    mv "$etcd/server" "$etcd/etcd"
+}
+
+# isolated COMMAND...: runs a command as root of its own namespaces. It has only a loopback interface, on which all
+# ports are free, and leaves no process behind.
+isolated() {
+    unshare --map-root-user --net --pid --fork --kill-child --mount-proc \
+        bash -c 'ip link set lo up && "$@"; exit' - "$@"
 }

@@ -18,7 +18,7 @@ check_chart() (
     go mod download $operator
     PROMETHEUS_OPERATOR=$(go env GOMODCACHE)/$operator \
         TEST_ASSET_ETCD=$BIN/holdfast KUBEBUILDER_ASSETS=$tools/bin KUBEBUILDER_CONTROLPLANE_START_TIMEOUT=2m \
-        USE_EXISTING_CLUSTER=false go -C tests/envtest test -count=1 .
+        USE_EXISTING_CLUSTER=false go_in tests/envtest test -mod=readonly -count=1 .
     # `ip netns` writes to /run.
     [ ${#namespaces[@]} = 0 ] || "${namespaces[@]}" sh -ec 'mount -t tmpfs tmpfs /run; "$@"' - \
         "$python" -B -m pytest -q -p no:cacheprovider --tb=short --durations=4 chart/tests

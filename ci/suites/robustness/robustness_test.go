@@ -1,11 +1,8 @@
-// etcd's robustness tests for servers without etcd's log files. Traffic, faults, model and checks are etcd's own. They read the
-// persisted requests from the members' logs; here, these come from watchers on all members.
+// etcd's robustness tests for servers without etcd's log files. Traffic, faults, model and checks are etcd's own.
 package robustness
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -19,7 +16,6 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
-	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
@@ -28,18 +24,18 @@ import (
 // Timeout for the check of a history.
 const checkTimeout = 4 * time.Minute
 
-// Traffic with leases is left out, because the watch events of these tests do not contain the lease of a key.
 var loads = []struct {
 	name string
 	load traffic.Traffic
 }{
 	{"Put", traffic.EtcdPut},
 	{"Delete", traffic.EtcdDelete},
+	{"Lease", traffic.EtcdPutDeleteLease},
 	{"Kubernetes", traffic.Kubernetes},
 }
 
-// The minimum rate is low, so that slow machines pass. There are no compactions, because watchers do not see them and could miss events.
-var profile = traffic.Profile{
+// The minimum rate is low, so that slow machines pass.
+var withoutCompactions = traffic.Profile{
 	KeyValue: &traffic.KeyValue{
 		MinimalQPS:                     10,
 		MaximalQPS:                     200,
@@ -67,6 +63,11 @@ func TestRobustnessDelay(t *testing.T) { underLoad(t, 3, failpoint.DelayPeerNetw
 
 func underLoad(t *testing.T, members int, fault failpoint.Failpoint) {
 	framework.E2eTestRunner.BeforeTest(t)
+	profile := withoutCompactions
+	// Some watcher must see each revision. A single member could compact one before its watchers have reconnected.
+	if members > 1 {
+		profile.Compaction = &traffic.CompactionDefault
+	}
 	for _, each := range loads {
 		t.Run(each.name, func(t *testing.T) {
 			lg := zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
@@ -80,7 +81,7 @@ func underLoad(t *testing.T, members int, fault failpoint.Failpoint) {
 			require.NoError(t, err)
 			defer cluster.Close()
 			require.NoError(t, failpoint.Validate(cluster, fault, profile))
-			history := run(t, lg, cluster, fault, each.load)
+			history := run(t, lg, cluster, fault, profile, each.load)
 			persisted, err := persistedRequests(history)
 			require.NoError(t, err)
 			config := validate.Config{ExpectRevisionUnique: each.load.ExpectUniqueRevision()}
@@ -94,7 +95,7 @@ func underLoad(t *testing.T, members int, fault failpoint.Failpoint) {
 }
 
 // run returns what clients and watchers observed before, during and after the fault.
-func run(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, fault failpoint.Failpoint, load traffic.Traffic) []report.ClientReport {
+func run(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, fault failpoint.Failpoint, profile traffic.Profile, load traffic.Traffic) []report.ClientReport {
 	var group errgroup.Group
 	start, ids := time.Now(), identity.NewIDProvider()
 	writers, watchers := client.NewSet(ids, start), client.NewSet(ids, start)
@@ -129,54 +130,4 @@ func run(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, fault fa
 	require.NoError(t, group.Wait())
 	require.NoError(t, client.CheckEndOfTestHashKV(t.Context(), cluster))
 	return append(writers.Reports(), watchers.Reports()...)
-}
-
-// persistedRequests returns a request for each revision.
-func persistedRequests(history []report.ClientReport) ([]model.EtcdRequest, error) {
-	revisions, last := map[int64][]model.EtcdOperation{}, int64(1)
-	for _, seen := range history {
-		for _, watch := range seen.Watch {
-			if watch.Request.Key != "" {
-				continue
-			}
-			for _, response := range watch.Responses {
-				byRevision, err := operations(response.Events)
-				if err != nil {
-					return nil, err
-				}
-				for revision, found := range byRevision {
-					revisions[revision], last = found, max(last, revision)
-				}
-			}
-		}
-	}
-	var requests []model.EtcdRequest
-	for revision := int64(2); revision <= last; revision++ {
-		found, ok := revisions[revision]
-		if !ok {
-			return nil, fmt.Errorf("no watcher has seen revision %d of %d", revision, last)
-		}
-		requests = append(requests, model.EtcdRequest{Type: model.Txn, Txn: &model.TxnRequest{OperationsOnSuccess: found}})
-	}
-	if len(requests) == 0 {
-		return nil, errors.New("no watcher has seen anything")
-	}
-	return requests, nil
-}
-
-func operations(events []model.WatchEvent) (map[int64][]model.EtcdOperation, error) {
-	revisions := map[int64][]model.EtcdOperation{}
-	for _, event := range events {
-		operation := model.EtcdOperation{Type: event.Type}
-		switch event.Type {
-		case model.PutOperation:
-			operation.Put = model.PutOptions{Key: event.Key, Value: event.Value}
-		case model.DeleteOperation:
-			operation.Delete = model.DeleteOptions{Key: event.Key}
-		default:
-			return nil, fmt.Errorf("an event of type %q", event.Type)
-		}
-		revisions[event.Revision] = append(revisions[event.Revision], operation)
-	}
-	return revisions, nil
 }
