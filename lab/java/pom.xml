@@ -44,7 +44,11 @@
         <configuration>
           <configLocation>google_checks.xml</configLocation>
           <violationSeverity>warning</violationSeverity>
-          <sourceDirectories><directory>src</directory><directory>../tests/java</directory></sourceDirectories>
+          <sourceDirectories>
+            <directory>src</directory>
+            <directory>../tests/java</directory>
+            <directory>../../tests/clients/java</directory>
+          </sourceDirectories>
         </configuration>
       </plugin>
     </plugins>
