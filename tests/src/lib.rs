@@ -2,6 +2,7 @@
 
 #![cfg(not(madsim))]
 
+pub mod api_server;
 pub mod auth_script;
 pub mod benches;
 pub mod cli_command;

@@ -1,10 +1,10 @@
 //! The process of a continuous backup into a directory.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::process::memory_mb;
+use crate::process::{memory_mb, run};
 use crate::wait::until;
 
 /// Its process is killed when this value is dropped.
@@ -46,4 +46,15 @@ impl Drop for Uploader {
         self.process.kill().ok();
         self.process.wait().expect("the process is ours");
     }
+}
+
+/// Waits until the only generation of an archive has a revision. `utl` is the path of `holdfastutl`.
+pub async fn await_revision(utl: &Path, archive: &Path, revision: i64) {
+    until("the archive has the revision", async || {
+        let status = run(Command::new(utl).args(["snapshot", "status"]).arg(archive));
+        assert!(!status.contains("Generation 2"), "the cluster is the same, but:\n{status}");
+        let revisions = status.split("(revision ").filter_map(|rest| rest.split_once(')')?.0.parse().ok());
+        revisions.max() >= Some(revision)
+    })
+    .await;
 }

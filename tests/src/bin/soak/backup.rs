@@ -4,27 +4,16 @@ use std::fs;
 use std::process::Command;
 
 use holdfast_tests::client::Client;
-use holdfast_tests::process::{Program, Schemes, Server};
-use holdfast_tests::wait::until;
+use holdfast_tests::process::{Program, Schemes, Server, run};
+use holdfast_tests::uploader::await_revision;
 
-use crate::site::{SPARED, Site, USER, read_keys, run};
+use crate::site::{SPARED, Site, USER, read_keys};
 
 /// Restores the current revision from the archive, starts a server on it, and compares its keys with the cluster's.
 pub async fn restore_beside(site: &Site) {
-    let utl = |action| {
-        let mut command = Command::new(site.program("holdfastutl"));
-        command.args(["snapshot", action]).arg(site.path("archive"));
-        command
-    };
     let revision = site.header(SPARED).await.revision;
     let mut expected = read_keys(site.client(SPARED).await, revision).await;
-    until("the archive has the revision", async || {
-        let status = run(&mut utl("status"));
-        assert!(!status.contains("Generation 2"), "the cluster is the same, but:\n{status}");
-        let revisions = status.split("(revision ").filter_map(|rest| rest.split_once(')')?.0.parse().ok());
-        revisions.max() >= Some(revision)
-    })
-    .await;
+    await_revision(&site.program("holdfastutl"), &site.path("archive"), revision).await;
 
     let scratch = site.path("restored");
     fs::create_dir(&scratch).expect("scratch is writable");
@@ -32,7 +21,9 @@ pub async fn restore_beside(site: &Site) {
     let mut server = Server::new_as(program, Schemes::SECURE, &scratch.join("data"), "default");
     let cluster = format!("--initial-cluster=default={}", server.peer_url());
     let flags = [&format!("--rev={revision}"), &cluster, "--initial-advertise-peer-urls", &server.peer_url()];
-    run(utl("restore").args(flags).arg("--data-dir").arg(server.directory()));
+    let mut restore = Command::new(site.program("holdfastutl"));
+    restore.args(["snapshot", "restore"]).arg(site.path("archive"));
+    run(restore.args(flags).arg("--data-dir").arg(server.directory()));
     server.bootstrap(&[&cluster]);
     server.set_flags(&site.flags().each_ref().map(String::as_str));
     server.spawn();

@@ -11,13 +11,13 @@ use std::time::Instant;
 use bytes::Bytes;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
+use holdfast_tests::process::run;
 use holdfast_tests::wait::until;
 use serde_json::json;
 use tonic::Status;
 
 use crate::activities::update;
 use crate::load::{Activity, lock};
-use crate::site::run;
 
 /// The current window. A client shares it only during a call.
 #[derive(Clone)]

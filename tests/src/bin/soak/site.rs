@@ -11,7 +11,7 @@ use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::links::Links;
 use holdfast_tests::pki::Authority;
-use holdfast_tests::process::{Program, Schemes, ctl_command};
+use holdfast_tests::process::{Program, Schemes, ctl_command, run};
 use holdfast_tests::wait::until;
 
 use crate::Options;
@@ -186,11 +186,4 @@ pub async fn read_keys(mut client: Client, revision: i64) -> Vec<holdfast_net::p
         ..Default::default()
     };
     client.kv.range(request).await.expect("the member has the revision").into_inner().kvs
-}
-
-/// Runs a command that must succeed, and returns its output.
-pub fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
