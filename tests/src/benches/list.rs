@@ -66,6 +66,8 @@ pub enum Bench {
     Large,
     /// The writes of 500 nodes and their pods for a minute.
     Kubernetes,
+    /// A real API server with 1,000 simulated nodes for a minute. `kube-apiserver` must be in the `PATH`.
+    Nodes,
     /// Leases that one stream keeps alive in a cluster whose members are 80 ms apart.
     Leases,
     /// Renewals on ten streams with 1,000 leases each.
@@ -91,6 +93,10 @@ pub enum Bench {
 }
 
 impl Bench {
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
     /// Whether it runs only if it is named.
     pub fn is_long(self) -> bool {
         matches!(self, Bench::Churn | Bench::Steady)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::path::Path;
 
 mod page;
 mod plot;
@@ -14,6 +13,8 @@ pub const OURS: &str = "holdfast";
 pub const ETCD: &str = "etcd";
 /// What the machine could do at best, measured with a server that does nothing else.
 pub const LIMIT: &str = "limit";
+/// An earlier build of Holdfast.
+pub const EARLIER: &str = "earlier";
 
 /// Stands in the place of a figure, in the line that has the commit of a benchmark.
 const COMMIT: &str = "commit";
@@ -79,15 +80,22 @@ impl Results {
         text
     }
 
+    pub fn stored() -> Results {
+        let text = std::fs::read_to_string(page::in_docs(Results::FILE)).unwrap_or_default();
+        Results::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", Results::FILE))
+    }
+
+    /// Whether the results of a benchmark are those of this commit.
+    pub fn has(&self, bench: &str, commit: &str) -> bool {
+        self.commits.get(bench).is_some_and(|recorded| recorded == commit)
+    }
+
     /// Adds these results to the stored ones, and writes all files of the report.
     pub fn write_report(self, commit: Option<&str>) {
-        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-        let stored = std::fs::read_to_string(docs.join(Results::FILE)).unwrap_or_default();
-        let mut results =
-            Results::parse(&stored).unwrap_or_else(|error| panic!("{}: {error}", Results::FILE));
+        let mut results = Results::stored();
         results.update(self, commit);
         for (path, text) in results.files() {
-            let path = docs.join(path);
+            let path = page::in_docs(path);
             std::fs::write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
     }
@@ -122,10 +130,10 @@ impl Results {
         Some(middle.into_iter().map(|at| values[at]).sum::<f64>() / 2.0)
     }
 
-    /// Our figure divided by that of etcd.
-    fn ratio(&self, bench: &str, figure: &str) -> Option<Ratio> {
-        let median = self.median(bench, figure, OURS)? / self.median(bench, figure, ETCD)?;
-        let (ours, theirs) = (self.values(bench, figure, OURS), self.values(bench, figure, ETCD));
+    /// Our figure divided by that of another program.
+    fn ratio(&self, bench: &str, figure: &str, other: &str) -> Option<Ratio> {
+        let median = self.median(bench, figure, OURS)? / self.median(bench, figure, other)?;
+        let (ours, theirs) = (self.values(bench, figure, OURS), self.values(bench, figure, other));
         // A count, such as that of elections, can be zero.
         if ours.iter().chain(theirs).any(|value| *value <= 0.0) {
             return None;
@@ -140,18 +148,21 @@ impl Results {
     /// limit.
     pub fn line(&self, bench: &str, figure: &str) -> String {
         let mut line = format!("{bench:<10} {figure:<29}");
-        for program in [OURS, ETCD, LIMIT] {
+        for program in [OURS, ETCD, LIMIT, EARLIER] {
             if let Some(median) = self.median(bench, figure, program) {
                 write!(line, " {program} {:>9}", number(median)).expect("a string");
             }
         }
-        if let Some(Ratio { median, span: (low, high) }) = self.ratio(bench, figure) {
+        if let Some(Ratio { median, span: (low, high) }) = self.ratio(bench, figure, ETCD) {
             write!(line, "  ratio {median:.2} ({low:.2} to {high:.2})").expect("a string");
         }
         if let (Some(ours), Some(limit)) =
             (self.median(bench, figure, OURS), self.median(bench, figure, LIMIT))
         {
             write!(line, ", {:.2} times the limit", ours / limit).expect("a string");
+        }
+        if let Some(Ratio { median, span: (low, high) }) = self.ratio(bench, figure, EARLIER) {
+            write!(line, ", {median:.2} times the earlier build ({low:.2} to {high:.2})").expect("a string");
         }
         line
     }

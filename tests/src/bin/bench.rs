@@ -13,10 +13,10 @@ use clap::{Parser, ValueEnum};
 use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::benches::list::Bench;
-use holdfast_tests::benches::report::Results;
+use holdfast_tests::benches::report::{EARLIER, Results};
 use holdfast_tests::benches::{
     FINISH_WITHIN, Figures, SETTLE, backup, compact_now, core_alone, distance, events, footprint, greedy,
-    joining, kubernetes, large, leases, outage, records, restart, secure, small,
+    joining, kubernetes, large, leases, nodes, outage, records, restart, secure, small,
 };
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
@@ -70,12 +70,18 @@ struct Cli {
     /// A build of holdfast to measure, such as that of a package or of an earlier commit (default: this workspace).
     #[arg(long)]
     server: Option<PathBuf>,
+    /// An earlier build of holdfast, which takes turns with the others.
+    #[arg(long)]
+    earlier: Option<PathBuf>,
     /// Measure only holdfast.
     #[arg(long)]
     alone: bool,
     /// Write the results to docs/reference/figures.md.
     #[arg(long, conflicts_with = "alone")]
     write: bool,
+    /// Omit the benchmarks whose written results are those of this commit.
+    #[arg(long, requires = "write")]
+    resume: bool,
 }
 
 async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
@@ -105,6 +111,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Logins => logins(server, cli).await,
         Bench::Snapshot => snapshot(server, cli).await,
         Bench::Kubernetes => kubernetes::writes(server).await,
+        Bench::Nodes => nodes::api_server(server).await,
         Bench::Large => large::large(server, length).await,
         Bench::Renewals => leases::renewals(server, length).await,
         Bench::Resumed => greedy::resumed(server).await,
@@ -466,15 +473,15 @@ async fn snapshot(server: &Server, cli: &Cli) -> Figures {
 
 /// Runs a benchmark several times on each program in turn, adds the values to `results`, and prints a line for each
 /// figure.
-async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut Results) {
+async fn run_bench(bench: Bench, programs: &[(&str, Program)], cli: &Cli, results: &mut Results) {
     let parent = cli.directory.clone().unwrap_or_else(std::env::temp_dir);
-    let name = format!("{bench:?}").to_lowercase();
+    let name = bench.name();
     let mut figures = BTreeSet::new();
     for _ in 0..cli.runs {
-        for program in programs.iter().filter(|program| bench.measures(program)) {
+        for (label, program) in programs.iter().filter(|(_, program)| bench.measures(program)) {
             for (at, (figure, value)) in run_once(bench, program, cli, &parent).await.into_iter().enumerate()
             {
-                results.add(&name, figure, program.name(), value);
+                results.add(&name, figure, label, value);
                 figures.insert((at, figure));
             }
         }
@@ -484,11 +491,10 @@ async fn run_bench(bench: Bench, programs: &[Program], cli: &Cli, results: &mut 
     }
 }
 
-/// The commit of the workspace, if git reports it.
+/// The last commit that has changed more than documents, unless the code has changed since.
 fn current_commit() -> Option<String> {
-    let mut git = std::process::Command::new("git");
-    git.args(["rev-parse", "--short=8", "HEAD"]).current_dir(env!("CARGO_MANIFEST_DIR"));
-    let output = git.output().ok().filter(|output| output.status.success())?;
+    let mut script = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../ci/commit"));
+    let output = script.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
@@ -504,6 +510,8 @@ async fn main() {
         }
         programs.push(Program::empty());
     }
+    let mut programs: Vec<_> = programs.into_iter().map(|program| (program.name(), program)).collect();
+    programs.extend(cli.earlier.clone().map(|path| (EARLIER, Program::Holdfast(path))));
     if cli.benches.is_empty() {
         cli.benches = Bench::value_variants().iter().copied().filter(|bench| !bench.is_long()).collect();
     }
@@ -514,6 +522,13 @@ async fn main() {
     // A build that `--server` names may be of any commit.
     let commit = current_commit().filter(|_| cli.server.is_none());
     for &bench in &cli.benches {
+        if cli.resume && commit.as_ref().is_some_and(|commit| Results::stored().has(&bench.name(), commit)) {
+            continue;
+        }
+        if matches!(bench, Bench::Nodes) && holdfast_report::find_program("kube-apiserver").is_none() {
+            eprintln!("nodes is not measured, because kube-apiserver is not in the PATH");
+            continue;
+        }
         let mut results = Results::default();
         run_bench(bench, &programs, &cli, &mut results).await;
         if cli.write && bench.has_rows() {

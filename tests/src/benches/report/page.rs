@@ -32,7 +32,7 @@ impl Results {
 
     /// The ratio of a row such that under 1, Holdfast is better.
     pub(super) fn cost(&self, row: Row) -> Option<Ratio> {
-        let ratio = self.ratio(row.bench, row.figure)?;
+        let ratio = self.ratio(row.bench, row.figure, ETCD)?;
         Some(if row.is_higher_better() { ratio.inverse() } else { ratio })
     }
 

@@ -201,6 +201,19 @@ const REQUESTS: &[Benchmark] = &[
             ("MB written", "Kubernetes, disk writes per minute, MB"),
         ],
     },
+    Benchmark {
+        name: "nodes",
+        method: "kube-apiserver 1.34 serves 1,000 simulated nodes for a minute. Each renews its lease object \
+                 every 10 seconds, five pods per second are created, bound and started, and 500 nodes are \
+                 listed four times per second. The API server serves lists from its cache, after it has read \
+                 the store's revision. CPU and memory are those of the store.",
+        figures: &[
+            ("write p99 ms", "API server with 1,000 nodes, writes, p99, ms"),
+            ("list p99 ms", "API server with 1,000 nodes, lists, p99, ms"),
+            ("server CPU s", "store of 1,000 nodes, CPU per minute, s"),
+            ("RSS MB", "store of 1,000 nodes, memory, MB"),
+        ],
+    },
 ];
 
 const CLUSTERS: &[Benchmark] = &[

@@ -14,10 +14,10 @@ fn results(values: &[(&str, f64)]) -> Results {
 #[test]
 fn ratio_is_that_of_the_medians_and_has_the_span_of_the_pairs() {
     let values = [(OURS, 1.0), (ETCD, 4.0), (OURS, 2.0), (ETCD, 2.0), (OURS, 3.0), (ETCD, 10.0)];
-    let ratio = results(&values).ratio("put", "p50 ms").expect("both were measured");
+    let ratio = results(&values).ratio("put", "p50 ms", ETCD).expect("both were measured");
     assert_eq!(ratio, Ratio { median: 0.5, span: (0.25, 1.0) });
     assert_eq!(results(&values[..4]).median("put", "p50 ms", ETCD), Some(3.0));
-    assert_eq!(results(&values[..1]).ratio("put", "p50 ms"), None);
+    assert_eq!(results(&values[..1]).ratio("put", "p50 ms", ETCD), None);
 }
 
 #[test]
@@ -37,6 +37,7 @@ fn results_can_be_stored_and_replaced() {
     stored.update(results(&[(OURS, 5.0)]), Some("c0ffee"));
     let text = "get\tp50 ms\tholdfast\t7\nput\tp50 ms\tholdfast\t5\nput\tcommit\tc0ffee\n";
     assert_eq!(stored.to_text(), text);
+    assert!(stored.has("put", "c0ffee") && !stored.has("put", "decade") && !stored.has("get", "c0ffee"));
     assert_eq!(Results::parse(text).expect("valid").to_text(), text);
     stored.update(results(&[(OURS, 6.0)]), None);
     assert!(stored.commits.is_empty(), "a commit does not outlast its results");
@@ -53,17 +54,13 @@ fn read(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(in_docs(path)).expect("a file of the repository")
 }
 
-fn stored_results() -> Results {
-    Results::parse(&read(Results::FILE)).expect("valid results")
-}
-
 fn all_rows() -> impl Iterator<Item = Row> {
     SECTIONS.iter().flat_map(Section::rows)
 }
 
 #[test]
 fn page_and_plots_show_the_stored_results() {
-    let results = stored_results();
+    let results = Results::stored();
     for row in all_rows() {
         assert!(results.median(row.bench, row.figure, OURS).is_some(), "{} was not measured", row.label);
     }
@@ -79,7 +76,7 @@ fn page_and_plots_show_the_stored_results() {
 /// The README quotes a figure by its label, followed by the values of Holdfast and etcd.
 #[test]
 fn quoted_figures_are_current_and_the_comparison_has_all_in_which_etcd_is_better() {
-    let results = stored_results();
+    let results = Results::stored();
     let comparison = read("start/comparison.md");
     let readme = read("../README.md");
     for row in all_rows() {
