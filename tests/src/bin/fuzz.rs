@@ -45,8 +45,9 @@ fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    let mut ended = ExitCode::SUCCESS;
-    for target in targets {
+    let mut failed_count = 0;
+    let mut input_count = 0;
+    for target in &targets {
         let seed = options.seed.unwrap_or_else(rand::random);
         let (started, within) = (Instant::now(), Duration::from_secs_f64(options.minutes * 60.0));
         // If an input ends the process (out of memory, stack overflow), it is still in this file.
@@ -61,6 +62,7 @@ fn main() -> ExitCode {
         };
         match target.run_for(seed, |_| started.elapsed() < within, keep) {
             Ok(seen) => {
+                input_count += seen.inputs;
                 println!("{}: {} inputs, {} distinct results", target.name, seen.inputs, seen.results.len())
             }
             Err(finding) => {
@@ -68,10 +70,11 @@ fn main() -> ExitCode {
                 fs::create_dir_all(target.corpus()).expect("the repository is writable");
                 fs::write(&path, &finding.input).expect("the repository is writable");
                 println!("{}: {}\n kept in {}", target.name, finding.why, path.display());
-                ended = ExitCode::FAILURE;
+                failed_count += 1;
             }
         }
         fs::remove_file(&last).ok();
     }
-    ended
+    println!("targets={} failed={failed_count} inputs={input_count}", targets.len());
+    if failed_count == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
