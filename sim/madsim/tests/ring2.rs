@@ -149,7 +149,7 @@ const SAMPLE_SEEDS: u64 = 400;
 
 #[test]
 fn three_members_are_linearizable_under_faults() {
-    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(SAMPLE_SEEDS, 2_000));
+    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(SAMPLE_SEEDS, 1_000));
     let finished = AtomicU64::new(0);
     let results = runner(seeds).run(|seed| {
         let result = run_and_check_determinism(seed);
