@@ -10,6 +10,11 @@ use holdfast_api::tls::{Remote, Socket};
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, UnixListener};
 
+/// The kernel accepts no more data of a connection while so many bytes wait to be sent. HTTP/2 can put a small message
+/// before the rest of a large one only until it has written that. The bytes in flight are not limited.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 32 << 10;
+
 /// A listener that is bound and non-blocking, but does not belong to a runtime yet.
 #[derive(Debug)]
 pub enum Bound {
@@ -50,6 +55,8 @@ impl Listener {
                 // If this fails, the connection has already ended.
                 socket.set_nodelay(true).ok();
                 keep_alive(&socket).ok();
+                #[cfg(target_os = "linux")]
+                socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok();
                 // A port for IPv4 and IPv6 reports IPv4 addresses as mapped to IPv6, but certificates contain the plain
                 // ones.
                 let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
@@ -82,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn accepted_connections_use_tcp_keep_alive() {
+    async fn accepted_connections_have_keep_alive_and_a_short_queue() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let _client = TcpStream::connect(listener.local_addr().expect("the socket is bound"))
             .await
@@ -91,5 +98,7 @@ mod tests {
         let (Socket::Tcp(socket), _) = accepted else { panic!("expected a TCP connection") };
         assert_eq!(sockopt::socket_keepalive(&socket), Ok(true));
         assert_eq!(sockopt::tcp_keepidle(&socket), Ok(Duration::from_secs(30)));
+        #[cfg(target_os = "linux")]
+        assert_eq!(socket2::SockRef::from(&socket).tcp_notsent_lowat().ok(), Some(UNSENT_BYTES_MAX));
     }
 }
