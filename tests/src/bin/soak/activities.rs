@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::proto::mvccpb::KeyValue;
 use holdfast_net::proto::v3lockpb::LockRequest;
@@ -125,8 +125,8 @@ impl Activity for Watches {
             ..Default::default()
         };
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let mut responses =
-            client.watch.watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
+        // The requests must end, or the client would keep the stream open after it has dropped the responses.
+        let mut responses = client.watch.watch(stream::iter([request])).await?.into_inner();
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(1) {
             let response = responses.message().await?.ok_or(Status::unavailable("the watch has ended"))?;
