@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use super::rows::{Benchmark, INTRODUCTION, OTHER_MEASUREMENTS, Row, SECTIONS, Section};
+use super::rows::{Benchmark, OTHER_MEASUREMENTS, Row, SECTIONS, Section};
 use super::{ETCD, LIMIT, OURS, Ratio, Results, number, plot};
 
 const COLUMNS_MAX: usize = 120;
@@ -11,7 +11,9 @@ const COLUMNS_MAX: usize = 120;
 impl Results {
     /// All files of the report with their paths, relative to `docs`.
     pub fn files(&self) -> Vec<(PathBuf, String)> {
-        let mut page = INTRODUCTION.to_owned();
+        let before = std::fs::read_to_string(in_docs("reference/figures.md")).expect("the page exists");
+        let position = |heading: &str| before.find(heading).expect("the page has this heading");
+        let mut page = before[..position(&format!("\n## {}\n", SECTIONS[0].title))].to_owned();
         let mut files = vec![
             (PathBuf::from(Results::FILE), self.to_text()),
             ("img/failover.svg".into(), plot::failover(self)),
@@ -24,8 +26,7 @@ impl Results {
             page.extend(section.benchmarks.iter().map(|benchmark| self.method(benchmark)));
             files.push((plot.into(), plot::plot(self, section)));
         }
-        let before = std::fs::read_to_string(in_docs("reference/figures.md")).expect("the page exists");
-        page.push_str(&before[before.find(OTHER_MEASUREMENTS).expect("the page has this heading")..]);
+        page.push_str(&before[position(OTHER_MEASUREMENTS)..]);
         files.push(("reference/figures.md".into(), page));
         files
     }

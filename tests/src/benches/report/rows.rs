@@ -46,31 +46,7 @@ impl Row {
     }
 }
 
-/// Describes the machine on which the stored results were measured: change it with them.
-pub const INTRODUCTION: &str = "# Figures
-
-This page compares Holdfast with etcd 3.7.4. `cargo bench-all --write` runs all benchmarks and writes the page, and
-`cargo bench-all --write put get` renews two of them. [Where the time goes](../internals/costs.md) explains the main
-results.
-
-## Method
-
-- The machine is a Linux VM with 2 cores, 24 GiB of memory and ext4. All members and clients share these cores.
-  Latencies depend on the disk and on other load, so ratios and CPU time carry over best to other machines.
-- The servers take turns, each with an empty data directory and a quota that no benchmark reaches. A figure is the
-  median of all runs, whose values are in [figures.tsv](../figures.tsv). A single run shows only large differences.
-- Unless stated otherwise, there is one member, and 64 clients on 10 connections send requests for 5 seconds. Each
-  client waits for a response before its next request. Keys have 36 bytes, values 256, and gets are linearizable.
-- *CPU* is the user and system time of the server. *Memory* is its resident set. For etcd, that includes the pages of
-  its mapped database file, which the kernel can evict.
-- *Better* names the server with the better median, and the factor. In brackets are the lowest and the highest factor
-  of two consecutive runs; under 1, the other server won that pair. The bars in the plots show the same span.
-- *No-op* is a server that returns constant responses and, for writes, flushes one block. It shows how much of a figure
-  is due to the machine, the clients and gRPC.
-- Each workload names the commit of its result. These commits differ, and the current build may be faster or slower.
-";
-
-/// From this heading on, the page is written by hand.
+/// From this heading on, the page is written by hand, as it is before the first section.
 pub const OTHER_MEASUREMENTS: &str = "\n## Other measurements\n";
 
 pub const SECTIONS: &[Section] = &[
