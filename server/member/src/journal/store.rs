@@ -207,7 +207,6 @@ fn decode(key: &IVec, value: &IVec) -> Noted {
     }
 }
 
-/// Why the revision at `unix_ms` is unknown, as a text for the client.
 /// Why the revision at a time is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum UnknownMoment {
