@@ -25,8 +25,9 @@ const SUMMARY_FIELDS: [&str; 12] = [
     "wall_s",
 ];
 
-/// Ring 2 gets only the CPU time that the tests with real processes leave, so it does not delay their heartbeats.
-const LOWEST_PRIORITY: i32 = 19;
+/// A thread of ring 2 gets a third of the CPU time of another, so that it hardly delays the heartbeats of real members.
+/// With the lowest priority, it would take hours beside a busy program.
+const NICE: i32 = 5;
 
 pub fn run() {
     let (output, writer) = io::pipe().expect("the system has another pipe");
@@ -37,7 +38,7 @@ pub fn run() {
         .stderr(writer)
         .spawn()
         .expect("cargo, which runs this test, can be run again");
-    setpriority_process(Some(Pid::from_child(&child)), LOWEST_PRIORITY).expect("it is a child process");
+    setpriority_process(Some(Pid::from_child(&child)), NICE).expect("it is a child process");
     let mut has_run = false;
     for line in BufReader::new(output).lines() {
         let line = line.expect("cargo and the tests print text");
