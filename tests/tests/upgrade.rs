@@ -186,7 +186,9 @@ fn earlier_server_refuses_a_complete_upgrade_and_damages_nothing() {
 
     start(&mut server, earlier());
     assert_eq!(server.wait_end().code(), Some(1), "{}", server.log_tail());
-    assert!(server.log().contains("the data was written by a newer release"), "{}", server.log_tail());
+    // The second text is that of `e11c1a5`.
+    let reasons = ["the data was written by a newer release", "the cluster's state is of a later version"];
+    assert!(reasons.iter().any(|reason| server.log().contains(reason)), "{}", server.log_tail());
     start(&mut server, Program::holdfast());
     server.wait_ready();
     assert_eq!(ctl(&server, &["get", "--prefix", "k", "--print-value-only"]).1, "earlier\nlater\n");
