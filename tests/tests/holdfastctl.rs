@@ -16,7 +16,7 @@ use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::{etcdctl, real_etcd};
 use holdfast_tests::foreign::in_terminal;
 use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, send_signal};
-use holdfast_tests::wait::{block_until, until};
+use holdfast_tests::wait::{CTL_TIMEOUTS, block_until, until};
 
 /// Files whose output depends on etcd's storage, such as the size of its database.
 const ONLY_WITH_ETCD: &[&str] = &["sizes"];
@@ -223,7 +223,8 @@ fn silent_connection_counts_as_failed() {
 fn passwords_may_be_typed_ahead() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let server = Server::start(Program::holdfast(), scratch.path(), &[]);
-    let line = format!("{} --endpoints={} user add u", built("holdfastctl").display(), server.endpoint());
+    let flags = format!("--endpoints={} {}", server.endpoint(), CTL_TIMEOUTS.join(" "));
+    let line = format!("{} {flags} user add u", built("holdfastctl").display());
     let Some(mut script) = in_terminal(&line).filter(|_| is_installed(&["stty"])) else { return };
     let mut script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it is installed");
     script.stdin.take().expect("piped").write_all(b"secret\nsecret\n").expect("it reads");

@@ -122,7 +122,8 @@ async fn no_member_is_killed_however_it_is_filled() {
     cluster.members[follower].spawn();
     until_serving(&cluster).await;
     let backup = cluster.scratch().join("backup.db").display().to_string();
-    let save = ["snapshot", "save", &backup];
+    // On a busy machine, the thread that hashes these 170 MB gets a tenth of the time of another one.
+    let save = ["snapshot", "save", &backup, "--command-timeout=10m"];
     let (is_saved, output) = run_ctl(&built("holdfastctl"), &cluster.members[leader], &save);
     assert!(is_saved, "{output}");
     until_logged(&cluster.members[follower], &["applied snapshot"]).await;

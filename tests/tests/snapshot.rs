@@ -19,7 +19,7 @@ use holdfast_report::or_skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::etcd::{VERSION, release};
 use holdfast_tests::foreign::in_terminal;
-use holdfast_tests::process::{Program, Server, Signal, built, http_get, send_signal};
+use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, http_get, send_signal};
 use holdfast_tests::wait::{CTL_TIMEOUTS, block_until};
 use tempfile::TempDir;
 
@@ -85,11 +85,18 @@ impl Bench {
     }
 
     /// Runs `holdfastctl` with this command line on a server.
-    fn run_holdfastctl(&self, server: &Server, line: &str) -> String {
+    fn try_holdfastctl(&self, server: &Server, line: &str) -> CommandOutput {
         let endpoint = format!("--endpoints={}", server.endpoint());
         let args: Vec<&str> =
             [endpoint.as_str()].into_iter().chain(CTL_TIMEOUTS).chain(line.split(' ')).collect();
-        run_ok(&self.ctl, self.path(), &args)
+        run(&self.ctl, self.path(), &args)
+    }
+
+    /// The output of such a command, which must succeed.
+    fn run_holdfastctl(&self, server: &Server, line: &str) -> String {
+        let result = self.try_holdfastctl(server, line);
+        assert_eq!(result.code, Some(0), "{line}: {}{}", result.out, result.err);
+        result.out
     }
 
     fn utl(&self, line: &str) -> CommandOutput {
@@ -156,8 +163,8 @@ fn snapshot_has_all_acknowledged_writes_and_only_whole_txns() {
             while !is_over.load(Ordering::Relaxed) {
                 written += 1;
                 let both = format!("\nput a {written}\nput b {written}\n\n\n");
-                let mut txn = Command::new(&bench.ctl);
-                txn.arg(format!("--endpoints={}", server.endpoint())).arg("txn").stdin(Stdio::piped());
+                let mut txn = ctl_command(&bench.ctl, &server.endpoint());
+                txn.arg("txn").stdin(Stdio::piped());
                 let mut txn = txn.stdout(Stdio::null()).spawn().expect("the tool was built");
                 std::io::Write::write_all(&mut txn.stdin.take().expect("piped"), both.as_bytes())
                     .expect("it reads");
@@ -218,8 +225,7 @@ fn restored_data_equals_the_saved_and_survives_sigkill() {
         line.rsplit(' ').next().expect("a number").parse::<i64>().expect("a number")
     };
     assert_eq!(revision(&bumped), revision(&server) + 1000);
-    let endpoint = format!("--endpoints={}", bumped.endpoint());
-    let old = run(&bench.ctl, bench.path(), &[&endpoint, "get", "k2", "--rev=100"]);
+    let old = bench.try_holdfastctl(&bumped, "get k2 --rev=100");
     assert!(old.err.contains("required revision has been compacted"), "{}", old.err);
 }
 
@@ -293,12 +299,8 @@ fn snapshot_needs_root() {
     bench.run_holdfastctl(&server, "user add root:pw");
     bench.run_holdfastctl(&server, "user grant-role root root");
     bench.run_holdfastctl(&server, "auth enable");
-    let endpoint = format!("--endpoints={}", server.endpoint());
-    for (user, text) in
-        [(&[][..], "user name is empty"), (&["--user=ann:secret", "--dial-timeout=1m"], "permission denied")]
-    {
-        let args = [&[endpoint.as_str(), "snapshot", "save", "denied.db"], user].concat();
-        let result = run(&bench.ctl, bench.path(), &args);
+    for (user, text) in [("", "user name is empty"), (" --user=ann:secret", "permission denied")] {
+        let result = bench.try_holdfastctl(&server, &format!("snapshot save denied.db{user}"));
         // etcdctl exits as if it was interrupted.
         assert_eq!(result.code, Some(5));
         assert!(result.err.contains(text), "{}", result.err);
@@ -447,8 +449,8 @@ fn a_snapshot_can_be_written_to_standard_output() {
     bench.fill(&server);
     bench.run_holdfastctl(&server, "snapshot save s.db");
     let save = |stdout: Stdio| {
-        let mut command = Command::new(&bench.ctl);
-        command.arg(format!("--endpoints={}", server.endpoint())).args(["snapshot", "save", "-"]);
+        let mut command = ctl_command(&bench.ctl, &server.endpoint());
+        command.args(["snapshot", "save", "-"]);
         let Output { status, stderr, .. } = command.stdout(stdout).output().expect("the tool was built");
         (status.code(), String::from_utf8_lossy(&stderr).into_owned())
     };

@@ -21,8 +21,8 @@ fn save_scheduled(bench: &Bench, server: &Server, count: u64) {
     let metrics = bench.path().join("backup.prom");
     bench.write("backup.prom", b"");
     let line = "snapshot save --every 1s --keep 1 --metrics-file backup.prom backups";
-    let mut command = Command::new(&bench.ctl);
-    command.arg(format!("--endpoints={}", server.endpoint())).args(line.split(' ')).current_dir(bench.path());
+    let mut command = ctl_command(&bench.ctl, &server.endpoint());
+    command.args(line.split(' ')).current_dir(bench.path());
     let _saving = Saving(command.stdout(Stdio::null()).spawn().expect("the tool was built"));
     block_until("the backups are saved", || {
         let attempts = value(&metrics, "holdfast_backup_attempts_total");
@@ -65,9 +65,7 @@ fn newest_does_not_replace_a_file_with_newer_data() {
         bench.run_holdfastctl(&server, "snapshot save --newest last.db");
     }
     start_empty(&mut server);
-    let endpoint = format!("--endpoints={}", server.endpoint());
-    let words = [&[endpoint.as_str(), "snapshot", "save", "--newest", "last.db"][..], &CTL_TIMEOUTS].concat();
-    let refused = run(&bench.ctl, bench.path(), &words);
+    let refused = bench.try_holdfastctl(&server, "snapshot save --newest last.db");
     assert!(refused.code == Some(1) && refused.err.contains("last.db has revision 3"), "{refused:?}");
 }
 

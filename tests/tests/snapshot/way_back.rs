@@ -75,10 +75,8 @@ fn each_release_of_etcd_continues_from_a_backup() {
             &restored,
             &["alarm disarm", "del large", "put k1 third", "compact 138 --physical", "defrag"],
         );
-        let as_ann = |key| format!("--endpoints={} --user=ann:secret put {key} x", restored.endpoint());
-        let codes = ["a", "k1"]
-            .map(|key| run(&bench.ctl, bench.path(), &as_ann(key).split(' ').collect::<Vec<_>>()).code);
-        assert_eq!(codes, [Some(0), Some(1)], "{version}");
+        let as_ann = |key| bench.try_holdfastctl(&restored, &format!("--user=ann:secret put {key} x")).code;
+        assert_eq!(["a", "k1"].map(as_ann), [Some(0), Some(1)], "{version}");
         restored.kill();
         restored.spawn();
         restored.wait_ready();
