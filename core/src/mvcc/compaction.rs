@@ -159,7 +159,7 @@ impl Mvcc {
     ) -> Resume {
         let Mvcc { index, history, compaction, .. } = self;
         let mut removed: Vec<Rev> = Vec::new();
-        let mut emptied = None;
+        let mut emptied = Vec::new();
         let mut freed_bytes = 0;
         let keys = index.leaf_mut(position);
         let mut slot = position.slot();
@@ -175,10 +175,8 @@ impl Mvcc {
             *work = work.saturating_sub((removed.len() - before) as u32);
             if keys[slot].is_obsolete(target) {
                 removed.push(keys[slot].newest().rev());
-                emptied = Some(slot);
-                break;
-            }
-            if keys[slot].has_obsolete(target) {
+                emptied.push(slot);
+            } else if keys[slot].has_obsolete(target) {
                 break;
             }
             slot += 1;
@@ -186,9 +184,7 @@ impl Mvcc {
         let after = slot == end;
         let key = Key::from(history.key_of(&keys[slot - usize::from(after)]));
         index.allocated_bytes -= freed_bytes;
-        if let Some(slot) = emptied {
-            index.remove(&position.with_slot(slot), history);
-        }
+        index.remove(position, &emptied, history);
         for rev in &removed {
             assert!(history.remove(*rev), "each change in the index has a record in the history");
         }

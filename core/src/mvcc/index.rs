@@ -40,11 +40,6 @@ impl IndexPosition {
     pub fn slot(&self) -> usize {
         usize::from(self.slot)
     }
-
-    /// The position of another key in the same leaf.
-    pub fn with_slot(self, slot: usize) -> IndexPosition {
-        IndexPosition { slot: slot as u16, found: true, ..self }
-    }
 }
 
 /// The memory of a key in the index: its entry in a leaf, and its share of the two keys that each leaf has a copy of.
@@ -176,10 +171,12 @@ impl Index {
         }
     }
 
-    /// Removes a key, whose newest change must be a tombstone.
-    pub fn remove(&mut self, position: &IndexPosition, history: &History) {
-        self.allocated_bytes -= entry_bytes(history.key_of(self.changes(position)));
-        self.root.remove(&position.steps[..self.height], position.slot(), history);
+    /// Removes the keys at the ascending `slots` from the leaf of `position`. Their newest changes must be tombstones.
+    pub fn remove(&mut self, position: &IndexPosition, slots: &[usize], history: &History) {
+        let keys = self.leaf_mut(position);
+        let freed_bytes: u64 = slots.iter().map(|slot| entry_bytes(history.key_of(&keys[*slot]))).sum();
+        self.allocated_bytes -= freed_bytes;
+        self.root.remove(&position.steps[..self.height], slots, history);
         if let Node::Inner(children) = &mut self.root.node
             && children.len() == 1
         {

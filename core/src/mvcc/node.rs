@@ -141,17 +141,19 @@ impl Child {
         (len > NODE_MAX).then(|| self.split(keep, history))
     }
 
-    /// Removes a key, whose newest change must be a tombstone. `steps`: the position at each inner level; `slot`: the
-    /// position in the leaf. Recursion: one call for each level.
-    pub fn remove(&mut self, steps: &[u16], slot: usize, history: &History) {
+    /// Removes keys, whose newest changes must be tombstones. `steps`: the position at each inner level; `slots`: the
+    /// ascending positions in the leaf. Recursion: one call for each level.
+    pub fn remove(&mut self, steps: &[u16], slots: &[usize], history: &History) {
         match &mut self.node {
             Node::Leaf(keys) => {
-                let changes = keys.remove(slot);
-                assert!(!changes.newest().live, "a live key stays in the index");
+                for slot in slots.iter().rev() {
+                    let changes = keys.remove(*slot);
+                    assert!(!changes.newest().live, "a live key stays in the index");
+                }
             }
             Node::Inner(children) => {
                 let (&step, steps) = steps.split_first().expect("a step for each level");
-                children.items_mut()[usize::from(step)].remove(steps, slot, history);
+                children.items_mut()[usize::from(step)].remove(steps, slots, history);
                 rebalance(children, usize::from(step), history);
             }
         }

@@ -244,6 +244,30 @@ fn next_compaction_removes_tombstones_in_unchanged_subtrees() {
 }
 
 #[test]
+fn compaction_removes_any_share_of_the_keys_of_a_leaf() {
+    // The index has three levels with these keys.
+    let keys: Vec<_> = (0..20_000).map(|n| format!("key-{n:05}")).collect();
+    let patterns: [fn(usize) -> bool; 4] = [|_| true, |n| n % 2 == 0, |n| n % 500 > 0, |n| n % 700 > 300];
+    for is_deleted in patterns {
+        for slice in [1, 50, u32::MAX] {
+            let select =
+                |wanted| (0..keys.len()).filter(move |n| is_deleted(*n) == wanted).map(|n| &keys[n][..]);
+            let mut mvcc = Mvcc::new();
+            write(&mut mvcc, &keys.iter().map(|key| (&key[..], Some("text"))).collect::<Vec<_>>());
+            write(&mut mvcc, &select(true).map(|key| (key, None)).collect::<Vec<_>>());
+            let revision = write(&mut mvcc, &[("last", Some("text"))]);
+            mvcc.compact(revision);
+            while !mvcc.compact_step(&mut slice.clone()) {}
+
+            mvcc.assert_invariants();
+            let kept: Vec<_> = select(false).chain(["last"]).collect();
+            assert_eq!(history(&mvcc).iter().map(|(_, _, key, _)| key).collect::<Vec<_>>(), kept);
+            assert_eq!(mvcc.index.live(), kept.len() as u64);
+        }
+    }
+}
+
+#[test]
 fn scan_at_a_past_revision_finds_deleted_keys() {
     let (mut mvcc, keys) = many_keys();
     let deletes: Vec<_> = keys.iter().map(|key| (&key[..], None)).collect();

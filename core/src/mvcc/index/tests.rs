@@ -65,7 +65,7 @@ impl Indexed {
         let Indexed { index, history, .. } = self;
         let changes = index.get(key, history).expect("just set").to_vec();
         let position = index.locate(key, history);
-        index.remove(&position, history);
+        index.remove(&position, &[position.slot()], history);
         assert!(changes.iter().all(|change| history.remove(change.rev())));
         assert!(!index.locate(key, history).found);
     }
