@@ -233,6 +233,8 @@ pub struct Plan {
     pub scenario: Option<String>,
     /// `None` except in tests of the checks.
     pub planted: Option<PlantedFault>,
+    /// Whether a scenario adds random faults that can delay the cluster to those of the profile.
+    pub has_added_faults: bool,
 }
 
 impl Plan {
@@ -347,6 +349,7 @@ impl Plan {
             recording: None,
             scenario: None,
             planted: None,
+            has_added_faults: false,
         };
         plan.add_extra_conditions();
         plan

@@ -35,7 +35,8 @@ impl Plan {
         }
         let has_step =
             |is_wanted: fn(&Action) -> bool| self.script.iter().any(|step| is_wanted(&step.action));
-        let has_faults = self.profile.faults() != Profile::NoFaults || self.planted.is_some();
+        let has_faults =
+            self.profile.faults() != Profile::NoFaults || self.has_added_faults || self.planted.is_some();
         RunProperties {
             is_undisturbed: !has_faults && self.script.is_empty(),
             has_journals: self.clocks.wall_wrong > 0.0

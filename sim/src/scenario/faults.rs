@@ -35,6 +35,8 @@ const POSITIVE: Plain<(u64, u64)> =
 pub fn fault(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     let mut kind = "";
     f.need("kind", OneOf(&KINDS.map(|kind| (kind, kind))), &mut kind)?;
+    // The checks allow for wrong clocks in every run.
+    plan.has_added_faults |= !matches!(kind, "drift" | "wall_clock");
     let Plan { partitions, crashes, timing, network, clocks, .. } = plan;
     match kind {
         "partition" => {

@@ -383,3 +383,12 @@ fn endless_file_is_refused() {
     let error = Scenario::read(Path::new("/dev/zero")).expect_err("it has no end");
     assert!(error.to_string().contains("the file is longer than 64 MiB"), "{error}");
 }
+
+#[test]
+fn random_faults_disturb_a_run_unless_they_only_change_clocks() {
+    for (kind, is_undisturbed) in [("loss", false), ("failed_sync", false), ("drift", true)] {
+        let text = format!("about = 'Faults'\n[[fault]]\nkind = '{kind}'\nrate = 0.1");
+        let plan = parse(&text).expect("the file is valid").plan(1);
+        assert_eq!(plan.properties().is_undisturbed, is_undisturbed, "{kind}");
+    }
+}

@@ -128,6 +128,7 @@ fn refer_to_login(by: &mut StepUser, at: Moment, logins: &Logins<'_>) {
 /// The plan without random requests and faults.
 fn without_random_faults(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
+    plan.has_added_faults = false;
     (plan.clients.ops_max, plan.clients.count, plan.streams.count, plan.streams.eager_progress) =
         (0, 1, 0, 0.0);
     plan.greed = None;
