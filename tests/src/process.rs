@@ -15,7 +15,7 @@ use holdfast_server::http::ports;
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
-use crate::wait::{CTL_TIMEOUTS, WITHIN};
+use crate::wait::{CTL_TIMEOUTS, WITHIN, block_until};
 
 /// Ports of the servers under test. They are below those that labs choose and those of outgoing connections, either of
 /// which could otherwise occupy the port of a server that is not running. Recorded tables depend on their five digits.
@@ -200,6 +200,7 @@ impl Server {
         server.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         server.spawn();
         server.wait_ready();
+        server.wait_for_versions();
         server
     }
 
@@ -309,6 +310,18 @@ impl Server {
                 panic!("{} {} does not become ready:\n{}", self.program.name(), self.name, self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Waits until a new etcd without TLS has set its cluster version and then its storage version. It may be healthy
+    /// some seconds earlier, and omits the storage version from statuses and snapshots until then.
+    fn wait_for_versions(&self) {
+        if matches!(self.program, Program::Etcd(_)) && self.schemes.client == "http" {
+            let unset = ["not_decided", r#""storage":"unknown""#, r#""storage":"3.5.0""#];
+            let are_set = |page: String| !unset.iter().any(|value| page.contains(value));
+            block_until("etcd sets its versions", || {
+                http_get(self.client_port, "/version").is_some_and(are_set)
+            });
         }
     }
 
