@@ -418,8 +418,9 @@ async fn rights(server: &Server, cli: &Cli) -> Figures {
 
 /// A real etcd times out under some loads. The latency counts, and the load continues.
 fn accept_timeout<T>(response: Result<T, Status>) -> Result<(), Status> {
+    const TIMEOUTS: [&str; 2] = ["etcdserver: request timed out", "context deadline exceeded"];
     match response {
-        Err(status) if status.message() != "etcdserver: request timed out" => Err(status),
+        Err(status) if !TIMEOUTS.contains(&status.message()) => Err(status),
         _ => Ok(()),
     }
 }
