@@ -7,7 +7,7 @@ use std::{fmt, fs, io};
 use crate::scenario::Scenario;
 
 /// The folders of `scenarios` whose files must pass with any seed.
-const FOLDERS: [&str; 3] = ["fast", "history", "lab"];
+const FOLDERS: [&str; 4] = ["fast", "history", "lab", "bugs"];
 
 /// A folder or scenario that cannot be read.
 #[derive(Debug)]

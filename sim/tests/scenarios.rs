@@ -1,5 +1,5 @@
-//! Runs every file of `scenarios/fast`, `scenarios/history` and `scenarios/lab` with a few seeds. All checks must pass,
-//! and all marks that a file requires must be hit.
+//! Runs every scenario in `scenarios/` with a few seeds. All checks must pass, and all marks that a file requires must
+//! be hit.
 
 use std::io::Write;
 use std::path::Path;

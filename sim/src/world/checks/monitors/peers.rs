@@ -82,9 +82,12 @@ impl Peers {
 
     fn check_timeout(&self, after: &After<'_>, waiter: WaiterId, status: Status) -> Verdict {
         let request = after.request(waiter);
-        // A snapshot that is completed after the tick makes its sender known as the leader.
-        let has_leader =
-            after.turn.gauges.has_leader && (after.before.has_leader || status == Status::Timeout);
+        // A snapshot that is completed after the tick makes its sender known as the leader, even if the member has
+        // given up that leader earlier in the turn.
+        let acknowledges_snapshot =
+            |effect: &Effect| matches!(effect, Effect::Send { message: PeerMessage::SnapshotAck { .. }, .. });
+        let may_learn_late = !after.before.has_leader || after.turn.effects.iter().any(acknowledges_snapshot);
+        let has_leader = after.turn.gauges.has_leader && (!may_learn_late || status == Status::Timeout);
         let is_leader_removed = self.leader.is_some_and(|id| after.turn.node.state().members.is_removed(id));
         let expected = match (request, self.puts.get(&waiter)) {
             _ if is_leader_removed || after.has_changed_members(after.before.applied) => return Ok(()),
