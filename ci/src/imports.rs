@@ -8,6 +8,7 @@ use crate::tree::{Finding, Tree};
 /// Each package, and the packages that it may import. The names lack the prefix `holdfast-`.
 const IMPORTS: &[(&str, &[&str])] = &[
     ("core", &[]),
+    ("protobuf-build", &[]),
     ("archive", &["core"]),
     ("incident", &["core"]),
     ("scenarios", &["core"]),
@@ -93,6 +94,7 @@ fn is_allowed(name: &str, allowed: &[&str], dependency: &Value) -> bool {
 fn short_name(package: &Value) -> Option<&str> {
     match package["name"].as_str()? {
         "holdfast" => Some("server"),
+        "protobuf-build" => Some("protobuf-build"),
         name => name.strip_prefix("holdfast-"),
     }
 }
