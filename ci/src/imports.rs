@@ -25,6 +25,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("sim-tools", &["sim", "scenarios", "incident", "core"]),
     ("madsim", &["member", "net", "sim", "scenarios", "core"]),
     ("tests", &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
+    ("bench", &["tests", "server", "net", "sim", "core", REPORT]),
     (REPORT, &[]),
     ("lab", &[]),
     ("ci", &[]),

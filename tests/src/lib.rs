@@ -1,10 +1,8 @@
-//! Black-box tests and benchmarks with real processes.
+//! What the black-box tests and the benchmarks need to run and call real processes.
 
 #![cfg(not(madsim))]
 
-pub mod api_server;
 pub mod auth_script;
-pub mod benches;
 pub mod cli_command;
 pub mod client;
 pub mod cluster;
@@ -16,7 +14,6 @@ pub mod http;
 pub mod json_response;
 pub mod json_script;
 pub mod links;
-pub mod load;
 pub mod memory_group;
 pub mod pair;
 pub mod pki;
@@ -29,6 +26,5 @@ pub mod script;
 pub mod send;
 pub mod send_auth;
 pub mod transcript;
-pub mod uploader;
 pub mod wait;
 pub mod watch_stream;

@@ -38,9 +38,9 @@ impl Program {
         Program::Holdfast(built("holdfast"))
     }
 
-    /// The empty server, `src/bin/empty-server.rs`.
+    /// The empty server, `tests/bench/src/bin/empty-server.rs`.
     pub fn empty() -> Program {
-        Program::Empty(build("holdfast-tests", "--bin", "empty-server"))
+        Program::Empty(build("holdfast-bench", "--bin", "empty-server"))
     }
 
     pub fn path(&self) -> &Path {
@@ -96,9 +96,9 @@ fn build(package: &str, kind: &str, name: &str) -> PathBuf {
     }
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", kind, name]);
-    // The selected packages decide on the features of their dependencies. Tests select what `cargo test` has selected,
-    // and so use its builds; with examples, that includes the dependencies of tests. Benchmarks measure the program
-    // that users build.
+    // The selected packages decide on the features of their dependencies. The whole workspace has the features of
+    // `cargo test`, so tests use its builds; with examples, that includes the dependencies of tests. Benchmarks measure
+    // the program that users build.
     if is_release_build() {
         cargo.args(["--release", "-p", package]);
     } else {
