@@ -1,5 +1,6 @@
 //! Continuous backups, restores to a moment, and `revert`, with real processes.
 
+mod golden;
 mod revert;
 mod s3;
 mod site;
