@@ -9,6 +9,10 @@ use crate::scenario::Scenario;
 /// The folders of `scenarios` whose files must pass with any seed.
 const FOLDERS: [&str; 4] = ["fast", "history", "lab", "bugs"];
 
+/// The settings of the user that also apply to a cargo which one of our programs starts.
+const CARGO_SETTINGS: [&str; 4] =
+    ["CARGO_HOME", "CARGO_INCREMENTAL", "CARGO_NET_OFFLINE", "CARGO_TARGET_DIR"];
+
 /// A folder or scenario that cannot be read.
 #[derive(Debug)]
 pub struct Unreadable {
@@ -38,7 +42,7 @@ pub fn cargo(workspace: &Path) -> Command {
     // rebuilds.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if name == "RUSTFLAGS" || name.starts_with("CARGO") && name != "CARGO_HOME" {
+        if name == "RUSTFLAGS" || name.starts_with("CARGO") && !CARGO_SETTINGS.contains(&&*name) {
             cargo.env_remove(&*name);
         }
     }

@@ -48,7 +48,7 @@ enum Command {
     /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
-    #[command(alias = "twice")]
+    #[command(visible_alias = "twice")]
     CheckDeterminism(check_determinism::CheckDeterminism),
     /// The second process of `check-determinism`.
     #[command(hide = true)]
@@ -68,7 +68,7 @@ enum Command {
     /// The process in which `sample` runs a seed.
     #[command(hide = true)]
     Outcome(Seed),
-    /// Only names its replacement.
+    /// Another name of `mutants --checks`.
     #[command(hide = true)]
     ForceClauses {
         #[arg(allow_hyphen_values = true)]
@@ -99,7 +99,7 @@ pub fn main() -> ExitCode {
         Command::Mutants(mutants) => mutants.run(),
         Command::Sample(sample) => sample.run(),
         Command::Outcome(seed) => sample::print_outcome(&seed),
-        Command::ForceClauses { .. } => refuse_clause_forcing("force-clauses"),
+        Command::ForceClauses { .. } => mutants::test_checks(),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),
         Command::CrashAtEveryEffect(effects) => effects.run(),
@@ -168,12 +168,6 @@ impl Seed {
 fn refuse(why: &str) -> ExitCode {
     eprintln!("holdfast-sim: {why}");
     ExitCode::from(2)
-}
-
-fn refuse_clause_forcing(command: &str) -> ExitCode {
-    refuse(&format!(
-        "`{command}` was removed; `cargo test --workspace --test simulator examples` tests the checks"
-    ))
 }
 
 fn parse_profile(text: &str) -> Result<Profile, String> {

@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::workspace::workspace;
+use holdfast_sim::workspace::{cargo, workspace};
 use holdfast_sim_tools::mutants::{MutationRun, Ring};
 
-use super::{parse_seed, refuse_clause_forcing};
+use super::{parse_seed, refuse};
 
 #[derive(clap::Args)]
 pub struct Mutants {
@@ -15,8 +15,8 @@ pub struct Mutants {
     /// Test the mutants of the server, in ring 2.
     #[arg(long, conflicts_with = "scenarios")]
     ring2: bool,
-    /// Only names its replacement.
-    #[arg(long, hide = true)]
+    /// Test the checks instead, with examples that they must accept or refuse. All of them run, whatever --only says.
+    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "table", "fresh"])]
     checks: bool,
     /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
@@ -46,7 +46,7 @@ impl Mutants {
     /// mutants could not be tested.
     pub fn run(&self) -> ExitCode {
         if self.checks {
-            return refuse_clause_forcing("mutants --checks");
+            return test_checks();
         }
         let ring = if self.ring2 { Ring::Server } else { Ring::Core };
         let run = MutationRun {
@@ -82,6 +82,27 @@ impl Mutants {
                 ExitCode::from(2)
             }
         }
+    }
+}
+
+/// Exit code 0: each example got the right verdict; 1: one did not; 2: the tests could not be built.
+pub fn test_checks() -> ExitCode {
+    let workspace = workspace();
+    if !workspace.join("sim/tools/tests").is_dir() {
+        return refuse("the tests of the checks are in Holdfast's sources; run this command there");
+    }
+
+    let succeeds = |argument: &str| {
+        let mut cargo = cargo(&workspace);
+        cargo.args(["test", "--locked", "--test", "simulator", argument]);
+        cargo.status().map(|status| status.success())
+    };
+
+    match succeeds("--no-run") {
+        Err(error) => refuse(&format!("cannot run cargo: {error}")),
+        Ok(false) => refuse("the tests of the checks cannot be built"),
+        Ok(true) if succeeds("examples::").unwrap_or(false) => ExitCode::SUCCESS,
+        Ok(true) => ExitCode::from(1),
     }
 }
 
