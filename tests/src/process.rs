@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -144,6 +145,18 @@ pub fn run(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Standard error for a program that runs in the background. The harness shows its lines only if the test fails.
+pub fn shown_on_failure() -> Stdio {
+    let (reader, writer) = std::io::pipe().expect("the system has another pipe");
+    // A thread prints to the same buffer as the test that has started it.
+    std::thread::spawn(|| {
+        for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
+            eprintln!("{}", String::from_utf8_lossy(&line));
+        }
+    });
+    writer.into()
 }
 
 pub fn send_signal(child: &Child, signal: Signal) {

@@ -15,7 +15,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_scenarios::{Known, READY_SCENARIOS, ReadyScenario, parse_step};
 use holdfast_tests::client::Client;
 use holdfast_tests::foreign::{WITHIN, run};
-use holdfast_tests::process::built;
+use holdfast_tests::process::{built, shown_on_failure};
 use holdfast_tests::watch_stream::WatchStream;
 use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
@@ -46,7 +46,7 @@ impl Lab {
     fn start(arguments: &[&str]) -> Lab {
         let mut command = Command::new(&*HOLDFAST);
         command.args(["lab", "start"]).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut process = command.spawn().expect("the program was built");
+        let mut process = command.stderr(shown_on_failure()).spawn().expect("the program was built");
         let mut lines = BufReader::new(process.stdout.take().expect("it is a pipe")).lines();
         let mut line = || lines.next().expect("the lab prints three lines").expect("it is text");
         assert!(line().contains("this is a lab"));
@@ -336,7 +336,7 @@ async fn clusters_of_one_process_are_independent() {
     assert!(!exists(&mut client, "a").await);
     let mut end = Command::new(&*HOLDFAST);
     end.args(["lab", "do", "end"]).env("HOLDFAST_LAB", value(control.trim_end(), "HOLDFAST_LAB"));
-    assert!(end.status().expect("it was built").success());
+    assert!(end.output().expect("it was built").status.success());
     another.put("a", "").await.expect_err("the cluster has ended");
     client.put("a", "").await.expect("this cluster continues");
 }

@@ -1,5 +1,7 @@
 //! Commands that run twice, or on a cluster that has lost its data, keep the last copy and reuse no revision.
 
+use holdfast_tests::process::shown_on_failure;
+
 use super::*;
 
 fn revision(bench: &Bench, server: &Server) -> i64 {
@@ -23,7 +25,8 @@ fn save_scheduled(bench: &Bench, server: &Server, count: u64) {
     let line = "snapshot save --every 1s --keep 1 --metrics-file backup.prom backups";
     let mut command = ctl_command(&bench.ctl, &server.endpoint());
     command.args(line.split(' ')).current_dir(bench.path());
-    let _saving = Saving(command.stdout(Stdio::null()).spawn().expect("the tool was built"));
+    command.stdout(Stdio::null()).stderr(shown_on_failure());
+    let _saving = Saving(command.spawn().expect("the tool was built"));
     block_until("the backups are saved", || {
         let attempts = value(&metrics, "holdfast_backup_attempts_total");
         attempts.saturating_sub(value(&metrics, "holdfast_backup_failures_total")) >= count

@@ -16,7 +16,9 @@ use holdfast_core::backup::Backup;
 use holdfast_etcd_files::backup::{CheckError, read_checked};
 
 use super::backup_directory::{BackupDirectory, BackupName};
-use crate::log;
+
+/// Reports a warning with its fields, as `log::warn` does.
+type Warn = fn(&str, &[(&str, &str)]);
 
 /// The reasons in `NAME.keep`.
 const OTHER_HISTORY: &str =
@@ -27,7 +29,12 @@ const EMPTIED: &str = "The next backup has none of the keys of this one.";
 const EMPTIED_MAX: usize = 3;
 
 /// Removes old backups after `saved`, so that `keep` remain (0: all), besides those that nothing replaces.
-pub fn remove_outdated(directory: &BackupDirectory, saved: BackupName, keep: usize) -> io::Result<()> {
+pub fn remove_outdated(
+    directory: &BackupDirectory,
+    saved: BackupName,
+    keep: usize,
+    warn: Warn,
+) -> io::Result<()> {
     let Some(others) = keep.checked_sub(1) else { return Ok(()) };
     let mut backups = directory.backups()?;
     // Backups of a later time than `saved` were made before the clock was set back. They count as the oldest, since
@@ -38,10 +45,17 @@ pub fn remove_outdated(directory: &BackupDirectory, saved: BackupName, keep: usi
     for &at in &counted[..counted.len().saturating_sub(others)] {
         let name = backups[at];
         let later = backups[at + 1..].iter().filter(|later| later.time >= name.time || **later == saved);
+        let path = directory.path_of(name).display().to_string();
         // One file that cannot be read must not keep all others.
-        if let Err(error) = remove_or_mark(directory, name, later.copied(), saved) {
-            let path = directory.path_of(name).display().to_string();
-            log::warn("cannot remove an old backup", &[("path", &path), ("error", &error_text(&error))]);
+        match remove_or_mark(directory, name, later.copied(), saved) {
+            Ok(None) => {}
+            Ok(Some(reason)) => warn(
+                "an old backup is kept, because it may be the last copy of its data",
+                &[("path", &path), ("reason", reason)],
+            ),
+            Err(error) => {
+                warn("cannot remove an old backup", &[("path", &path), ("error", &error_text(&error))])
+            }
         }
     }
     limit_emptied(directory, &backups)
@@ -51,13 +65,13 @@ fn marker(directory: &BackupDirectory, name: BackupName) -> PathBuf {
     directory.path_of(name).with_extension("db.keep")
 }
 
-/// `later`: the backups that were saved after `name`, in that order.
+/// Returns the reason if the backup is kept. `later`: the backups that were saved after `name`, in that order.
 fn remove_or_mark(
     directory: &BackupDirectory,
     name: BackupName,
     later: impl Iterator<Item = BackupName>,
     saved: BackupName,
-) -> io::Result<()> {
+) -> io::Result<Option<&'static str>> {
     let path = directory.path_of(name);
     let succession = match unless_damaged(Fingerprint::read(|visit| read(&path, visit)))? {
         Some(fingerprint) => compare(directory, &fingerprint, later)?,
@@ -66,17 +80,12 @@ fn remove_or_mark(
         None => Succession::Continues,
     };
     let reason = match succession {
-        Succession::Continues => return fs::remove_file(path),
+        Succession::Continues => return fs::remove_file(path).map(|()| None),
         Succession::Emptied => EMPTIED,
         Succession::OtherHistory | Succession::OtherCluster => OTHER_HISTORY,
     };
     fs::write(marker(directory, name), format!("{reason}\n"))?;
-    let path = path.display().to_string();
-    log::warn(
-        "an old backup is kept, because it may be the last copy of its data",
-        &[("path", &path), ("reason", reason)],
-    );
-    Ok(())
+    Ok(Some(reason))
 }
 
 /// Compares with the next intact backup of the same cluster. After that one, compactions remove more of the evidence.

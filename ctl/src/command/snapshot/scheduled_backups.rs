@@ -115,7 +115,8 @@ impl<'a> ScheduledBackups<'a> {
     async fn remove_outdated(&self, saved: BackupName) {
         let directory = Arc::clone(&self.directory);
         let keep = self.keep;
-        let removed = spawn_blocking(move || retention::remove_outdated(&directory, saved, keep)).await;
+        let removed =
+            spawn_blocking(move || retention::remove_outdated(&directory, saved, keep, log::warn)).await;
         if let Err(error) = removed.unwrap_or_else(|error| Err(error.into())) {
             log::warn("cannot remove old backups", &[("error", &error_text(&error))]);
         }

@@ -74,7 +74,8 @@ fn remaining(keep: usize, histories: impl IntoIterator<Item = (i64, impl AsRef<s
         names.push(name);
         // The second call must change nothing.
         for _ in 0..2 {
-            remove_outdated(&directory, name, keep).expect("scratch is writable");
+            remove_outdated(&directory, name, keep, |message, fields| println!("{message}: {fields:?}"))
+                .expect("scratch is writable");
         }
     }
     (0..names.len()).filter(|at| directory.path_of(names[*at]).exists()).collect()
