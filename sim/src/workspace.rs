@@ -9,9 +9,9 @@ use crate::scenario::Scenario;
 /// The folders of `scenarios` whose files must pass with any seed.
 const FOLDERS: [&str; 4] = ["fast", "history", "lab", "bugs"];
 
-/// The settings of the user that also apply to a cargo which one of our programs starts.
-const CARGO_SETTINGS: [&str; 4] =
-    ["CARGO_HOME", "CARGO_INCREMENTAL", "CARGO_NET_OFFLINE", "CARGO_TARGET_DIR"];
+/// Variables that begin like this are settings of the user, which also apply to a cargo that our programs start.
+const CARGO_SETTINGS: [&str; 5] =
+    ["CARGO_HOME", "CARGO_INCREMENTAL", "CARGO_NET_", "CARGO_PROFILE_", "CARGO_TARGET_DIR"];
 
 /// A folder or scenario that cannot be read.
 #[derive(Debug)]
@@ -42,7 +42,8 @@ pub fn cargo(workspace: &Path) -> Command {
     // rebuilds.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if name == "RUSTFLAGS" || name.starts_with("CARGO") && !CARGO_SETTINGS.contains(&&*name) {
+        let is_setting = CARGO_SETTINGS.iter().any(|start| name.starts_with(start));
+        if name == "RUSTFLAGS" || name.starts_with("CARGO") && !is_setting {
             cargo.env_remove(&*name);
         }
     }

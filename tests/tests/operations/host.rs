@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use holdfast_report::is_linux;
 use holdfast_tests::foreign::in_terminal;
-use holdfast_tests::process::{Program, Server, Signal, built, free_port, run_ctl};
+use holdfast_tests::process::{Program, Server, Signal, built, free_port, is_release_build, run_ctl};
 use holdfast_tests::wait::{WITHIN, block_until};
 
 const SIGTERM: i32 = 15;
@@ -146,6 +146,17 @@ fn member_runs_without_environment_standard_streams_etc_and_proc() {
         let mode = std::fs::metadata(&path).expect("the server created it").permissions().mode();
         assert_eq!(mode & 0o777, 0o700, "{}", path.display());
     }
+}
+
+#[test]
+fn only_a_build_without_optimisation_logs_that_it_is_slow() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
+    server.terminate();
+
+    let log = server.log();
+    let expected = if is_release_build() { 0 } else { 1 };
+    assert_eq!(log.matches("This build is not optimised").count(), expected, "{log}");
 }
 
 #[test]

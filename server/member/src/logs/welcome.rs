@@ -1,4 +1,4 @@
-//! Tells a person who has started a member in a terminal how to make the first request.
+//! Tells a person who has started a member in a terminal how to make the first request, and if the build is slow.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
@@ -8,15 +8,26 @@ use crate::config::{self, Url};
 /// The URL that clients connect to if they are given none.
 const DEFAULT_URL: &str = "http://localhost:2379";
 
+const IS_OPTIMISED: bool = !matches!(env!("HOLDFAST_OPT_LEVEL").as_bytes(), b"0");
+
+const NOT_OPTIMISED: &str =
+    "This build is not optimised, so it is slow. For real use, run `cargo run --release`.";
+
 /// Writes the note to standard error if that is a terminal, and the start is plain. Programs that collect the log never
-/// receive it.
+/// receive it, and learn of a slow build from a line of the log.
 pub fn show(client_urls: &[Url], data_dir: &Path) {
     let is_plain =
         config::with_process_context(|arguments, context| is_plain(&arguments, context.environment));
+
     if let Some(url) = client_urls.first().filter(|_| is_plain && io::stderr().is_terminal()) {
-        let text = text(&url.to_string(), &data_dir.display().to_string(), &client());
+        let mut text = text(&url.to_string(), &data_dir.display().to_string(), &client());
+        if !IS_OPTIMISED {
+            text += &format!("{NOT_OPTIMISED}\n\n");
+        }
         // A terminal that was closed must not stop the member.
         io::stderr().write_all(text.as_bytes()).ok();
+    } else if !IS_OPTIMISED {
+        tracing::info!("{NOT_OPTIMISED}");
     }
 }
 
@@ -36,8 +47,18 @@ fn client() -> String {
     if !std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "holdfast") {
         return "holdfastctl".to_owned();
     }
-    let is_release = std::env::current_exe().is_ok_and(|path| path.ends_with("release/holdfast"));
-    format!("cargo run -q{} --bin holdfastctl --", if is_release { " --release" } else { "" })
+    client_beside(&std::env::current_exe().unwrap_or_default())
+}
+
+/// The command that builds and runs the client with the profile of a server, so that it uses the same libraries.
+fn client_beside(server: &Path) -> String {
+    let folder = server.parent().and_then(Path::file_name).and_then(|name| name.to_str());
+    let profile = match folder {
+        None | Some("debug") => String::new(),
+        Some("release") => " --release".to_owned(),
+        Some(name) => format!(" --profile {name}"),
+    };
+    format!("cargo run -q{profile} --bin holdfastctl --")
 }
 
 fn text(url: &str, data_dir: &str, client: &str) -> String {
@@ -73,6 +94,17 @@ mod tests {
             assert!(!with_flag(flag), "{flag}");
         }
         assert!(!with_variable("ETCD_LOG_OUTPUTS"));
+    }
+
+    #[test]
+    fn client_is_built_with_the_profile_of_the_server() {
+        for (server, command) in [
+            ("target/debug/holdfast", "cargo run -q --bin holdfastctl --"),
+            ("target/release/holdfast", "cargo run -q --release --bin holdfastctl --"),
+            ("target/try/holdfast", "cargo run -q --profile try --bin holdfastctl --"),
+        ] {
+            assert_eq!(client_beside(Path::new(server)), command);
+        }
     }
 
     #[test]

@@ -131,7 +131,8 @@ impl Tree {
         cargo.args(["build", "--locked", "--quiet", "--message-format", message_format]);
         cargo.arg("--target-dir").arg(&self.build);
         self.ring.select_tool(&mut cargo);
-        cargo.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "1");
+        // Only the unit of code that contains the mutant is compiled again.
+        cargo.env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256").env("CARGO_INCREMENTAL", "1");
         cargo.output().map_err(|error| MutationError::io(Path::new("cargo"), error))
     }
 
