@@ -7,6 +7,7 @@ mod access;
 mod archives;
 mod clients;
 mod cluster;
+mod commands;
 mod compaction;
 mod concurrency;
 mod console;
