@@ -16,7 +16,7 @@ use crate::threads::{panic_message, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
 
-/// The number of seeds that `cargo test` runs.
+/// The number of seeds that `cargo test` runs with the group `ring-1`.
 pub const TEST_SEEDS: u64 = 3200;
 
 /// Smallest percentage of all operations of a set of runs that must be acknowledged. It is not checked for fewer than

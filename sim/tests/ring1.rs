@@ -3,13 +3,16 @@
 use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
-use holdfast_report::{number, show};
+use holdfast_report::{Group, number, show};
 use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS};
+
+/// The number of seeds in a plain `cargo test`.
+const SAMPLE_SEEDS: u64 = 2000;
 
 fn runner() -> SeedRunner {
     SeedRunner {
         base: holdfast_sim::seeds::base(),
-        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(TEST_SEEDS),
+        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, TEST_SEEDS)),
         jobs: holdfast_sim::threads::processor_count(),
         profile: None,
         members: None,
@@ -47,8 +50,11 @@ fn seeds_of_every_profile_pass_all_checks() {
     show(&format!("ring 1: {summary}"));
     rings::record(Ring::Core, &summary);
     fail_if_any(&all);
-    if runner.seeds >= TEST_SEEDS {
+    if runner.seeds >= SAMPLE_SEEDS {
         check_coverage(&all);
+    }
+    if runner.seeds >= TEST_SEEDS {
+        check_rare_situations(&all);
     }
 }
 
@@ -82,6 +88,10 @@ fn check_coverage(all: &SeedResults) {
     for (what, count) in covered {
         assert!(count > 0, "no seed covers this: {what}");
     }
+}
+
+/// A sample would sometimes miss one of these by chance.
+fn check_rare_situations(all: &SeedResults) {
     let missing: Vec<&str> = all.marks.missing().map(|mark| mark.name()).collect();
     assert!(missing.is_empty(), "marks that no seed hit: {missing:?}");
     let missing = all.pairs.rare(1);
@@ -93,5 +103,12 @@ fn check_coverage(all: &SeedResults) {
 #[test]
 fn repeated_seed_has_an_identical_trace() {
     let runner = runner();
-    fail_if_any(&SeedRunner { seeds: runner.seeds.div_ceil(20), twice: true, ..runner }.run());
+    fail_if_any(
+        &SeedRunner {
+            seeds: runner.seeds.div_ceil(Group::Ring1.sample_or_full(40, 20)),
+            twice: true,
+            ..runner
+        }
+        .run(),
+    );
 }

@@ -1,14 +1,14 @@
 //! Finds a real etcd for comparisons: a given binary, an installed one, or one built from its published Go modules.
 //!
 //! A program of another version is never used, because a comparison with it would prove nothing. The errors are reasons
-//! to skip a check. Only the full run uses a program that no variable names.
+//! to skip a check. A program that no variable names is used only if its group of checks is selected.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use holdfast_report::{Skip, check_full_run, find_program, or_skip};
+use holdfast_report::{Group, Skip, find_program, or_skip};
 
 use crate::foreign::{go, lock_go};
 use crate::process::Program;
@@ -44,9 +44,9 @@ pub fn release(version: &'static str) -> Result<(Program, PathBuf), Skip> {
     Ok((server_of(version)?, find(version, "etcdutl")?))
 }
 
-/// Like `real_etcd`, but also outside of the full run.
-pub fn etcd_for_benchmarks() -> Result<Program, Skip> {
-    search(VERSION, "etcd").map(Program::Etcd)
+/// Like `server_of`, for benchmarks and for checks that belong to another group.
+pub fn server_in_any_group(version: &'static str) -> Result<Program, Skip> {
+    search_once(version, "etcd").map(Program::Etcd)
 }
 
 /// The variable that names a program of the reference version, and its value.
@@ -56,13 +56,18 @@ fn given(version: &str, binary: &str) -> Option<(String, PathBuf)> {
     Some((variable, path.into()))
 }
 
-/// Searches once for each program. A build that fails for lack of a network would otherwise delay every test.
 fn find(version: &'static str, binary: &'static str) -> Result<PathBuf, Skip> {
+    if given(version, binary).is_none() {
+        let group = if version == VERSION { Group::Etcd } else { Group::Upgrades };
+        group.check_selected()?;
+    }
+    search_once(version, binary)
+}
+
+/// Searches once for each program. A build that fails for lack of a network would otherwise delay every test.
+fn search_once(version: &'static str, binary: &'static str) -> Result<PathBuf, Skip> {
     type Search = Arc<OnceLock<Result<PathBuf, Skip>>>;
     static SEARCHES: Mutex<BTreeMap<(&str, &str), Search>> = Mutex::new(BTreeMap::new());
-    if given(version, binary).is_none() {
-        check_full_run()?;
-    }
     let mut searches = SEARCHES.lock().expect("no thread panics while it holds the lock");
     let once = Arc::clone(searches.entry((version, binary)).or_default());
     drop(searches);

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use holdfast_report::{chromium, is_installed, or_skip};
-use holdfast_tests::etcd::{EARLIER_VERSIONS, VERSION, server_of};
+use holdfast_report::{Group, chromium, is_installed, or_skip};
+use holdfast_tests::etcd::{EARLIER_VERSIONS, VERSION, server_in_any_group};
 use holdfast_tests::foreign::{WITHIN, run};
 use holdfast_tests::process::{built, free_port};
 
@@ -44,7 +44,9 @@ fn passes(file: &str, etcd: Option<&Path>) {
 }
 
 fn passes_with_etcd(file: &str, version: &'static str) {
-    if let Some(etcd) = or_skip(server_of(version)) {
+    if Group::Console.is_selected()
+        && let Some(etcd) = or_skip(server_in_any_group(version))
+    {
         passes(file, Some(etcd.path()));
     }
 }

@@ -1,18 +1,18 @@
 //! Runs everything that parses bytes from outside with mutated inputs, and repeats all inputs that ever caused a
 //! failure.
 
+use holdfast_report::Group;
 use holdfast_tests::fuzz::TARGETS;
 
-/// Number of inputs for each target. They are the same in every run; the program `fuzz` searches for new ones.
-const EACH: u64 = 20_000;
+/// An input of the target `settings` takes much longer than one of any other, so it gets this many times fewer.
+const SETTINGS_DIVISOR: u64 = 20;
 
-/// An input of the target `settings` takes ten times as long as one of any other.
-const OF_SETTINGS: u64 = EACH / 20;
-
+/// The inputs are the same in every run; the program `fuzz` searches for new ones.
 #[test]
 fn mutated_inputs_cause_no_panic_or_timeout() {
+    let each = Group::Ring3.sample_or_full(2_000, 20_000);
     for target in TARGETS {
-        let inputs = if target.name == "settings" { OF_SETTINGS } else { EACH };
+        let inputs = if target.name == "settings" { each / SETTINGS_DIVISOR } else { each };
         match target.run_for(1, |seen| seen.inputs < inputs, |_| ()) {
             Ok(seen) => {
                 println!("{}: {} inputs, {} distinct results", target.name, seen.inputs, seen.results.len());

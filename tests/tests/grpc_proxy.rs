@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use holdfast_net::peer::PeerTransport;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::tls::{Connector, Settings, Socket};
+use holdfast_report::Group;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{FailoverClient, ProcessCluster};
 use holdfast_tests::http::send_over;
@@ -19,8 +20,6 @@ use holdfast_tests::wait::until;
 use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
-
-const REQUESTS: usize = 3_000;
 
 fn start(endpoints: &[String], flags: &[&str]) -> ProxyProcess {
     ProxyProcess::start("grpc-proxy", &[&["--endpoints", &endpoints.join(",")], flags].concat(), None)
@@ -77,7 +76,7 @@ async fn proxy_responses_match_the_cluster() {
     let proxy = start(&[proxied.endpoint()], &["--max-send-bytes=10000000"]);
     let mut clients = [Client::new(&direct.endpoint()), Client::new(&proxy.endpoint())];
     let mut script = Script::new(5);
-    for index in 0..REQUESTS {
+    for index in 0..Group::Ring3.sample_or_full(600, 3_000) {
         let request = script.draw();
         if matches!(request, Request::RangeStream(_)) {
             continue;

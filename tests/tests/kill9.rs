@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
-use holdfast_report::rings;
+use holdfast_report::{Group, rings};
 use holdfast_tests::client::Client;
 use holdfast_tests::process::{Program, Server};
 use holdfast_tests::wait::until;
@@ -16,7 +16,6 @@ use pb::watch_request::RequestUnion;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-const ROUNDS: u32 = 30;
 const WRITERS: u32 = 8;
 
 /// What clients received in all rounds.
@@ -134,13 +133,14 @@ async fn check(server: &Server, reported: &AckedWrites, round: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_over_thirty_kills() {
+async fn nothing_acknowledged_is_lost_over_many_kills() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
     let (mut reported, mut seen) = (AckedWrites::default(), WatchedPuts::default());
     let mut rng = ChaCha8Rng::seed_from_u64(9);
     let latest = Latest::default();
-    for round in 0..ROUNDS {
+    let rounds = Group::Ring3.sample_or_full(8, 30);
+    for round in 0..rounds {
         let goal = latest.load(Ordering::Relaxed) + rng.random_range(10..100);
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| tokio::spawn(write(server.endpoint(), writer, round, Arc::clone(&latest))))
@@ -171,7 +171,7 @@ async fn nothing_acknowledged_is_lost_over_thirty_kills() {
     seen.check(&reported);
     assert!(live > 0, "the watch only saw history");
     println!(
-        "{ROUNDS} kills, {} puts and {} leases acknowledged, all found",
+        "{rounds} kills, {} puts and {} leases acknowledged, all found",
         reported.puts.len(),
         reported.leases.len()
     );

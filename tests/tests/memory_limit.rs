@@ -3,6 +3,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::proto::etcdserverpb::watch_request::RequestUnion;
+use holdfast_report::{Group, or_skip};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::memory_group::{MemoryGroup, anonymous_bytes};
@@ -17,6 +18,8 @@ use tonic::{Code, Status};
 const MIB: u64 = 1 << 20;
 /// Each way fills a member with fewer calls.
 const CALLS_MAX: u64 = 200_000;
+/// This many large values take most of the space of a member with 256 MiB.
+const BALLAST_VALUES: u64 = 300;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 fn part_bytes(server: &Server, part: &str) -> f64 {
@@ -56,6 +59,11 @@ async fn put_large_value(mut client: Client, key: String) -> Result<(), Status> 
     client.put(key, vec![b'v'; MIB as usize / 2]).await.map(drop)
 }
 
+async fn put_ballast(client: &Client, prefix: &str, count: u64) {
+    let puts = stream::iter(0..count).map(|n| put_large_value(client.clone(), format!("{prefix}/{n:03}")));
+    puts.buffered(2).try_collect::<()>().await.expect("there is space");
+}
+
 /// During NOSPACE, `/health` fails, as that of etcd does.
 async fn until_serving(cluster: &ProcessCluster) {
     for endpoint in cluster.endpoints() {
@@ -93,20 +101,22 @@ async fn no_member_is_killed_however_it_is_filled() {
         println!("{way}: peaks of {peaks:?} MiB; control groups: {}", groups[0].is_control_group());
     };
 
+    // The sample fills most of the memory with large values, which is much quicker.
+    put_ballast(&client, "leak/ballast", Group::Ring3.sample_or_full(BALLAST_VALUES, 0)).await;
     let refusal = until_refused(8, |n| put_small_keys(client.clone(), n, 0)).await;
     assert_eq!(refusal.message(), NO_SPACE);
     let overview = String::from_utf8_lossy(&cluster.ctl(&["cluster"]).stdout).into_owned();
     assert!(overview.contains("reserve") && overview.contains("--auto-free-space"), "{overview}");
     free_space(&cluster, "leak/").await;
     report("small keys");
+    let Some(()) = or_skip(Group::Ring3.check_selected()) else { return };
 
     until_refused(2, |_| put_large_value(client.clone(), "leak/history".to_owned())).await;
     free_space(&cluster, "leak/").await;
     report("history");
 
     // The next ways begin with most of the memory in use, which makes them short.
-    let ballast = stream::iter(0..300).map(|n| put_large_value(client.clone(), format!("ballast/{n:03}")));
-    ballast.buffered(2).try_collect::<()>().await.expect("there is space");
+    put_ballast(&client, "ballast", BALLAST_VALUES).await;
     let lease = client.grant(3600).await.expect("there is space");
     until_refused(8, |n| put_small_keys(client.clone(), n, lease)).await;
     client.lease.lease_revoke(pb::LeaseRevokeRequest { id: lease }).await.expect("it needs no space");
@@ -208,6 +218,7 @@ async fn assert_survives(clients: impl AsyncFnOnce(&Server)) {
 
 #[tokio::test]
 async fn member_survives_a_leak_of_only_leases() {
+    let Some(()) = or_skip(Group::Ring3.check_selected()) else { return };
     assert_survives(async |server| fill_with_leases(&Client::new(&server.endpoint())).await).await;
 }
 

@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::Group;
 use holdfast_tests::client::Client;
 use holdfast_tests::power_loss::{AckedWrite, Acknowledgement, Losses, Purpose, Recording};
 use holdfast_tests::process::{Program, Server};
-
-/// Minimum number of disks that are booted.
-const STATES_MIN: u64 = 10_000;
 
 const WRITERS: usize = 6;
 const RUNS: usize = 3;
@@ -102,9 +100,10 @@ async fn acknowledged_writes_survive_a_power_loss_after_any_system_call() {
     let recording = record(scratch.path(), number("HOLDFAST_POWER_WAVES", 12) as usize).await;
     let losses = Losses::of(&recording).expect("complete logs");
     let seed = number("HOLDFAST_POWER_SEED", 1);
-    let report = losses.check(seed, STATES_MIN).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    let states_min = Group::Ring3.sample_or_full(2_000, 10_000);
+    let report = losses.check(seed, states_min).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     println!("power loss: {} acknowledgements, none lost: {report:?}", recording.acknowledged.len());
-    assert!(report.states >= STATES_MIN, "{report:?}");
+    assert!(report.states >= states_min, "{report:?}");
     assert!(report.checkpoints > 0 && report.torn_tails > 0 && report.sectors_lost > 0, "{report:?}");
     assert!(report.watermarks * 2 > report.states, "{report:?}");
 

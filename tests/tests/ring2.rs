@@ -4,13 +4,13 @@
 use std::io::{self, BufRead, BufReader};
 
 use holdfast_report::rings::{self, Ring};
-use holdfast_report::show;
+use holdfast_report::{Group, show};
 use holdfast_sim::workspace::{cargo, workspace};
 use rustix::process::{Pid, setpriority_process};
 
 /// Fields of the closing line that are repeated at the end of `cargo test`. The line itself also counts each kind of
 /// fault.
-const SUMMARY_FIELDS: [&str; 12] = [
+const SUMMARY_FIELDS: [&str; 11] = [
     "seeds",
     "failed",
     "ops",
@@ -21,7 +21,6 @@ const SUMMARY_FIELDS: [&str; 12] = [
     "two_way_cuts",
     "one_way_cuts",
     "elections",
-    "marks_missing",
     "wall_s",
 ];
 
@@ -32,8 +31,7 @@ const NICE: i32 = 5;
 pub fn run() {
     let (output, writer) = io::pipe().expect("the system has another pipe");
     let mut child = cargo(&workspace())
-        .args(["madsim-test", "--", "--nocapture"])
-        .envs(std::env::var_os("CARGO_INCREMENTAL").map(|value| ("CARGO_INCREMENTAL", value)))
+        .args([Group::Ring2.sample_or_full("madsim-sample", "madsim-test"), "--", "--nocapture"])
         .stdout(writer.try_clone().expect("the system has another file descriptor"))
         .stderr(writer)
         .spawn()

@@ -1,4 +1,5 @@
-//! Ring 2. Runs only with `--cfg madsim`: `cargo madsim-test`, or through `tests/tests/ring2.rs`.
+//! Ring 2. Runs only with `--cfg madsim`: `cargo madsim-test`, or through `tests/tests/ring2.rs`. The samples
+//! are small, because a plain `cargo test` runs them without optimisation.
 #![cfg(madsim)]
 
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ use holdfast_madsim::ring2::runner::{Ring2Runner, run_and_check_determinism};
 use holdfast_madsim::ring2::scenario_run::{ScenarioReport, run_scenario};
 use holdfast_madsim::ring2::support;
 use holdfast_madsim::ring2::{Report, run_seed};
-use holdfast_report::{number, sample_or_full};
+use holdfast_report::Group::Ring2;
+use holdfast_report::number;
 use holdfast_sim::rng::derive;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::{scenarios, workspace};
@@ -33,7 +35,7 @@ fn runner(seeds: u64) -> Ring2Runner {
 
 #[test]
 fn responses_of_one_server_fit_one_sequence_of_revisions() {
-    let runner = runner(100);
+    let runner = runner(Ring2.sample_or_full(10, 100));
     let results = runner.run(run_seed);
     let mut sum = Report::default();
     results.reports.iter().for_each(|(report, _)| sum.add(report));
@@ -73,7 +75,7 @@ fn responses_of_one_server_fit_one_sequence_of_revisions() {
 #[test]
 fn repeated_seed_gives_clients_the_same_results() {
     let base = holdfast_sim::seeds::base();
-    for n in 0..10 {
+    for n in 0..Ring2.sample_or_full(2, 10) {
         let [first, second] = [(); 2].map(|()| run_seed(derive(base, n)));
         assert_eq!(first, second, "base {base} seed {n}");
     }
@@ -145,11 +147,11 @@ fn black_box_checker_refuses_a_read_without_an_acknowledged_put() {
 
 /// The base changes with the sources, so at least 15 of this many seeds should hit each mark. `marks_rarest` in the
 /// last line shows how many do.
-const SAMPLE_SEEDS: u64 = 400;
+const SEEDS_FOR_MARKS: u64 = 400;
 
 #[test]
 fn three_members_are_linearizable_under_faults() {
-    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(sample_or_full(SAMPLE_SEEDS, 1_000));
+    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(Ring2.sample_or_full(40, 1_000));
     let finished = AtomicU64::new(0);
     let results = runner(seeds).run(|seed| {
         let result = run_and_check_determinism(seed);
@@ -164,7 +166,7 @@ fn three_members_are_linearizable_under_faults() {
     }
     println!("{}", results.line());
     assert!(results.failed.is_empty(), "{} of {seeds} seeds failed", results.failed.len());
-    if seeds < SAMPLE_SEEDS {
+    if seeds < SEEDS_FOR_MARKS {
         return;
     }
     let (missing, undecided) = (results.missing(), results.sum(|report| report.undecided));
@@ -193,7 +195,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
     }
     let (mut failed, mut sum) = (0, ScenarioReport::default());
     for scenario in &supported {
-        let results = runner(sample_or_full(2, 8)).run(|seed| run_scenario(scenario.plan(seed)));
+        let results = runner(Ring2.sample_or_full(1, 8)).run(|seed| run_scenario(scenario.plan(seed)));
         for failure in &results.failed {
             println!("FAIL {}", failure.why);
             println!(" replay   cargo madsim replay {} --seed {:#x}", scenario.path.display(), failure.seed);
@@ -215,8 +217,9 @@ fn scenarios_of_ring_1_pass_with_the_server() {
 #[test]
 fn repeated_scenario_is_deterministic() {
     let workspace = &workspace();
-    for scenario in scenarios(workspace).unwrap_or_else(|error| panic!("{error}")) {
-        if support::check(&scenario, &scenario.plan(0)).is_ok() {
+    let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
+    for scenario in scenarios.iter().step_by(Ring2.sample_or_full(10, 1)) {
+        if support::check(scenario, &scenario.plan(0)).is_ok() {
             let [first, second] = [(); 2].map(|()| run_scenario(scenario.plan(7)));
             assert_eq!(first, second, "{}", scenario.path.display());
         }

@@ -13,11 +13,13 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use holdfast_archive::catalog::Catalog;
-use holdfast_report::{number, show};
+use holdfast_report::{Group, number, show};
 use holdfast_sim::rng::{derive, parse_seed};
+use holdfast_sim::threads::{map, processor_count};
 
 use crate::world::World;
 
+const SAMPLE_SEEDS: u64 = 200;
 const SEEDS: u64 = 1000;
 const FAILURES_MAX: usize = 10;
 
@@ -62,11 +64,14 @@ fn archives_offer_only_true_moments_and_keep_their_bases() {
         return;
     }
     let base = holdfast_sim::seeds::base();
-    let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(SEEDS);
+    let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, SEEDS));
     let mut marks = BTreeSet::new();
     let mut failed = Vec::new();
-    for seed in (0..count).map(|number| derive(base, number)).chain(KEPT_SEEDS) {
-        match catch_unwind(|| World::new(seed, false).run()) {
+    let seeds = (0..count).map(|number| derive(base, number)).chain(KEPT_SEEDS);
+    for (seed, run) in
+        map(processor_count(), seeds, |seed| (seed, catch_unwind(|| World::new(seed, false).run())))
+    {
+        match run {
             Ok(reached) => marks.extend(reached),
             Err(_) if failed.len() == FAILURES_MAX => break,
             Err(_) => failed.push(seed),

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use holdfast_report::sample_or_full;
+use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{Verdict, check};
 use holdfast_sim::plan::{Plan, Profile};
@@ -28,7 +28,7 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
     let profiles = Profile::ALL.into_iter().filter(|profile| profile.suits_blackbox());
     let runs = (0..).zip(profiles).flat_map(|(p, profile)| (0..SEEDS).map(move |n| (p, profile, n)));
     // The sample has a seed of nearly every profile, with one member and with three in turn.
-    let runs = runs.step_by(sample_or_full(SEEDS as usize + 1, 1));
+    let runs = runs.step_by(Ring1.sample_or_full(SEEDS as usize + 1, 1));
     let totals = Mutex::new(Totals::default());
     threads::map(threads::processor_count(), runs, |(p, profile, n)| check_history(p, profile, n, &totals));
     let Totals { ops, undecided, mut spent_ms } = totals.into_inner().expect("every history was accepted");
@@ -42,7 +42,7 @@ fn histories_of_ring_1_are_accepted_without_their_log() {
     );
     std::io::stdout().write_all(line.as_bytes()).expect("standard output is open");
     // About a fifth of the runs with targeted crashes remain undecided, and hardly any others.
-    let undecided_max = runs / sample_or_full(4, 12);
+    let undecided_max = runs / Ring1.sample_or_full(4, 12);
     assert!(undecided.len() as u64 <= undecided_max, "{} of {runs}: {undecided:#?}", undecided.len());
 }
 

@@ -17,7 +17,7 @@ use holdfast_core::request::{
     LeaseGrantRequest, PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use holdfast_core::status::Status;
-use holdfast_report::sample_or_full;
+use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
 use holdfast_sim::check;
@@ -489,7 +489,7 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
 fn brute_force_black_box_and_log_agree() {
     let mut table: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     let base = holdfast_sim::seeds::base();
-    for n in 0..sample_or_full(HISTORIES / 10, HISTORIES) {
+    for n in 0..Ring1.sample_or_full(HISTORIES / 10, HISTORIES) {
         let valid = TinyDatabase::new(derive(base, n)).run();
         assert_eq!(check::check(&valid).map(|_| ()), Ok(()), "history {n}");
         assert_eq!(run_checks("as it is", n, &valid), (true, true), "history {n}");
@@ -512,7 +512,7 @@ fn brute_force_black_box_and_log_agree() {
     let text = format!("corruption, histories, found illegal by all three\n{}", lines.collect::<String>());
     std::io::stdout().write_all(text.as_bytes()).expect("standard output is open");
     // Some corruptions make only one history in a hundred invalid, so a sample may have none.
-    let illegal_min = sample_or_full(0, 11);
+    let illegal_min = Ring1.sample_or_full(0, 11);
     for (name, _) in CORRUPTIONS {
         assert!(
             table.get(name).is_some_and(|(_, illegal)| *illegal >= illegal_min),

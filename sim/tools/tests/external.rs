@@ -1,4 +1,4 @@
-//! Tests that need other programs: a browser, Go or git. Only the full run has them.
+//! Tests that need other programs: a browser, Go or git. Each runs only if its group is selected.
 
 mod browser;
 mod patches;

@@ -11,7 +11,7 @@ use holdfast_core::Request;
 use holdfast_incident::scenario::{self, is_repeated};
 use holdfast_incident::why::Answer;
 use holdfast_incident::{Cause, Event, Incident, file, why};
-use holdfast_report::sample_or_full;
+use holdfast_report::Group::Ring1;
 use holdfast_scenarios::Action;
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::Rng;
@@ -272,35 +272,42 @@ fn grade(
         *counts.entry((*question, faults[0])).or_default() += 1;
     }
     println!("{all:?} in {runs} runs; those with an incident: {counts:?}");
-    let cases_min = sample_or_full(cases.len() / 2, cases.len());
+    let cases_min = Ring1.sample_or_full(cases.len() / 2, cases.len());
     assert!(counts.len() >= cases_min, "too few kinds of faults have had their effect");
     all
 }
 
 #[test]
 fn one_hidden_fault_is_named_and_no_other() {
-    let Grades { right, unknown, wrong } = grade(&cases(), sample_or_full(45, 2100), |_, fault| vec![fault]);
+    let Grades { right, unknown, wrong } =
+        grade(&cases(), Ring1.sample_or_full(45, 2100), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(right + unknown >= sample_or_full(38, 2000), "most faults have their effect");
-    assert!(100 * right >= sample_or_full(85, 95) * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(right + unknown >= Ring1.sample_or_full(38, 2000), "most faults have their effect");
+    assert!(
+        100 * right >= Ring1.sample_or_full(85, 95) * (right + unknown),
+        "{right} right, {unknown} unknown"
+    );
 }
 
 /// A link is known to be slow only if two of its probes return, so some answers name only the network.
 #[test]
 fn slow_links_and_restart_loops_are_not_mistaken_for_losses() {
     let Grades { right, unknown, wrong } =
-        grade(&LOOKALIKES, sample_or_full(15, 400), |_, fault| vec![fault]);
+        grade(&LOOKALIKES, Ring1.sample_or_full(15, 400), |_, fault| vec![fault]);
     assert_eq!(wrong, 0);
-    assert!(100 * right >= sample_or_full(50, 70) * (right + unknown), "{right} right, {unknown} unknown");
+    assert!(
+        100 * right >= Ring1.sample_or_full(50, 70) * (right + unknown),
+        "{right} right, {unknown} unknown"
+    );
 }
 
 #[test]
 fn one_of_two_hidden_faults_is_usually_named() {
     let second = |seed| OF_MEMBERS[Rng::named(seed, "second").below(OF_MEMBERS.len() as u64) as usize];
     let Grades { right, unknown, wrong } =
-        grade(&cases(), sample_or_full(15, 450), |seed, fault| vec![fault, second(seed)]);
+        grade(&cases(), Ring1.sample_or_full(15, 450), |seed, fault| vec![fault, second(seed)]);
     assert!(
-        100 * right >= sample_or_full(70, 85) * (right + unknown + wrong),
+        100 * right >= Ring1.sample_or_full(70, 85) * (right + unknown + wrong),
         "{right} right, {unknown} unknown, {wrong} wrong"
     );
 }
@@ -308,7 +315,7 @@ fn one_of_two_hidden_faults_is_usually_named() {
 #[test]
 fn scenario_of_an_incident_repeats_its_outcome() {
     let cases = cases();
-    let results = map(processor_count(), 0..sample_or_full(15, 150), |seed| {
+    let results = map(processor_count(), 0..Ring1.sample_or_full(15, 150), |seed| {
         let (question, fault) = cases[seed as usize % cases.len()];
         let (incident, answer) = run(seed, question, &[fault])?;
         let text = scenario::write(&incident, &answer).ok()?;
@@ -323,7 +330,7 @@ fn scenario_of_an_incident_repeats_its_outcome() {
         Some(is_same)
     });
     let repeated = results.iter().flatten().filter(|is_same| **is_same).count();
-    assert!(repeated >= sample_or_full(11, 135), "{repeated} of {}", results.len());
+    assert!(repeated >= Ring1.sample_or_full(11, 135), "{repeated} of {}", results.len());
 }
 
 /// Checks the cause that `why` names after a scenario, and that the scenario of this incident repeats it.

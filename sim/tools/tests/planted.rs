@@ -2,7 +2,7 @@
 
 use std::sync::{LazyLock, OnceLock};
 
-use holdfast_report::sample_or_full;
+use holdfast_report::Group::Ring1;
 use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, run_plan};
@@ -18,7 +18,7 @@ static RESULTS: LazyLock<Vec<Vec<OnceLock<Option<Failure>>>>> = LazyLock::new(||
 /// The faults that the tests plant. The sample has some that few seeds detect.
 pub fn faults() -> &'static [PlantedFault] {
     use PlantedFault::*;
-    sample_or_full(
+    Ring1.sample_or_full(
         &[EarlyAck, GarbledAppend, HaltsWithoutReason, WrongSender, WrongReceiver, EarlyCompaction][..],
         &PlantedFault::ALL,
     )

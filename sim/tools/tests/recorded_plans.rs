@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast_report::sample_or_full;
+use holdfast_report::Group::Ring1;
 use holdfast_sim::history::History;
 use holdfast_sim::plan::{CrashPoint, Plan, Profile, WipePlan};
 use holdfast_sim::rng::derive;
@@ -19,7 +19,7 @@ use holdfast_sim::world::{RunOutput, World};
 const SEEDS: u64 = 4;
 
 fn profiles() -> Vec<Profile> {
-    sample_or_full(
+    Ring1.sample_or_full(
         vec![Profile::Standard, Profile::TargetedCrashes, Profile::Membership],
         Profile::ALL.to_vec(),
     )
@@ -80,7 +80,7 @@ fn check_replays(plans: Vec<Plan>) {
 #[test]
 fn recorded_plan_repeats_runs_of_every_profile() {
     let seeds = std::env::var("HOLDFAST_RECORDED_SEEDS")
-        .map_or(sample_or_full(1, SEEDS), |text| text.parse().expect("a number"));
+        .map_or(Ring1.sample_or_full(1, SEEDS), |text| text.parse().expect("a number"));
     // A run with large values takes as long as many others.
     let is_wanted = |round: u64, profile: Profile| profile != Profile::Large || round.is_multiple_of(SEEDS);
     let profiles =
@@ -95,7 +95,7 @@ fn recorded_plan_repeats_every_scenario() {
     let plan = |(n, scenario): (u64, &Scenario)| {
         if n.is_multiple_of(2) { scenario.fixed_plan(n) } else { scenario.plan(n) }
     };
-    check_replays((0..).zip(&scenarios).step_by(sample_or_full(9, 1)).map(plan).collect());
+    check_replays((0..).zip(&scenarios).step_by(Ring1.sample_or_full(9, 1)).map(plan).collect());
 }
 
 #[test]
@@ -111,7 +111,9 @@ fn recorded_plan_of_a_failed_run_fails_the_same_check_at_the_same_moment() {
     for &planted in crate::planted::faults() {
         let mut results = crate::planted::results(planted);
         let first = results.by_ref().flatten().next().expect("every planted fault is detected");
-        for failure in std::iter::once(first).chain(results.take(sample_or_full(0, 10)).flatten().take(2)) {
+        for failure in
+            std::iter::once(first).chain(results.take(Ring1.sample_or_full(0, 10)).flatten().take(2))
+        {
             let expected = (failure.violation.check, failure.violation.at, failure.trace_hash);
             let recorded = *failure.recorded_plan.clone().expect("a failure has a recorded plan");
             for plan in [through_file(&recorded, failure.violation.check), recorded] {

@@ -3,25 +3,15 @@
 //! cargo hides the output of successful tests, and runs them package by package. Therefore tests write what they want
 //! to report to files. The last test, `tests/tests/verdict.rs`, prints it.
 
+mod groups;
 mod records;
 pub mod rings;
 mod skips;
 
 use std::io::Write;
 
-pub use skips::{
-    Skip, check_full_run, chromium, find_program, is_installed, is_linux, on_path, or_skip, skip,
-};
-
-/// Whether slow tests run at their full size. `.ci/run` requests that by setting `HOLDFAST_FULL`.
-pub fn is_full_run() -> bool {
-    std::env::var_os("HOLDFAST_FULL").is_some()
-}
-
-/// The size of a slow test in `cargo test`, or in the full run.
-pub fn sample_or_full<T>(sample: T, full: T) -> T {
-    if is_full_run() { full } else { sample }
-}
+pub use groups::Group;
+pub use skips::{Skip, chromium, find_program, is_installed, is_linux, on_path, or_skip, skip};
 
 /// The number in a variable of the environment: decimal, or hexadecimal after `0x`.
 pub fn number(variable: &str) -> Option<u64> {
@@ -40,7 +30,7 @@ pub fn show(line: &str) {
 
 /// Returns the closing lines. Removes the records of this run, and those of aborted runs.
 pub fn take_closing_lines() -> Vec<String> {
-    let lines = [rings::closing_lines(), skips::closing_lines()].concat();
+    let lines = [rings::closing_lines(), skips::closing_lines(), groups::closing_lines()].concat();
     records::clear();
     lines
 }

@@ -1,29 +1,24 @@
-//! Checks that do not run: those that this machine cannot run, and those that only the full run has.
+//! Checks that do not run: those that this machine cannot run, and those of groups that are not selected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::Write;
 use std::path::PathBuf;
 
-use crate::{is_full_run, records};
+use crate::{Group, records};
 
 /// If this variable is set, a check that cannot run fails its test.
 const NO_SKIPS: &str = "HOLDFAST_NO_SKIPS";
 
 const FILE: &str = "skips";
-const FULL_RUN_FILE: &str = "full-run";
-
-/// The programs that only the full run uses, even if they are installed. All others are small tools of the system.
-const FULL_RUN_PROGRAMS: [&str; 12] =
-    ["git", "go", "haproxy", "java", "javac", "mvn", "nginx", "node", "npm", "promtool", "pytest", "python3"];
 
 /// Why a check does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Skip {
     /// What this machine lacks, and what to install.
     Missing(String),
-    /// The check needs another program, and this is not the full run.
-    OnlyInFullRun,
+    /// The check belongs to a group that is not selected.
+    NotSelected(Group),
 }
 
 impl<T: AsRef<str>> From<T> for Skip {
@@ -36,27 +31,22 @@ impl fmt::Display for Skip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Skip::Missing(reason) => f.write_str(reason),
-            Skip::OnlyInFullRun => f.write_str("only the full run has this check; set HOLDFAST_FULL=1"),
+            Skip::NotSelected(group) => write!(f, "this check needs HOLDFAST_GROUPS={}", group.name()),
         }
     }
-}
-
-/// The error is a reason to [`skip`] a check that needs another program.
-pub fn check_full_run() -> Result<(), Skip> {
-    if is_full_run() { Ok(()) } else { Err(Skip::OnlyInFullRun) }
 }
 
 /// Reports that the running test omits a check. A program that is present and fails must fail the test.
 ///
 /// # Panics
-/// If `HOLDFAST_NO_SKIPS` is set, as in CI.
+/// If the machine lacks something and `HOLDFAST_NO_SKIPS` is set, as in CI.
 #[track_caller]
 pub fn skip(reason: impl Into<Skip>) {
-    let reason = reason.into();
+    // The closing lines name the groups that are not selected.
+    let Skip::Missing(reason) = reason.into() else { return };
     assert!(std::env::var_os(NO_SKIPS).is_none(), "a check cannot run, and {NO_SKIPS} is set: {reason}");
     let thread = std::thread::current();
     let test = thread.name().map_or_else(|| std::panic::Location::caller().to_string(), str::to_owned);
-    let Skip::Missing(reason) = reason else { return records::append(FULL_RUN_FILE, &test) };
     let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
     // The test harness captures `eprintln!`, but not this.
     let line = format!("SKIPPED in {test}: {reason}\n");
@@ -105,16 +95,27 @@ pub fn find_program(program: &str) -> Option<PathBuf> {
 
 /// Finds a program that a check needs. The error is a reason to [`skip`].
 pub fn on_path(program: &str) -> Result<PathBuf, Skip> {
-    if FULL_RUN_PROGRAMS.contains(&program) {
-        check_full_run()?;
+    if let Some(group) = group_of(program) {
+        group.check_selected()?;
     }
     find_program(program)
         .ok_or_else(|| format!("{program} is not in the PATH; install {}", package_of(program)).into())
 }
 
+/// The group without which a program is not used, even if it is installed. Small tools of the system have none.
+fn group_of(program: &str) -> Option<Group> {
+    match program {
+        "git" => Some(Group::Patches),
+        "node" | "npm" if Group::Console.is_selected() => Some(Group::Console),
+        "go" | "java" | "javac" | "mvn" | "node" | "npm" | "pytest" | "python3" => Some(Group::Clients),
+        "haproxy" | "nginx" | "promtool" | "weed" => Some(Group::Clients),
+        _ => None,
+    }
+}
+
 /// Path of a Chromium: the one in `HOLDFAST_CHROMIUM`, or the first on the path.
 pub fn chromium() -> Result<PathBuf, Skip> {
-    check_full_run()?;
+    Group::Console.check_selected()?;
     let names = ["chromium", "chromium-browser", "google-chrome"];
     std::env::var_os("HOLDFAST_CHROMIUM")
         .map(PathBuf::from)
@@ -137,19 +138,7 @@ fn package_of(program: &str) -> &str {
 }
 
 pub fn closing_lines() -> Vec<String> {
-    let mut lines = summarize(&records::read(FILE).unwrap_or_default());
-    if !is_full_run() {
-        let tests = records::read(FULL_RUN_FILE).unwrap_or_default();
-        let count = tests.lines().collect::<BTreeSet<_>>().len();
-        lines.push(format!(
-            "{count} tests have left checks to `HOLDFAST_FULL=1 cargo test`, which .ci/run calls. It adds three \
-             releases of\n\
-             etcd, browsers, the client of Kubernetes, recipes in other languages, more seeds, all graded incidents, \
-             and\n\
-             the check that planted bugs apply. .ci/run also runs the linters, and tests upgrades and packages."
-        ));
-    }
-    lines
+    summarize(&records::read(FILE).unwrap_or_default())
 }
 
 /// The number of tests that have skipped a check, then each reason with its tests.

@@ -21,7 +21,7 @@ use holdfast_net::proto::authpb::Permission;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
-use holdfast_tests::etcd::etcd_for_benchmarks;
+use holdfast_tests::etcd::{VERSION, server_in_any_group};
 use holdfast_tests::process::{Program, Server, http_get};
 use holdfast_tests::transcript;
 use rand::SeedableRng;
@@ -505,7 +505,7 @@ async fn main() {
     assert!(cli.runs > 0 && cli.keys > 0, "nothing to measure");
     let mut programs = vec![cli.server.clone().map_or_else(Program::holdfast, Program::Holdfast)];
     if !cli.alone {
-        match etcd_for_benchmarks() {
+        match server_in_any_group(VERSION) {
             Ok(etcd) => programs.push(etcd),
             Err(why) => eprintln!("no comparison with a real etcd: {why}"),
         }
