@@ -109,6 +109,13 @@ impl Chunk {
         self.first().is_none_or(|first| Distance::between(first, rev).is_some())
     }
 
+    /// Whether `push` may change `allocated_bytes`.
+    pub fn allocates_for(&self, record: &RecordRef) -> bool {
+        packed::is_shared(record)
+            || self.slots.len() == self.slots.capacity()
+            || self.bytes.len() + packed::len_max(record) > self.bytes.capacity()
+    }
+
     pub fn push(&mut self, record: &RecordRef) {
         assert!(self.has_space(record), "a full chunk accepts no record");
         self.reserve(packed::len_max(record));

@@ -77,7 +77,12 @@ impl History {
             self.starts.insert(end, rev);
             end += 1;
         }
-        self.change(end - 1, |chunk| chunk.push(record));
+        // Counting the memory of a chunk twice takes half as long as adding a record, which rarely changes it.
+        if self.chunks[end - 1].allocates_for(record) {
+            self.change(end - 1, |chunk| chunk.push(record));
+        } else {
+            self.chunks[end - 1].push(record);
+        }
         self.bytes += self.chunks[end - 1].last_memory_bytes();
     }
 
