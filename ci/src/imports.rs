@@ -26,6 +26,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("madsim", &["member", "net", "sim", "scenarios", "core"]),
     ("tests", &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
     ("bench", &["tests", "server", "net", "sim", "core", REPORT]),
+    ("counts", &["core"]),
     (REPORT, &[]),
     ("lab", &[]),
     ("ci", &[]),

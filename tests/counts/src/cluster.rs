@@ -1,0 +1,150 @@
+//! Three members in one process, whose disks and network take no time.
+
+use holdfast_core::base::{MemberId, StreamId};
+use holdfast_core::boundary::{Effect, Effects, FurtherInput, Input, StreamOp};
+use holdfast_core::members::Bootstrap;
+use holdfast_core::node::{Boot, Config, Node, Start};
+use holdfast_core::request::{Credentials, Request, Response};
+use holdfast_core::{Instant, WaiterId};
+
+const NAMES: [&str; 3] = ["m1", "m2", "m3"];
+
+/// Enough for an election, and for the members to agree on their versions.
+const TICKS_OF_THE_START: usize = 100;
+
+/// No operation reaches it, but the members keep the same accounts as those of a server.
+const MEMORY_BYTES: u64 = 16 << 30;
+
+/// All clients are connected to the leader. Time stands still after the start, so no timer adds work.
+pub struct Cluster {
+    members: Vec<Member>,
+    now: Instant,
+    request_count: u64,
+    responses: Vec<Response>,
+    /// The number of events that watchers have received.
+    pub event_count: usize,
+}
+
+struct Member {
+    node: Node,
+    inputs: Vec<Input>,
+    effects: Effects,
+}
+
+impl Cluster {
+    pub fn start() -> Cluster {
+        let mut cluster = Cluster {
+            members: NAMES.into_iter().zip(1..).map(|(name, seed)| Member::open(name, seed)).collect(),
+            now: Instant(0),
+            request_count: 0,
+            responses: Vec::new(),
+            event_count: 0,
+        };
+
+        let heartbeat_ns = config(NAMES[0]).heartbeat_ns;
+        for _ in 0..TICKS_OF_THE_START {
+            cluster.now = cluster.now.plus_ns(heartbeat_ns);
+            cluster.members.iter_mut().for_each(|member| member.inputs.push(Input::Tick));
+            cluster.run();
+        }
+        cluster
+    }
+
+    /// Passes the requests to the leader in one turn, and returns when no member has work left.
+    pub fn call(&mut self, requests: impl IntoIterator<Item = Request>) -> Vec<Response> {
+        let leader = self.leader();
+        let count_before = self.request_count;
+        for request in requests {
+            self.request_count += 1;
+            let waiter = WaiterId(self.request_count);
+            self.members[leader].inputs.push(Input::Client {
+                waiter,
+                credentials: Credentials::None,
+                request,
+            });
+        }
+
+        self.run();
+        assert_eq!(
+            self.responses.len() as u64,
+            self.request_count - count_before,
+            "each request has a response"
+        );
+        std::mem::take(&mut self.responses)
+    }
+
+    pub fn send_on_stream(&mut self, stream: StreamId, op: StreamOp) {
+        let leader = self.leader();
+        self.members[leader].inputs.push(Input::Stream { stream, op });
+        self.run();
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.members.iter().map(|member| &member.node)
+    }
+
+    fn leader(&self) -> usize {
+        self.nodes().position(|node| node.gauges().is_leader).expect("the start has elected a leader")
+    }
+
+    fn run(&mut self) {
+        while let Some(member) = self.members.iter_mut().find(|member| member.has_work(self.now)) {
+            member.node.step(self.now, &mut member.inputs, &mut member.effects);
+            while member.node.next_output().is_some() {}
+
+            let id = member.node.id();
+            let mut effects = std::mem::take(&mut member.effects.list);
+            effects.drain(..).for_each(|effect| self.perform(id, effect));
+            // A server reuses this list too.
+            self.member(id).effects.list = effects;
+        }
+    }
+
+    fn perform(&mut self, id: MemberId, effect: Effect) {
+        match effect {
+            Effect::Append { through, .. } => self.member(id).inputs.push(Input::Persisted { through }),
+            Effect::Send { to, message } => self.member(to).inputs.push(Input::Peer { from: id, message }),
+            Effect::Reply { result, .. } => self.responses.push(result.expect("all requests are valid")),
+            Effect::Deliver { stream, response } => {
+                self.event_count += response.events.len();
+                let op = StreamOp::Credit { bytes: response.credit_bytes() };
+                self.member(id).inputs.push(Input::Stream { stream, op });
+            }
+            Effect::Connect { .. } | Effect::Note(_) => {}
+            other => panic!("no operation should cause {other:?}"),
+        }
+    }
+
+    fn member(&mut self, id: MemberId) -> &mut Member {
+        self.members.iter_mut().find(|member| member.node.id() == id).expect("the members never change")
+    }
+}
+
+impl Member {
+    fn open(name: &str, seed: u64) -> Member {
+        let boot = Boot::Fresh(Start::New(bootstrap(name)));
+        let mut node = Node::open(config(name), boot, seed, Instant(0)).expect("the start is valid");
+
+        node.pass(FurtherInput::MemoryLimit(MEMORY_BYTES));
+        node.pass(FurtherInput::ResponseBudget(MEMORY_BYTES));
+        node.pass(FurtherInput::EventBudget(MEMORY_BYTES));
+        node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
+        node.pass(FurtherInput::ReportAppliedEntries);
+        node.pass(FurtherInput::ReportEndedLeases);
+
+        Member { node, inputs: Vec::new(), effects: Effects::default() }
+    }
+
+    fn has_work(&self, now: Instant) -> bool {
+        !self.inputs.is_empty() || self.effects.wake_at.is_some_and(|at| at <= now)
+    }
+}
+
+fn bootstrap(name: &str) -> Bootstrap {
+    let members = NAMES.map(|name| (name.to_owned(), vec![format!("http://{name}:2380")]));
+    Bootstrap { name: name.to_owned(), members: members.to_vec(), token: "counts".to_owned() }
+}
+
+fn config(name: &str) -> Config {
+    Config::new(&bootstrap(name)).expect("it is one of the members")
+}
