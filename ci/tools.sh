@@ -9,6 +9,11 @@ export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 # shellcheck disable=SC2034 # Other scripts read them.
 readonly etcd_version=v3.7.4 kubernetes_version=1.34.3 apiserver_version=v0.37.2
 
+# The commits whose programs and data must keep working, oldest first.
+earlier_mains=(e11c1a5 bce1413f 89f3e896 f9627500)
+# shellcheck disable=SC2034 # Other scripts read it.
+readonly latest_main=${earlier_mains[-1]}
+
 # skipped REASON: reports a check that cannot run on this machine. With HOLDFAST_NO_SKIPS, the script fails.
 skipped() {
     echo "${0##*/}: SKIPPED: $*" >&2
@@ -18,6 +23,30 @@ skipped() {
 }
 
 has() { command -v "$1" > /dev/null; }
+
+# is_among WORD OTHER...
+is_among() {
+    local other
+    for other in "${@:2}"; do [ "$other" != "$1" ] || return 0; done
+    return 1
+}
+
+# full_hash COMMIT: prints it, or fails with the exit code 2.
+full_hash() {
+    git rev-parse --quiet --verify "$1^{commit}" 2> /dev/null && return
+    echo "${0##*/}: there is no commit $1 here. This needs a clone, not a source archive, and a shallow clone needs" \
+        "\`git fetch --unshallow\`." >&2
+    return 2
+}
+
+# cargo_at COMMIT FOLDER ARGUMENT...: unpacks a commit in FOLDER/source, and runs Cargo there with FOLDER/target.
+cargo_at() {
+    rm -rf "$2/source" && mkdir -p "$2/source"
+    # With the time of the commit, the files could look older than a build of other sources.
+    git archive "$1" | tar -x --touch -C "$2/source"
+    # Commits up to f9627500 need the protoc that one of their dependencies brings.
+    env --chdir="$2/source" --unset=PROTOC CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=../target cargo "${@:3}"
+}
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
@@ -139,10 +168,7 @@ cargo_tool() {
 # shellcheck disable=SC2034 # The caller reads the variable.
 install_earlier_server() {
     local commit
-    commit=$(git rev-parse --quiet --verify "$1^{commit}") || {
-        echo "${0##*/}: this repository has no commit $1; a shallow clone needs \`git fetch --unshallow\`" >&2
-        exit 2
-    }
+    commit=$(full_hash "$1")
     earlier_server=$tools/holdfast-$commit/holdfast
     once "holdfast-$commit" build_earlier_server "$commit"
 }
@@ -150,17 +176,17 @@ install_earlier_server() {
 build_earlier_server() {
     local work
     work=$(realpath -m "${CARGO_TARGET_DIR:-target}/upgrade/$1")
-    rm -rf "$work/source" && mkdir -p "$work/source"
-    # With the time of the commit, the files could look older than a build of other sources.
-    git archive "$1" | tar -x --touch -C "$work/source"
-    env --chdir="$work/source" CARGO_INCREMENTAL=0 \
-        cargo build --quiet --locked --workspace --bin holdfast --target-dir ../target
+    cargo_at "$1" "$work" build --quiet --locked --workspace --bin holdfast
     install -D "$work/target/debug/holdfast" "$earlier_server"
     rm -rf "$work"
 }
 
 # All scripts select the same packages, because the features of dependencies, and so their builds, depend on that.
 build_release() { cargo build --locked --release --workspace --bins; }
+
+# Builds the programs with the features of `cargo test`, so that nothing is compiled again. The examples bring in the
+# dependencies of tests. SOURCE_DATE_EPOCH would rebuild the libraries that are written in C.
+build_as_tests() { env -u SOURCE_DATE_EPOCH cargo build --quiet --locked --bins --examples; }
 
 # The flags with which the tests call Go (tests/src/foreign.rs), so that all builds share their cache.
 go_in() { GOFLAGS="-gcflags=all=-dwarf=false -ldflags=-w -mod=mod -buildvcs=false" GOGC=400 go -C "$@"; }
