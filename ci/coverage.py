@@ -152,7 +152,7 @@ def show(title: str, places: list[Place], counts: Counter[Place], sources: dict[
 def parse_arguments() -> argparse.Namespace:
     description = (__doc__ or "").format(BATCHES=BATCHES, RARE_BELOW=RARE_BELOW, LIST=LIST)
     parser = argparse.ArgumentParser("ci/coverage", None, description, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--seeds", type=int, help="run the first SEEDS seeds; default: as many as `cargo test`")
+    parser.add_argument("--seeds", type=int, help="run the first SEEDS seeds; default: as in the group ring-1")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes; default: one for each processor")
     parser.add_argument("--fail-below", type=float, default=PERCENT_MIN, metavar="PERCENT", help="default: %(default)s")
     parser.add_argument("--lines-only", action="store_true", help="omit branches and rare code, which saves time")

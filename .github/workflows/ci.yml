@@ -13,7 +13,27 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: .ci/run --all --list | jq -Rnr '"names=\([inputs])"' >> "$GITHUB_OUTPUT"
+
+  # Each group has a machine of its own here, so all of them run for every change.
+  check:
+    name: ${{ matrix.name }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.list.outputs.names) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
@@ -34,4 +54,27 @@ jobs:
       # The checkout belongs to the user of the runner, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
-      - run: .ci/run
+      - name: Cache the tools, the servers of earlier commits, and the builds of Go
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/holdfast/tools
+            ~/.cache/go-build
+          key: tools-${{ matrix.name }}-${{ hashFiles('ci/install', 'ci/tools.sh') }}
+      - name: Cache the compiled libraries
+        uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.name }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: .ci/run ${{ matrix.name }}
+
+  # One result for a rule that protects the branch. A skipped job would count as passed.
+  ci:
+    needs: check
+    if: ${{ always() }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    env:
+      RESULT: ${{ needs.check.result }}
+    steps:
+      - run: test "$RESULT" = success

@@ -1,4 +1,4 @@
-//! Finds banned code that clippy cannot: keywords, whole modules, and code under `cfg(madsim)`. The types and functions
+//! Finds banned code that clippy cannot: keywords, whole modules, and the bodies of macros. The types and functions
 //! that the core must not use are in `core/clippy.toml`.
 
 use crate::source;

@@ -1,10 +1,8 @@
-//! Finds files, functions and lines that are too long.
+//! Finds files and lines that are too long. Clippy limits functions.
 
-use crate::source;
 use crate::tree::{Finding, Tree};
 
 const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 120;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
@@ -12,16 +10,6 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     for (path, text) in tree.sources("") {
         if text.lines().count() > FILE_LINES_MAX {
             findings.push(Finding::new(path, 1, format!("a file of more than {FILE_LINES_MAX} lines")));
-        }
-        // Clippy limits all other functions, but does not see the code for ring 2.
-        if path.starts_with("sim/madsim/") || path.contains("/simulated") || text.contains("madsim") {
-            let code = source::code(text);
-            for (at, _) in code.match_indices("fn ") {
-                if source::item(&code[at..]).lines().count() > FUNCTION_LINES_MAX {
-                    let text = format!("a function of more than {FUNCTION_LINES_MAX} lines");
-                    findings.push(Finding::at(path, &code, at, text));
-                }
-            }
         }
     }
     for (path, text) in tree.files.iter().filter(|(path, _)| !path.starts_with(".cargo/")) {
@@ -49,18 +37,16 @@ mod tests {
     use crate::tree::lines;
 
     #[test]
-    fn long_files_functions_and_lines_are_found() {
+    fn long_files_and_lines_are_found() {
         let long = "x".repeat(121);
         let tree = Tree::of(&[
             ("a.md", &format!("{}\n```text\n{long}\n```\n{long}\n", "µ".repeat(120))),
             ("a.rs", &("\n".repeat(600) + &long)),
-            ("sim/madsim/a.rs", &format!("fn a() {{{0}}}\nfn b() {{{0}\n}}", "\n".repeat(69))),
         ]);
         assert_eq!(
             lines(&check(&tree)),
             [
                 "a.rs:1: a file of more than 600 lines",
-                "sim/madsim/a.rs:71: a function of more than 70 lines",
                 "a.md:5: a line of more than 120 columns",
                 "a.rs:601: a line of more than 120 columns",
             ]

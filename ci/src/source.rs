@@ -105,7 +105,7 @@ pub fn code_without_tests(text: &str) -> String {
 }
 
 /// The item at the start of `code`, up to the end of its body or its semicolon.
-pub fn item(code: &str) -> &str {
+fn item(code: &str) -> &str {
     let mut depth = 0;
     let end = code.find(|c| {
         match c {

@@ -1,0 +1,64 @@
+# shellcheck shell=bash
+# Part of .ci/run: the groups of heavy checks, and which of them a commit needs.
+
+groups=()
+declare -A description_of=() paths_of=()
+
+# group NAME DESCRIPTION [PATH...]: a change in one of the paths runs the group, whether or not it is its turn.
+group() {
+    groups+=("$1")
+    description_of[$1]=$2
+    paths_of[$1]=${*:3}
+}
+
+group ring-1 "the tests of the core's simulator at their full size"
+group ring-2 "1,000 seeds of the whole server, optimised"
+group ring-3 "the slow tests with real processes at their full size"
+group upgrades "moves from earlier releases of etcd, and an upgrade from state version 3"
+group console "the console and the simulator's page in a browser" \
+    ctl/console 'ctl/src/console*' 'sim/tools/src/explain*' tests/tests/console.rs
+group clients "programs in other languages, the client of Kubernetes, proxies, alerts and S3" \
+    docs/recipes server/lab tests/bbolt tests/clients/kubernetes
+group packages "the tarball, the lab's packages and the chart" \
+    chart lab server/lab ci/package ci/packages docs/install tests/envtest
+group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
+group coverage "the share of the core that random seeds reach" 'ci/coverage*'
+group macos "everything compiles for macOS" ci/macos
+group counts "the core's instructions and allocations, and the page of figures" \
+    core/src 'ci/counts*' tests/counts tests/bench docs/counts.tsv docs/figures.tsv docs/reference/figures.md
+
+# The groups that `cargo test` knows (tests/report/src/groups.rs). The first two belong to the fixed part.
+groups_of_tests=(etcd patches ring-1 ring-2 ring-3 upgrades console clients)
+
+# Git does not record which commits have arrived together. In a clone without changes of its own, those of this many
+# hours before the last one count as new.
+new_commit_hours=12
+
+# Prints the last commit that is not part of the change, or nothing if all commits are.
+base_of_change() {
+    local base last_s
+    base=$(git merge-base HEAD origin/main 2> /dev/null) || base=""
+    if [[ -n $base && -n $(changed_files "$base" .) ]]; then
+        echo "$base"
+    else
+        last_s=$(git log -1 --format=%ct)
+        git rev-list -1 --first-parent --min-age=$((last_s - new_commit_hours * 3600)) HEAD
+    fi
+}
+
+# changed_files BASE PATH...: includes changes that are not committed. With an empty BASE, all files are new.
+changed_files() {
+    git diff --name-only "${1:-$(git hash-object -t tree /dev/null)}" -- "${@:2}"
+    git ls-files --others --exclude-standard -- "${@:2}"
+}
+
+# needed_groups BASE: prints the group whose turn it is, and those whose paths have changed since BASE.
+needed_groups() {
+    local name paths turn=$(($(git rev-list --count HEAD) % ${#groups[@]}))
+    for name in "${groups[@]}"; do
+        read -ra paths <<< "${paths_of[$name]}"
+        if [[ $name == "${groups[turn]}" || (${#paths[@]} -gt 0 && -n $(changed_files "$1" "${paths[@]}")) ]]; then
+            echo "$name"
+        fi
+    done
+}
