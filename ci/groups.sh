@@ -22,7 +22,7 @@ group clients "programs in other languages, the client of Kubernetes, proxies, a
 group packages "the tarball, the lab's packages and the chart" \
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
-group coverage "the share of the core that random seeds reach" 'ci/coverage*'
+group coverage "the share of the core that random seeds reach" ci/coverage.txt
 group macos "everything compiles for macOS" ci/macos
 group counts "the core's instructions and allocations, and the page of figures" \
     core/src 'ci/counts*' tests/counts tests/bench docs/counts.tsv docs/figures.tsv docs/reference/figures.md

@@ -8,7 +8,7 @@ mod site;
 mod table;
 mod ways;
 
-use holdfast_report::skip;
+use holdfast_report::{Group, skip};
 use holdfast_tests::etcd::real_etcd;
 use holdfast_tests::process::Program;
 
@@ -25,7 +25,11 @@ async fn check_rights(program: Program, tokens: Tokens) {
     let mut site = Site::start(program, tokens).await;
     let rows = table::rows(&site.server.peer_url());
     let mut wrong = Vec::new();
-    for way in ways::all(&site) {
+
+    // The sample of the ways changes with the sources. CI always compares with etcd, so it never omits a right.
+    let step = Group::Etcd.sample_or_full(4, 1);
+    let first = holdfast_sim::seeds::base() as usize % step;
+    for way in ways::all(&site).into_iter().skip(first).step_by(step) {
         for caller in CALLERS.iter().filter(|caller| tokens.concerns(caller)) {
             let mut sender = Sender::new(&way, caller, &site);
             for row in rows.iter().filter(|row| !is_etcd || way.is_comparable(row, caller)) {

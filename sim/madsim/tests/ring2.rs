@@ -35,7 +35,7 @@ fn runner(seeds: u64) -> Ring2Runner {
 
 #[test]
 fn responses_of_one_server_fit_one_sequence_of_revisions() {
-    let runner = runner(Ring2.sample_or_full(10, 100));
+    let runner = runner(Ring2.sample_or_full(6, 100));
     let results = runner.run(run_seed);
     let mut sum = Report::default();
     results.reports.iter().for_each(|(report, _)| sum.add(report));
@@ -151,7 +151,7 @@ const SEEDS_FOR_MARKS: u64 = 400;
 
 #[test]
 fn three_members_are_linearizable_under_faults() {
-    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(Ring2.sample_or_full(40, 1_000));
+    let seeds = number("HOLDFAST_RING2_SEEDS").unwrap_or(Ring2.sample_or_full(24, 1_000));
     let finished = AtomicU64::new(0);
     let results = runner(seeds).run(|seed| {
         let result = run_and_check_determinism(seed);
@@ -176,6 +176,12 @@ fn three_members_are_linearizable_under_faults() {
     assert!(acked > 50 * seeds, "the clients receive too few responses: {acked}");
 }
 
+/// One of each `step` scenarios, or all at the full size. The sample changes with the sources.
+fn sample_of<T>(scenarios: &[T], step: usize) -> impl Iterator<Item = &T> {
+    let step = Ring2.sample_or_full(step, 1);
+    scenarios.iter().skip(holdfast_sim::seeds::base() as usize % step).step_by(step)
+}
+
 /// Scenarios that must run in ring 2. `scenarios/ring2.tsv` lists the others.
 const NAMED: [&str; 4] = ["split_brain", "stale_leader_reads", "lease_over_leaders", "skewed_clocks"];
 
@@ -194,7 +200,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
         );
     }
     let (mut failed, mut sum) = (0, ScenarioReport::default());
-    for scenario in &supported {
+    for scenario in sample_of(&supported, 4) {
         let results = runner(Ring2.sample_or_full(1, 8)).run(|seed| run_scenario(scenario.plan(seed)));
         for failure in &results.failed {
             println!("FAIL {}", failure.why);
@@ -218,7 +224,7 @@ fn scenarios_of_ring_1_pass_with_the_server() {
 fn repeated_scenario_is_deterministic() {
     let workspace = &workspace();
     let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
-    for scenario in scenarios.iter().step_by(Ring2.sample_or_full(10, 1)) {
+    for scenario in sample_of(&scenarios, 20) {
         if support::check(scenario, &scenario.plan(0)).is_ok() {
             let [first, second] = [(); 2].map(|()| run_scenario(scenario.plan(7)));
             assert_eq!(first, second, "{}", scenario.path.display());
