@@ -17,7 +17,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use holdfast_sim::rng::derive;
+use holdfast_sim::rng::{derive, mix};
 use holdfast_sim::threads::run_each;
 
 use super::limits::{End, read, run_within};
@@ -42,6 +42,10 @@ pub struct Sample {
     pub workspace: PathBuf,
     /// The number of changes.
     pub count: usize,
+    /// Only files whose path begins with this text are changed.
+    pub only: String,
+    /// Whether to discard an earlier attempt.
+    pub fresh: bool,
     /// Determines which changes are drawn.
     pub draw: u64,
     /// Base from which the seeds are derived.
@@ -63,11 +67,13 @@ impl Sample {
         fs::create_dir_all(&folder).map_err(|error| MutationError::io(&folder, error))?;
         let tool = folder.join("holdfast-sim");
         let stored = folder.join("progress.tsv");
-        let sources = derive(derive(tree.digest, self.base), self.alone_seeds);
-        let mut progress = match Progress::read(&stored).filter(|progress| progress.sources == sources) {
+        let sources = mix(derive(derive(tree.digest, self.base), self.alone_seeds), self.only.as_bytes());
+        let earlier = Progress::read(&stored).filter(|progress| progress.sources == sources && !self.fresh);
+        let mut progress = match earlier {
             Some(progress) => progress,
             None => {
-                let drawn = change::draw(change::list(&self.workspace)?, self.draw);
+                let mut drawn = change::draw(change::list(&self.workspace)?, self.draw);
+                drawn.retain(|change| change.file.starts_with(&self.only));
                 let (built, tallies) = planting::build(&tree, &drawn, self.count, print)?;
                 fs::copy(built, &tool).map_err(|error| MutationError::io(&tool, error))?;
                 let progress = Progress { sources, seeds: 0, unexplained: 0, tallies };

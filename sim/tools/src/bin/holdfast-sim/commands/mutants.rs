@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
+use holdfast_sim::run::TEST_SEEDS;
 use holdfast_sim::workspace::{cargo, workspace};
-use holdfast_sim_tools::mutants::{MutationRun, Ring};
+use holdfast_sim_tools::mutants::{MutationRun, Ring, Sample};
 
-use super::{parse_seed, refuse};
+use super::{parse_seed, refuse, sample};
 
 #[derive(clap::Args)]
 pub struct Mutants {
@@ -18,6 +19,12 @@ pub struct Mutants {
     /// Test the checks instead, with examples that they must accept or refuse. All of them run, whatever --only says.
     #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "table", "fresh"])]
     checks: bool,
+    /// Test machine-made mutants instead, as `sample` does. --only then takes the beginning of a path.
+    #[arg(long, conflicts_with_all = ["ring2", "scenarios", "list", "seeds", "checks"])]
+    generic: bool,
+    /// Number of machine-made mutants.
+    #[arg(long, default_value_t = 200, requires = "generic")]
+    count: usize,
     /// Largest number of seeds for each mutant; default: 10,000, or 1,000 in ring 2.
     #[arg(long)]
     seeds: Option<u64>,
@@ -48,6 +55,10 @@ impl Mutants {
         if self.checks {
             return test_checks();
         }
+        if self.generic {
+            return sample::judge(&self.sample());
+        }
+
         let ring = if self.ring2 { Ring::Server } else { Ring::Core };
         let run = MutationRun {
             workspace: workspace(),
@@ -83,13 +94,29 @@ impl Mutants {
             }
         }
     }
+
+    fn sample(&self) -> Sample {
+        Sample {
+            workspace: workspace(),
+            count: self.count,
+            only: self.only.clone().unwrap_or_default(),
+            fresh: self.fresh,
+            draw: self.from,
+            base: holdfast_sim::seeds::base(),
+            seeds: if self.table { 0 } else { TEST_SEEDS },
+            alone_seeds: sample::DEFAULT_ALONE_SEEDS,
+            jobs: self.jobs,
+        }
+    }
 }
 
 /// Exit code 0: each example got the right verdict; 1: one did not; 2: the tests could not be built.
 pub fn test_checks() -> ExitCode {
     let workspace = workspace();
     if !workspace.join("sim/tools/tests").is_dir() {
-        return refuse("the tests of the checks are in Holdfast's sources; run this command there");
+        return refuse(
+            "the tests of the checks are in Holdfast's sources; run `cargo sim mutants --checks` there",
+        );
     }
 
     let succeeds = |argument: &str| {

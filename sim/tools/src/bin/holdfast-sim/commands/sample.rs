@@ -9,6 +9,8 @@ use holdfast_sim_tools::mutants::Sample;
 
 use super::{Seed, parse_seed, refuse};
 
+pub const DEFAULT_ALONE_SEEDS: u64 = 10;
+
 #[derive(clap::Args)]
 pub struct SampleArgs {
     /// Number of changes.
@@ -21,7 +23,7 @@ pub struct SampleArgs {
     #[arg(long, default_value_t = TEST_SEEDS)]
     seeds: u64,
     /// Number of seeds with which a change runs alone. Then survivors run together, which is faster but can hide some.
-    #[arg(long, value_name = "SEEDS", default_value_t = 10)]
+    #[arg(long, value_name = "SEEDS", default_value_t = DEFAULT_ALONE_SEEDS)]
     alone: u64,
     /// Number of seeds that run at once.
     #[arg(long, default_value_t = 2)]
@@ -29,18 +31,29 @@ pub struct SampleArgs {
 }
 
 impl SampleArgs {
-    /// Exit code 2: the sample could not be judged.
     pub fn run(&self) -> ExitCode {
-        let SampleArgs { count, draw, seeds, alone: alone_seeds, jobs } = *self;
-        let base = holdfast_sim::seeds::base();
-        let sample = Sample { workspace: workspace(), count, draw, base, seeds, alone_seeds, jobs };
-        match sample.run(&mut |line| println!("{line}")) {
-            Ok(report) => {
-                println!("{report}");
-                ExitCode::SUCCESS
-            }
-            Err(error) => refuse(&error.to_string()),
+        judge(&Sample {
+            workspace: workspace(),
+            count: self.count,
+            only: String::new(),
+            fresh: false,
+            draw: self.draw,
+            base: holdfast_sim::seeds::base(),
+            seeds: self.seeds,
+            alone_seeds: self.alone,
+            jobs: self.jobs,
+        })
+    }
+}
+
+/// Exit code 2: the sample could not be judged.
+pub fn judge(sample: &Sample) -> ExitCode {
+    match sample.run(&mut |line| println!("{line}")) {
+        Ok(report) => {
+            println!("{report}");
+            ExitCode::SUCCESS
         }
+        Err(error) => refuse(&error.to_string()),
     }
 }
 
