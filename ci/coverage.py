@@ -1,4 +1,4 @@
-"""Lists the lines and branches of core/src that the random seeds of `cargo test` miss, or reach rarely.
+"""Lists the lines and branches of core/src that the random seeds of ring 1 miss, or reach rarely.
 
 A line is reached if any code on it has run. Tests are not compiled, and do not count. A branch is one of LLVM's
 regions, such as an arm of a `match` or the failure of a `?`, and is shown only if its first line is not.

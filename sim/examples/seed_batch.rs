@@ -1,4 +1,4 @@
-//! Runs one of several batches of the random seeds of `cargo test`, for `ci/coverage`.
+//! Runs one of several batches of the random seeds of ring 1, for `ci/coverage`.
 //!
 //! A failed seed is only printed. `cargo test` fails for it, and the coverage of the others is still of use.
 

@@ -1,4 +1,4 @@
-//! Measures which share of machine-made bugs the random seeds of `cargo test` find.
+//! Measures which share of machine-made bugs the random seeds of ring 1 find.
 //!
 //! cargo-mutants lists thousands of small changes of the core. A random sample of them is built into one copy of the
 //! simulator, each behind a switch. Nobody has chosen these bugs, so they also show what nobody has thought of.

@@ -1,4 +1,4 @@
-//! `sample`: measures which share of machine-made bugs the seeds of `cargo test` find.
+//! `sample`: measures which share of machine-made bugs the seeds of ring 1 find.
 
 use std::process::ExitCode;
 
@@ -19,7 +19,7 @@ pub struct SampleArgs {
     /// Number from which the changes are drawn. The same number continues an earlier run on the same sources.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     draw: u64,
-    /// Number of seeds; the default is that of `cargo test`.
+    /// Number of seeds; the default is that of the tests in the group `ring-1`.
     #[arg(long, default_value_t = TEST_SEEDS)]
     seeds: u64,
     /// Number of seeds with which a change runs alone. Then survivors run together, which is faster but can hide some.
