@@ -132,6 +132,13 @@ def differences(earlier: Table, later: Table) -> Iterator[Difference]:
                 yield Difference(name, unit, before, after)
 
 
+def updated(stored: Table, measured: Table) -> Table:
+    """Keeps the rows that are within the tolerance, so that small rises add up until they need a reason."""
+    changed = {difference.operation for difference in differences(stored, measured)}
+    kept = {name: counts for name, counts in stored.operations.items() if name not in changed}
+    return Table(measured.compiler, {name: kept.get(name, counts) for name, counts in measured.operations.items()})
+
+
 def check_table(stored: Table, measured: Table) -> Iterator[str]:
     for name in sorted(stored.operations.keys() ^ measured.operations.keys()):
         yield f"{name} is only in one of {TABLE} and tests/counts"
@@ -141,7 +148,8 @@ def check_table(stored: Table, measured: Table) -> Iterator[str]:
 
 def check_reasons() -> Iterator[str]:
     """Each stored rise needs its line in that commit or, if it was forgotten there, in a later one."""
-    for commit in output("git", "log", "--format=%h", "--diff-filter=M", "--", TABLE).split():
+    commits = output("git", "log", "--first-parent", "--no-patch", "--format=%h", "--diff-filter=M", "--", TABLE)
+    for commit in commits.split():
         earlier = Table.parse(output("git", "show", f"{commit}^:{TABLE}"))
         later = Table.parse(output("git", "show", f"{commit}:{TABLE}"))
         messages = output("git", "log", "--format=%B", f"{commit}^..")
@@ -161,7 +169,7 @@ def main() -> None:
     print(measured.text().expandtabs(14), end="")
 
     if arguments.write:
-        TABLE.write_text(measured.text())
+        TABLE.write_text(updated(stored, measured).text())
         for rise in filter(Difference.is_rise, differences(stored, measured)):
             print(f"ci/counts: {rise}, so the commit needs a line `Cost of {rise.operation}: REASON`")
         return

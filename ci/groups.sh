@@ -14,18 +14,19 @@ group() {
 group ring-1 "the tests of the core's simulator at their full size"
 group ring-2 "1,000 seeds of the whole server, optimised"
 group ring-3 "the slow tests with real processes at their full size"
-group upgrades "moves from earlier releases of etcd, and an upgrade from state version 3"
+group upgrades "moves from earlier releases of etcd, and an upgrade from state version 3" net/etcd
 group console "the console and the simulator's page in a browser" \
-    ctl/console 'ctl/src/console*' 'sim/tools/src/explain*' tests/tests/console.rs
+    ctl/console 'ctl/src/console*' 'sim/tools/src/explain*' sim/tools/tests/external/browser.rs tests/tests/console.rs
 group clients "programs in other languages, the client of Kubernetes, proxies, alerts and S3" \
-    docs/recipes server/lab tests/bbolt tests/clients/kubernetes
+    docs/{monitoring,proxies,recipes} server/lab ctl/src/archive/{http,s3}.rs tests/bbolt tests/clients/kubernetes \
+    tests/tests/{archives/s3,kubernetes,proxies,recipes}.rs
 group packages "the tarball, the lab's packages and the chart" \
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
 group coverage "the share of the core that random seeds reach" ci/coverage.txt
 group macos "everything compiles for macOS" ci/macos
-group counts "the core's instructions and allocations, and the page of figures" \
-    core/src 'ci/counts*' tests/counts tests/bench docs/counts.tsv docs/figures.tsv docs/reference/figures.md
+group counts "the core's instructions and allocations" \
+    core/src Cargo.{lock,toml} 'ci/counts*' tests/counts docs/counts.tsv
 
 # The groups that `cargo test` knows (tests/report/src/groups.rs). The first two belong to the fixed part.
 groups_of_tests=(etcd patches ring-1 ring-2 ring-3 upgrades console clients)

@@ -34,8 +34,11 @@ is_among() {
 # full_hash COMMIT: prints it, or fails with the exit code 2.
 full_hash() {
     git rev-parse --quiet --verify "$1^{commit}" 2> /dev/null && return
-    echo "${0##*/}: there is no commit $1 here. This needs a clone, not a source archive, and a shallow clone needs" \
-        "\`git fetch --unshallow\`." >&2
+    case $(git rev-parse --is-shallow-repository 2> /dev/null) in
+        false) echo "${0##*/}: this repository has no commit $1" ;;
+        true) echo "${0##*/}: this shallow clone has no commit $1; run \`git fetch --unshallow\`" ;;
+        *) echo "${0##*/}: this needs the commit $1, and so a clone instead of a source archive" ;;
+    esac >&2
     return 2
 }
 
