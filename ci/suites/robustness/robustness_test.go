@@ -56,6 +56,10 @@ func TestRobustnessKill(t *testing.T) { underLoad(t, 3, failpoint.KillFailpoint)
 func TestRobustnessCutOff(t *testing.T) { underLoad(t, 3, failpoint.BlackholePeerNetwork) }
 
 func TestRobustnessCutOffUntilSnapshot(t *testing.T) {
+	// The fault blocks only the connections to a member. After these timeouts, Holdfast uses those from the member
+	// instead, so with their defaults it catches up before a slow machine has made it lag enough.
+	t.Setenv("ETCD_RAFT_READ_TIMEOUT", "30s")
+	t.Setenv("ETCD_RAFT_WRITE_TIMEOUT", "30s")
 	underLoad(t, 3, failpoint.BlackholeUntilSnapshot)
 }
 
