@@ -4,6 +4,7 @@ cargo-semver-checks overlooks changed types, so this compares whole signatures. 
 and expands type aliases, so an item may move or get another name as long as its old path leads to it.
 """
 
+import gc
 import json
 import sys
 from collections.abc import Iterator
@@ -234,6 +235,8 @@ def additions(earlier: Build, later: Build) -> Iterator[tuple[str, bool]]:
 
 
 def main(earlier_folder: str, later_folder: str) -> int:
+    # The files become millions of objects that stay in use, and most of the time would go into searching them.
+    gc.disable()
     earlier = Build(Path(earlier_folder))
     later = Build(Path(later_folder))
     if not earlier.exports:
