@@ -87,6 +87,8 @@ struct After<'a> {
     /// The gauges before the turn.
     before: &'a Gauges,
     log: &'a MemberLog,
+    /// The logs of all members.
+    logs: &'a [MemberLog],
     is_booted: bool,
     /// Whether a snapshot has replaced the state between two inputs of the turn.
     has_new_state: bool,
@@ -232,6 +234,7 @@ impl Checks {
             turn,
             before: &std::mem::replace(&mut monitors.gauges, turn.gauges),
             log: &self.logs[m],
+            logs: &self.logs,
             is_booted: monitors.is_booted,
             has_new_state: turn.effects.iter().any(is_installed),
             may_drop: run.pace.may_hand_over

@@ -115,8 +115,12 @@ impl Monitor for Transfers {
     }
 
     fn on_end(&mut self, after: &After<'_>) -> Verdict {
-        let is_change = |index| after.log.at(index).is_some_and(|entry| entry.kind == EntryKind::Conf);
         let gauges = &after.turn.gauges;
+        // Followers can commit an entry while it still waits for the leader's next append.
+        let of_followers =
+            |index| after.logs.iter().filter_map(|log| log.at(index)).find(|entry| entry.term == gauges.term);
+        let entry_at = |index| after.log.at(index).or_else(|| of_followers(index));
+        let is_change = |index| entry_at(index).is_some_and(|entry| entry.kind == EntryKind::Conf);
         if gauges.is_leader && (after.before.applied + 1..=gauges.committed).any(is_change) {
             *self = Transfers { may_be_held: true, ..Transfers::default() };
         }
