@@ -18,6 +18,7 @@ use crate::lease::LeaseRecord;
 use crate::members::Member;
 use crate::mvcc::{Mvcc, Record, RecordRef};
 pub use crate::request::{Backup, HistoryChunk, HistoryRequest};
+use crate::seen::HistoryId;
 use crate::sizes::Sizes;
 use crate::snapshot::LeaseKeyLoader;
 use crate::state::{ETCD_SINCE, State};
@@ -165,10 +166,14 @@ impl Restore {
         Ok(())
     }
 
-    /// Finishes the state after the last record.
+    /// Finishes the state after the last record. Unless a cluster of etcd continues, it begins a history.
     pub fn finish(mut self) -> State {
         self.detach_orphans();
-        LeaseKeyLoader::new(self.state).finish()
+        let mut state = LeaseKeyLoader::new(self.state).finish();
+        if !state.follows_etcd() {
+            state.seen.admit(HistoryId::default().next(state.hash()));
+        }
+        state
     }
 
     /// Detaches keys from leases that do not exist. A backup of etcd can contain such keys. Otherwise a later lease

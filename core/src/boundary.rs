@@ -36,6 +36,7 @@ use crate::base::{
 pub use crate::checkpoint::CheckpointStep;
 use crate::cluster_version::{ClusterVersion, Versions};
 use crate::entry_report::EntryReport;
+use crate::introduction::Introduction;
 use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
@@ -178,6 +179,19 @@ pub enum FurtherInput {
     /// The connections with this member have closed, and it refuses new ones. If it leads after the inputs of the next
     /// turn, an ordered election begins at once. This is a hint, on which no guarantee depends.
     PeerEnded(MemberId),
+    /// Once, before the first turn: the contents of the [`ledger`](crate::ledger), if that file exists. The program
+    /// then performs [`FurtherOutput::StoreLedger`], and exchanges [`introduction`](crate::introduction)s. Without
+    /// this input, the node trusts that no member has forgotten anything.
+    Ledger(Option<Bytes>),
+    /// Completes [`FurtherOutput::StoreLedger`]. A turn should follow.
+    LedgerStored,
+    /// Another member, whose identity the connection has verified, has introduced itself. A turn should follow.
+    Introduced(Box<Introduction>),
+    /// An operator has given up what the [`Doubt`](crate::ledger::Doubt) with this id protects.
+    LossAccepted(u64),
+    /// The log up to this frame is damaged, and later frames go to other files. The next turns write a checkpoint and
+    /// reclaim it. [`LogScrub`](crate::wal::scrub::LogScrub) finds such damage.
+    DamagedLog(Lsn),
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
@@ -231,6 +245,19 @@ pub enum FurtherOutput {
     EntryApplied(Box<EntryReport>),
     /// The node has given up this leader because of [`FurtherInput::PeerEnded`].
     LeaderEnded(MemberId),
+    /// Replace the ledger by these bytes, with [`ledger::plan`](crate::ledger::plan). There is one write at a time.
+    /// Completion: [`FurtherInput::LedgerStored`].
+    StoreLedger(Bytes),
+    /// The member may have forgotten something, and waits as this sentence for the operator says.
+    Doubting(String),
+    /// The member counts in the cluster again.
+    #[non_exhaustive]
+    DoubtEnded {
+        /// False if it has stopped waiting before the others had shown that nothing is lost.
+        is_proved: bool,
+    },
+    /// The reclaim of this turn removes the damage that [`FurtherInput::DamagedLog`] has reported.
+    LogRepaired,
 }
 
 /// How long a client may hold memory without reading while others wait for it. Their requests outlast this time.
@@ -496,3 +523,6 @@ impl Default for Limits {
 /// How the reason of an `Effect::Halt` ends if the member's data is older than the cluster knows it to be.
 pub const OUTDATED_DATA: &str =
     "the data directory was lost or replaced; remove the member and add it again under a new id";
+
+/// How the reason of an `Effect::Halt` ends if another member has forced a new cluster without this one.
+pub const FORCED_OUT: &str = "if that was a mistake, stop that member, and start this one again";

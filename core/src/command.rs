@@ -175,6 +175,12 @@ impl Command {
         }
     }
 
+    /// Decodes an entry only if it is of a kind with which a run or a history begins.
+    pub(crate) fn decode_beginning(bytes: &Bytes) -> Option<Command> {
+        let is_of_kind = matches!(bytes.get(1), Some(&(kind::PUBLISH | kind::STATE_VERSION_SET)));
+        is_of_kind.then(|| Command::decode(bytes.clone()).ok()).flatten()
+    }
+
     /// Decodes a command. Its values are slices of `bytes`. An unknown format or kind is an error, since entries are
     /// never skipped.
     pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {

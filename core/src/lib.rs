@@ -67,6 +67,8 @@ pub mod boundary;
 pub mod checkpoint;
 pub mod cluster_version;
 pub mod disk;
+pub mod introduction;
+pub mod ledger;
 pub mod memory;
 pub mod node;
 pub mod peer;

@@ -44,8 +44,10 @@ mod incoming;
 mod integrity;
 mod lead;
 mod leases;
+mod log_repair;
 mod memory;
 mod open;
+mod origin;
 mod peers;
 mod pending;
 mod proposals;
@@ -56,6 +58,7 @@ mod replay;
 mod requests;
 mod state_machine;
 mod transfer;
+mod trust;
 mod turn;
 mod versions;
 mod view;
@@ -87,6 +90,8 @@ pub struct Node {
     requests: Requests,
     watch: WatchHub,
     checkpoint: Checkpointing,
+    log_repair: Option<log_repair::LogRepair>,
+    trust: trust::Trust,
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
     etcd_move: EtcdMove,
@@ -112,7 +117,9 @@ impl Node {
         self.divide_memory(now);
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
-        // 2. Install a snapshot that has been read, and pass each input to the part that it concerns, in order.
+        // 2. Act on what other members know of this one, install a snapshot that has been read, and pass each input to
+        //    the part that it concerns, in order.
+        self.review_trust(turn);
         if self.checkpoint.is_loading() {
             self.install(turn);
         }
@@ -142,7 +149,9 @@ impl Node {
             // 10. Write the tombstones of a large deletion, and remove compacted history.
             self.write_tombstones();
             self.compact(turn);
-            // 11. Write a checkpoint, of this member's state or of one that a leader sends.
+            // 11. Write a checkpoint, of this member's state or of one that a leader sends. It may replace a damaged
+            //     log.
+            self.repair_log(turn);
             let is_whole = self.view().is_state_whole();
             self.checkpoint.step(turn, &self.config, &self.machine.state, &mut self.consensus, is_whole);
             work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
@@ -178,7 +187,9 @@ impl Node {
     }
 
     fn emit(&mut self, turn: &mut Turn<'_>) {
-        if let Some((frames, through)) = self.consensus.take_frames() {
+        if !self.trust.holds_log()
+            && let Some((frames, through)) = self.consensus.take_frames()
+        {
             turn.effects.push(Effect::Append { frames, through });
         }
         while let Some(message) = self.consensus.next_message() {
@@ -250,6 +261,11 @@ impl Node {
 
     /// Runs the timers of all parts, once in each heartbeat interval.
     fn on_tick(&mut self, turn: &mut Turn<'_>) {
+        self.trust.tick(self.consensus.leader().is_some());
+        self.review_trust(turn);
+        if turn.is_halted {
+            return;
+        }
         self.fill_vacancy(turn);
         self.log_proposals(turn);
         self.consensus.tick();

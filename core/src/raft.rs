@@ -15,6 +15,7 @@ mod figures;
 mod invariants;
 mod messages;
 mod removal_notice;
+mod restraint;
 mod stall;
 mod storage;
 mod succession;
@@ -38,6 +39,7 @@ pub use convert::to_raft_entry;
 use convert::{committed_of, marker_of, mix, read_of, to_raft_hard, to_wal_entry, to_wal_hard};
 use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
+pub(crate) use restraint::{Position, Restraint};
 use storage::RaftStorage;
 use succession::Succession;
 
@@ -154,6 +156,7 @@ pub struct Consensus {
     /// Number of elections started, so that each gets a different timeout.
     attempt: u64,
     succession: Succession,
+    restraint: Restraint,
     /// Whether this member may be unable to win any election, because of a move from etcd.
     may_lose: bool,
     durability: DurabilityTracker,
@@ -230,6 +233,7 @@ impl Consensus {
             seed,
             attempt: 0,
             succession: Succession::default(),
+            restraint: Restraint::default(),
             may_lose: false,
             durability,
             install: Install::None,
@@ -249,7 +253,7 @@ impl Consensus {
             self.step_detached(from, &message);
             return Ok(());
         }
-        check(&message, from.0, self.receiver())?;
+        let Some(message) = self.admit(from, message)? else { return Ok(()) };
         let is_untimely = self.needs_durable_log(&message)
             || self.is_outdated_rejection(&message)
             || self.exceeds_backlog(&message)
@@ -270,7 +274,7 @@ impl Consensus {
         conf: &ConfState,
     ) -> Result<bool, MessageError> {
         assert!(!self.is_installing(), "one snapshot at a time");
-        if self.detached {
+        if self.detached || self.is_absent() {
             return Ok(false);
         }
         check_announcement(&announcement, from.0, self.receiver(), conf)?;
@@ -516,6 +520,23 @@ impl Consensus {
     /// Releases the frames that a checkpoint at `index` makes unnecessary, and returns the last of them.
     pub fn reclaim(&mut self, index: LogIndex) -> Lsn {
         self.durability.reclaim(index)
+    }
+
+    /// Writes the hard state in a frame of its own, and returns that frame.
+    pub(crate) fn write_hard_state(&mut self) -> Lsn {
+        let hard = Some(to_wal_hard(&self.raw.store().hard));
+        self.durability.push(Frame { kind: FrameKind::Ready, hard, snapshot: None, entries: Vec::new() });
+        self.durability.end()
+    }
+
+    /// Releases all frames up to `through`, which a checkpoint and a later hard state have replaced.
+    pub(crate) fn abandon_frames(&mut self, through: Lsn) {
+        self.durability.abandon(through);
+    }
+
+    /// The last frame that is known to be on disk.
+    pub(crate) fn durable_frame(&self) -> Lsn {
+        self.durability.durable()
     }
 
     /// Bytes on disk of frames with entries after `index`: what a replay from there would read.

@@ -23,6 +23,28 @@ pub struct RequestId {
     pub counter: u64,
 }
 
+/// Tells apart clusters with equal ids. A new cluster has the default one, and a restore or a forced start begins
+/// another.
+///
+/// The state records it as the run of member 0, which no cluster has. So it is in every checkpoint and snapshot, and
+/// releases that do not know of histories pass it on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HistoryId(pub u64);
+
+impl HistoryId {
+    /// The member whose runs are the histories.
+    pub const FOUNDER: MemberId = MemberId(0);
+    /// The low bits are from a hash. The others count the forced starts, because the epochs of a member must rise.
+    const HASH_BITS: u32 = 48;
+
+    /// The request that begins the next history. `hash` covers the whole state with which it begins.
+    pub fn next(self, hash: u64) -> RequestId {
+        let count = (self.0 >> Self::HASH_BITS) + 1;
+        let epoch = count << Self::HASH_BITS | hash >> (u64::BITS - Self::HASH_BITS);
+        RequestId { member: Self::FOUNDER, epoch, counter: 1 }
+    }
+}
+
 /// The newest run of each member, and the counters of its applied proposals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedRequests {

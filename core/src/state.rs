@@ -144,7 +144,8 @@ impl State {
         }
     }
 
-    /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything, for tests.
+    /// A hash of the whole state, equal on all members that have applied the same entries. Reads everything.
+    /// Members that are restored apart compare it, so all releases must compute the same one.
     pub fn hash(&self) -> u64 {
         let mut hash = Fnv::new();
         let mut kv = HashRun::part(self.kv.revision(), self.kv.compact_revision());
@@ -185,14 +186,14 @@ impl Default for State {
 }
 
 /// FNV-1a, 64 bits.
-struct Fnv(u64);
+pub(crate) struct Fnv(pub u64);
 
 impl Fnv {
-    fn new() -> Fnv {
+    pub fn new() -> Fnv {
         Fnv(0xcbf2_9ce4_8422_2325)
     }
 
-    fn fold(&mut self, text: &str) {
+    pub fn fold(&mut self, text: &str) {
         self.fold_bytes(text.as_bytes());
     }
 

@@ -7,6 +7,7 @@
 
 pub mod layout;
 mod scan;
+pub mod scrub;
 pub mod watermark;
 
 // The format of the files. Only Holdfast's own tools need it.
@@ -14,6 +15,8 @@ pub mod watermark;
 pub mod frame;
 #[doc(hidden)]
 pub mod replay;
+#[doc(hidden)]
+pub mod seal;
 #[doc(hidden)]
 pub mod segment;
 

@@ -447,6 +447,8 @@ named_enum! {
         Log = "log",
         /// The end of the log, also without its last append.
         LogEnd = "log_end",
+        /// The first frame of the last append, which the other two parts of the log leave out.
+        LastAppend = "last_append",
         /// The newest checkpoint.
         Checkpoint = "checkpoint",
     }

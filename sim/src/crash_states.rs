@@ -41,7 +41,7 @@ pub struct Report {
     pub flips: u64,
     pub flips_refused: u64,
     pub tails_dropped: u64,
-    pub segments_recycled: u64,
+    pub segments_reclaimed: u64,
 }
 
 /// A disk that was recovered wrongly.
@@ -226,8 +226,8 @@ impl Script {
         // The last frame always has a hard state here, so it is kept.
         let through = needed.unwrap_or(run.writer.last()).0 - 1;
         let ops = run.layout.reclaim(Lsn(through));
-        report.segments_recycled +=
-            ops.iter().filter(|op| matches!(op, DiskOp::Rename { .. })).count() as u64;
+        report.segments_reclaimed +=
+            ops.iter().filter(|op| matches!(op, DiskOp::Remove { .. })).count() as u64;
         self.perform(ops, 0.05, report)
     }
 

@@ -89,6 +89,10 @@ marks! {
     CheckpointRestored,
     /// A running member found a damaged checkpoint, and later kept only intact ones.
     DamagedCheckpointReplaced,
+    /// A running member found damage in its log, and replaced that by a checkpoint.
+    DamagedLogRepaired,
+    /// A member doubted the end of its log until the others had shown what it lacked.
+    DoubtResolved,
     /// A restarted member applied entries while it read its log.
     AppliedDuringRecovery,
     /// A client changed to another member.
@@ -173,7 +177,7 @@ marks! {
     DiskLost,
     /// The leader lost its disk.
     DiskOfLeaderLost,
-    /// A member that had lost its disk stopped when a message showed which entries it had acknowledged.
+    /// A member that had lost its disk stopped when another one showed that it had run before.
     WipedMemberRefused,
     /// A member that had lost its disk was removed.
     WipedMemberRemoved,

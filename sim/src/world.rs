@@ -20,6 +20,7 @@ mod event;
 mod evidence;
 pub mod faults;
 mod from_etcd;
+mod introductions;
 mod machines;
 mod messages;
 mod network;

@@ -35,6 +35,8 @@ pub(super) struct Checkpointing {
     retry_at: Instant,
     /// The newest checkpoint that was reported as damaged since one was finished.
     damaged: Option<LogIndex>,
+    /// A new checkpoint with the entries up to this one is needed.
+    requested: Option<LogIndex>,
 }
 
 /// The checkpoint being written.
@@ -61,6 +63,7 @@ impl Checkpointing {
             state_bytes: 0,
             retry_at: now,
             damaged: None,
+            requested: None,
         }
     }
 
@@ -70,6 +73,15 @@ impl Checkpointing {
 
     pub fn on_damaged(&mut self, index: LogIndex) {
         self.damaged = self.damaged.max(Some(index));
+    }
+
+    /// Asks for a new checkpoint with the entries up to `index`, if there are any.
+    pub fn request(&mut self, index: LogIndex) {
+        self.requested = Some(index).filter(|index| *index > LogIndex(0));
+    }
+
+    pub fn is_requested(&self) -> bool {
+        self.requested.is_some()
     }
 
     /// Whether the key history is being copied. Compactions must wait meanwhile, even one that has begun: they could
@@ -165,6 +177,7 @@ impl Checkpointing {
         }
         let threshold = config.limits.checkpoint_log_bytes_min.max(self.state_bytes);
         let is_needed = match state.applied.cmp(&self.newest) {
+            Ordering::Greater | Ordering::Equal if self.is_requested() => true,
             Ordering::Greater => self.log_bytes > threshold || self.damaged.is_some(),
             // The new file would have the name of the newest one, so it can only replace that.
             Ordering::Equal => self.damaged == Some(self.newest),
@@ -237,8 +250,9 @@ impl Checkpointing {
         turn.note(Note::CheckpointWritten { index });
         let previous = std::mem::replace(&mut self.newest, index);
         self.log_bytes = consensus.bytes_after(index);
+        self.requested.take_if(|requested| *requested <= index);
         // The log is kept from the older of the two checkpoints on. That stays the same if the newer one was replaced.
-        if self.damaged.take() == Some(previous) {
+        if self.damaged.take() == Some(previous) || index == previous {
             return;
         }
         let through = consensus.reclaim(previous);
@@ -268,6 +282,7 @@ impl Checkpointing {
             state_bytes: _,
             retry_at: _,
             damaged: _,
+            requested: _,
         } = self;
         held.flag("unfinished checkpoint", *is_step_pending || !matches!(writing, Writing::Nothing));
     }

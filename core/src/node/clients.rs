@@ -60,7 +60,10 @@ impl Node {
             }
             Admitted::HandOver => self.hand_over(turn, caller),
             Admitted::MoveLeader { target } => self.move_leader(turn, caller, target),
-            Admitted::Status => turn.reply(caller, Ok(Response::Status(self.status()))),
+            Admitted::Status => {
+                let status = self.status(turn);
+                turn.reply(caller, Ok(Response::Status(status)));
+            }
             Admitted::Defragment => {
                 requests.pending.wait(caller, Event::Defragmented, Ok(Response::Defragment), None);
             }

@@ -1,6 +1,7 @@
 //! The inputs and outputs with which the boundary grows.
 
 use super::figures::EMPTY_BYTES;
+use super::log_repair::LogRepair;
 use super::relief::Relief;
 use super::{Node, PastSize};
 use crate::base::{LogIndex, WaiterId};
@@ -26,6 +27,13 @@ impl Node {
                 self.consensus.order_elections(self.config.heartbeat_ns, round_trip_ns)
             }
             FurtherInput::PeerEnded(member) => self.consensus.on_ended(member),
+            FurtherInput::Ledger(contents) => self.on_ledger(contents),
+            FurtherInput::LedgerStored => self.trust.on_ledger_stored(),
+            FurtherInput::Introduced(introduction) => self.on_introduced(*introduction),
+            FurtherInput::LossAccepted(id) => self.on_loss_accepted(id),
+            FurtherInput::DamagedLog(through) => {
+                self.log_repair = Some(LogRepair::new(through, self.consensus.last_index()));
+            }
             FurtherInput::ReadsCheckpoints => self.checkpoint.may_read = true,
             FurtherInput::CheckpointRead(result) => {
                 if let Some(incoming) = self.checkpoint.incoming() {

@@ -19,6 +19,9 @@ impl Node {
             watch,
             checkpoint,
             integrity,
+            log_repair,
+            // This has one record for each member.
+            trust: _,
             // These have a fixed size, or last for one turn.
             config: _,
             sizes: _,
@@ -32,6 +35,8 @@ impl Node {
         } = self;
         let mut held = Holdings::default();
         held.flag("unfinished start", *phase != Phase::Serving);
+        held.flag("doubt", self.is_in_doubt());
+        held.flag("damaged log", log_repair.is_some());
         held.count("connections to removed members", cluster.leaving.len());
         consensus.add_holdings(&mut held);
         machine.add_holdings(&mut held);

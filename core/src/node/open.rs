@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
 use super::integrity::{Integrity, IntegrityChecks};
+use super::origin::Origin;
 use super::publish::Phase;
 use super::replay::Replay;
+use super::trust::Trust;
 use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
 use crate::apply::members_after;
@@ -17,13 +18,14 @@ use crate::base::{Instant, LogIndex, Lsn, MemberId, Term};
 use crate::boundary::Limits;
 use crate::check::RequestLimits;
 use crate::cluster_version::ClusterVersion;
-use crate::command::CommandHeader;
+use crate::command::{Action, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::Bootstrap;
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
+use crate::seen::HistoryId;
 use crate::sizes::Sizes;
-use crate::state::{STATE_VERSION, State};
+use crate::state::{FIRST_STATE_VERSION, Fnv, STATE_VERSION, State};
 use crate::wal::{self, FrameWriter, Identity};
 use crate::watch::{WatchConfig, WatchHub};
 use crate::work::TurnWork;
@@ -205,7 +207,9 @@ impl Node {
             Boot::Fresh(_) => LogIndex(0),
             Boot::Existing(found, _) | Boot::ForceNewCluster(found) => found.checkpoint_index(),
         };
-        let (state, raft_boot) = start_from(boot, id, seed)?;
+        let mut origin = Origin::of(&boot);
+        let (state, raft_boot) = start_from(boot, id, seed, &mut origin)?;
+        origin.read_log(&state, &raft_boot.entries);
         if state.members.is_removed(id) {
             return Err(BootError::Removed { member_id: id });
         }
@@ -238,6 +242,8 @@ impl Node {
             leadership: None,
             watch: WatchHub::new(watch_config, seed),
             checkpoint: Checkpointing::new(checkpoint_index, now),
+            log_repair: None,
+            trust: Trust::new(origin),
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
             etcd_move: Default::default(),
@@ -253,7 +259,12 @@ impl Node {
 
 /// The state and log that the member starts with. `boot_nonce`: a random number that makes the first log frame of this
 /// run unique.
-fn start_from(boot: Boot, id: MemberId, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
+fn start_from(
+    boot: Boot,
+    id: MemberId,
+    boot_nonce: u64,
+    origin: &mut Origin,
+) -> Result<(State, RaftBoot), BootError> {
     match boot {
         Boot::Fresh(start) => fresh(&start, FrameWriter::new(Lsn(0), 0), boot_nonce),
         Boot::Existing(found, start) if found.is_bare() => {
@@ -267,7 +278,7 @@ fn start_from(boot: Boot, id: MemberId, boot_nonce: u64) -> Result<(State, RaftB
         Boot::Existing(found, _) => existing(*found, boot_nonce),
         Boot::ForceNewCluster(found) => {
             let (state, mut boot) = existing(*found, boot_nonce)?;
-            force_new_cluster(id, &state, &mut boot)?;
+            force_new_cluster(id, &state, &mut boot, origin)?;
             Ok((state, boot))
         }
     }
@@ -381,14 +392,20 @@ fn replay_of(state: &State, boot: &RaftBoot) -> Replay {
 }
 
 /// Turns the data of one member into a cluster of one: treats the whole log as committed, and appends committed changes
-/// that remove all other members. Their ids stay banned.
+/// that remove all other members. Their ids stay banned, and a new history begins.
 ///
 /// etcd drops entries that its disk does not record as committed. Here, the commit index of the last entries is only
 /// written with the next frame, so dropping them could lose acknowledged writes. In return, writes that were never
 /// acknowledged may take effect.
 /// Source: etcd 3.7.4 server/etcdserver/bootstrap.go (NewConfigChangeEntries).
-fn force_new_cluster(id: MemberId, state: &State, boot: &mut RaftBoot) -> Result<(), BootError> {
-    let members = members_after(state, &boot.entries);
+fn force_new_cluster(
+    id: MemberId,
+    state: &State,
+    boot: &mut RaftBoot,
+    origin: &mut Origin,
+) -> Result<(), BootError> {
+    origin.read_log(state, &boot.entries);
+    let members = &origin.members;
     if members.is_removed(id) {
         return Err(BootError::Removed { member_id: id });
     }
@@ -396,14 +413,18 @@ fn force_new_cluster(id: MemberId, state: &State, boot: &mut RaftBoot) -> Result
     let promotion = me.is_learner.then_some(ConfChangeKind::Promote(id));
     let others = members.iter().map(|member| member.id).filter(|other| *other != id);
     let changes = promotion.into_iter().chain(others.map(ConfChangeKind::Remove));
-    let changes: Vec<Bytes> =
-        changes.map(|change| ConfCommand { header: CommandHeader::default(), change }.encode()).collect();
+    let encode =
+        |change| (wal::EntryKind::Conf, ConfCommand { header: CommandHeader::default(), change }.encode());
+    let mut changes: Vec<_> = changes.map(encode).collect();
+    if !changes.is_empty() {
+        changes.insert(0, (wal::EntryKind::Normal, begin_history(id, origin.history(state), boot).encode()));
+        origin.former_members = members.iter().cloned().collect();
+    }
     let kept = boot.entries.len();
     let last = boot.entries.last().map_or(boot.truncated.0, |entry| entry.index);
     let term = boot.hard.term;
-    for (index, data) in (last.0 + 1..).zip(changes) {
+    for (index, (kind, data)) in (last.0 + 1..).zip(changes) {
         let index = LogIndex(index);
-        let kind = wal::EntryKind::Conf;
         boot.entries.push(wal::Entry { index, term, kind, data });
     }
     boot.hard.commit = boot.entries.last().map_or(last, |entry| entry.index);
@@ -413,4 +434,15 @@ fn force_new_cluster(id: MemberId, state: &State, boot: &mut RaftBoot) -> Result
         start => start,
     };
     Ok(())
+}
+
+/// A command whose only effect is to record the history after `earlier`. In one history, the index and the term of an
+/// entry determine the whole state (Raft thesis §3.5).
+fn begin_history(id: MemberId, earlier: HistoryId, boot: &RaftBoot) -> Command {
+    let (index, term) = boot.entries.last().map_or(boot.truncated, |entry| (entry.index, entry.term));
+    let mut hash = Fnv::new();
+    hash.fold(&format!("{index} {term} {id} {}", earlier.0));
+
+    let header = CommandHeader { id: earlier.next(hash.0), ..CommandHeader::default() };
+    Command { header, action: Action::StateVersionSet { version: FIRST_STATE_VERSION } }
 }

@@ -6,7 +6,10 @@ use crate::peer::{Caller, PeerMessage};
 
 impl Node {
     pub(super) fn on_peer(&mut self, turn: &mut Turn<'_>, from: MemberId, message: PeerMessage) {
-        if from == self.config.id() || self.machine.state.members.is_removed(from) {
+        if from == self.config.id()
+            || self.machine.state.members.is_removed(from)
+            || self.has_other_history(from)
+        {
             return;
         }
         // A response must not depend on anything that a power loss could still undo.
@@ -58,7 +61,9 @@ impl Node {
                 }
             }
             PeerMessage::SnapshotChunk(_)
-                if self.consensus.is_installing() || self.consensus.removed_at().is_some() => {}
+                if self.consensus.is_installing()
+                    || self.consensus.is_absent()
+                    || self.consensus.removed_at().is_some() => {}
             PeerMessage::SnapshotChunk(chunk) => {
                 self.checkpoint.on_chunk(turn, from, chunk, &self.config, &self.machine.state);
             }

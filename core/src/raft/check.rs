@@ -8,7 +8,7 @@ use raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 
 /// Terms and indexes from here on are invalid: at a million entries per second, a cluster needs 140,000 years to reach
 /// this.
-const NUMBER_MAX: u64 = 1 << 62;
+pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
 /// Longest valid context of a heartbeat: that of a read round.
 const CONTEXT_LEN_MAX: usize = 16;

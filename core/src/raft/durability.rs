@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::disk::round_up;
-use crate::wal::{EntryFrame, Frame, FrameKind, FrameWriter};
+use crate::wal::{EntryFrame, Frame, FrameKind, FrameWriter, seal};
 
 /// The log frames of this run, and the messages that wait for them.
 pub struct DurabilityTracker {
@@ -125,6 +125,10 @@ impl DurabilityTracker {
         if self.buffer.is_empty() || self.durable < self.returned {
             return None;
         }
+        // One or two empty frames reach into the next block.
+        while !seal::has_room(self.buffer.len()) {
+            self.push(Frame { kind: FrameKind::Ready, hard: None, snapshot: None, entries: Vec::new() });
+        }
         // An append fills whole blocks on disk. Small appends take up to twenty times their own size.
         if let Some(frame) = self.frames.back_mut() {
             let bytes = self.buffer.len() as u64;
@@ -231,6 +235,22 @@ impl DurabilityTracker {
             self.frames.pop_front();
         }
         Lsn(needed.0.saturating_sub(1))
+    }
+
+    /// Releases all frames up to `through`. A checkpoint must have those of their entries that were not overwritten.
+    pub fn abandon(&mut self, through: Lsn) {
+        assert!(through < self.hard_at, "a later frame has the hard state");
+        self.frames.retain(|frame| frame.lsn > through);
+    }
+
+    /// The last frame that is known to be on disk.
+    pub fn durable(&self) -> Lsn {
+        self.durable
+    }
+
+    /// The last encoded frame.
+    pub fn end(&self) -> Lsn {
+        self.end
     }
 
     /// Bytes on disk of frames with entries after `index`: what a replay from there would read.

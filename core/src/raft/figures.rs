@@ -4,6 +4,7 @@ use raft::eraftpb::ConfState;
 use raft::{StateRole, Storage};
 
 use super::Consensus;
+use super::restraint::UNKNOWN_VOTE;
 use crate::base::{LogIndex, MemberId, Term};
 
 impl Consensus {
@@ -23,7 +24,8 @@ impl Consensus {
 
     /// The member that this one voted for in its term. The vote may not be on disk yet.
     pub fn vote(&self) -> Option<MemberId> {
-        (self.raw.raft.vote != 0).then_some(MemberId(self.raw.raft.vote))
+        let vote = self.raw.raft.vote;
+        (vote != 0 && vote != UNKNOWN_VOTE).then_some(MemberId(vote))
     }
 
     pub fn committed(&self) -> LogIndex {

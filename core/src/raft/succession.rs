@@ -224,6 +224,9 @@ impl Consensus {
 
     /// `None`: this member leaves elections to the timeouts of raft-rs.
     fn pace(&self) -> Option<Pace> {
+        if self.is_absent() {
+            return None;
+        }
         let may_campaign = || self.raw.raft.promotable() && !self.detached && !self.is_installing();
         self.succession
             .pace

@@ -11,6 +11,9 @@ impl Consensus {
             return;
         }
         self.tick_disk();
+        if self.is_absent() {
+            return;
+        }
         self.tick_succession();
         if self.is_sole_voter() && !self.is_leader() {
             self.campaign_alone();
@@ -23,6 +26,9 @@ impl Consensus {
     /// Starts an election of the only voter as soon as its log is durable. No other member can be elected, so there is
     /// no need to wait for the election timeout.
     pub(super) fn campaign_alone(&mut self) {
+        if self.lacks_promised_entries() {
+            return;
+        }
         // A sole voter that campaigns before its log is durable would count entries that it may lose.
         if self.is_settled() && !self.raw.has_ready() && !self.has_partial_bootstrap() {
             // An error means that membership changes are not applied yet; the next tick tries again.

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use super::{Found, Source};
-use crate::base::{LogIndex, Lsn};
+use crate::base::{LogIndex, Lsn, MemberId};
 use crate::checkpoint::files::checkpoint_file;
-use crate::wal::frame::{EPOCH_RANDOM_BITS, HEADER_LEN};
+use crate::wal::frame::{HEADER_LEN, boot_record_of};
 use crate::wal::segment::segment_file;
 use crate::wal::{Identity, RawFrame, Replayed, Watermark};
 
@@ -55,6 +55,8 @@ pub enum Loss {
     OtherMember { expected: Identity, found: Identity },
     /// The log ends before a checkpoint that was made from it.
     NewerCheckpoint { last: LogIndex, checkpoint: LogIndex },
+    /// The whole directory belongs to the member `owner`, but the flags are those of the member `name`.
+    OtherOwner { owner: MemberId, name: String },
 }
 
 impl fmt::Display for Loss {
@@ -75,6 +77,11 @@ impl fmt::Display for Loss {
                 f,
                 "the log belongs to member {:x} of cluster {:x}, the data directory to member {:x} of cluster {:x}",
                 found.member_id, found.cluster_id, expected.member_id, expected.cluster_id
+            ),
+            Loss::OtherOwner { owner, name } => write!(
+                f,
+                "it belongs to member {owner:x}, but --name and --advertise-client-urls are those of {name}, which is \
+                 another member"
             ),
             Loss::NewerCheckpoint { last, checkpoint } => write!(
                 f,
@@ -137,10 +144,6 @@ fn check_run(log: &Replayed, epoch: u64) -> Result<(), Loss> {
     }
     let runs = &log.resume.runs;
     if runs.since <= boot && !runs.epochs.contains(&epoch) { Err(Loss::OtherHistory) } else { Ok(()) }
-}
-
-fn boot_record_of(epoch: u64) -> Lsn {
-    Lsn(epoch >> EPOCH_RANDOM_BITS)
 }
 
 /// A log may end before a checkpoint that came from a leader. The only member of a cluster has made its checkpoints

@@ -20,6 +20,9 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 /// Bytes before the body.
 pub const HEADER_LEN: usize = 32;
 
+/// The offset of `lsn` in the header.
+pub(super) const LSN_FIELD: usize = 16;
+
 /// Bytes of a frame that contain the index of its first entry.
 pub const HEAD_LEN: usize = HEADER_LEN + 64;
 
@@ -33,6 +36,11 @@ pub(crate) const EPOCH_RANDOM_BITS: u32 = 16;
 /// likely, if the disk was replaced.
 pub(crate) fn epoch_of(boot: Lsn, boot_nonce: u64) -> u64 {
     boot.0 << EPOCH_RANDOM_BITS | boot_nonce & ((1 << EPOCH_RANDOM_BITS) - 1)
+}
+
+/// The frame with which the run of this epoch began.
+pub(crate) fn boot_record_of(epoch: u64) -> Lsn {
+    Lsn(epoch >> EPOCH_RANDOM_BITS)
 }
 
 /// One log entry.
@@ -204,6 +212,10 @@ impl RawFrame {
         }
         let kind = u8::try_from(kind).ok()?;
         Some(RawFrame { kind, lsn, batch, crc, prev_crc, body: bytes.slice(HEADER_LEN..end) })
+    }
+
+    pub(super) fn is_boot_record(&self) -> bool {
+        self.kind == kind::BOOT
     }
 
     /// Length of the encoded frame.

@@ -1,15 +1,16 @@
 //! Plans the disk operations for appends, for new segments, and for reclaimed ones.
 //!
 //! An append starts on a new block, is padded to whole blocks, and never spans two segments. For the next segment, a
-//! spare file is used if there is one: a reclaimed segment, or a file that `prepare` made in advance. Otherwise the
-//! segment is created when it is needed. Old bytes in a reused segment are recognized by their lower frame numbers and
-//! their checksums.
+//! spare file is used if `prepare` has made one in advance. Otherwise the segment is created when it is needed. Either
+//! way, an append is written over zeros, on which its `seal` depends.
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::frame::{Entry, Frame, FrameKind, FrameWriter, HEADER_LEN, HardState, RawFrame};
+use super::scrub::{DamagedSegment, LogScrub};
+use super::seal::{self, Tail};
 use super::segment::{DIR, Identity, SegmentHeader, segment_file, spare_file};
 use super::watermark::{AppendPosition, Watermark};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
@@ -27,7 +28,7 @@ pub struct LayoutConfig {
     pub first_segment_bytes: u64,
     /// Length of the longest segments.
     pub segment_bytes: u64,
-    /// The most unused segments that are kept for reuse.
+    /// 0: no segment is created in advance. Otherwise there is one spare file at a time.
     pub spares_max: usize,
 }
 
@@ -60,6 +61,11 @@ pub struct Resume {
     /// Files that were not completely created.
     pub(super) temporaries: Vec<String>,
     pub(crate) runs: Runs,
+    pub(super) tail: Tail,
+    /// Whether the last run has sealed its appends. The spare files of other runs may contain old frames.
+    pub(super) is_sealing: bool,
+    /// Whether the last segment has anything but zeros after `offset`.
+    pub(super) has_remains: bool,
 }
 
 impl Resume {
@@ -96,6 +102,8 @@ pub struct Layout {
     config: LayoutConfig,
     segments: VecDeque<Segment>,
     offset: u64,
+    /// Whether the next append begins a new segment, even if the last one has space.
+    is_closed: bool,
     /// Numbers and lengths of spare files.
     spares: VecDeque<(u64, u64)>,
     spare_counter: u64,
@@ -112,8 +120,11 @@ pub struct Layout {
 impl Layout {
     /// Continues after `resume`. An empty one starts a new log.
     pub fn new(identity: Identity, config: LayoutConfig, resume: Resume) -> Layout {
-        let Resume { segments, offset, last_append, spares, temporaries, .. } = resume;
+        let Resume { segments, offset, last_append, mut spares, mut temporaries, .. } = resume;
         let spare_counter = spares.iter().map(|(number, _)| *number).max().unwrap_or(0);
+        if !resume.is_sealing {
+            temporaries.extend(spares.drain(..).map(|(number, _)| spare_file(number)));
+        }
         let spares = spares.into();
         let found = (!segments.is_empty()).then_some(FoundLog { last_append });
         Layout {
@@ -121,6 +132,7 @@ impl Layout {
             config,
             segments,
             offset,
+            is_closed: resume.has_remains || resume.tail != Tail::Clean,
             spares,
             spare_counter,
             preparing: None,
@@ -145,7 +157,7 @@ impl Layout {
             self.flush_found(found, &mut ops);
         }
         let has_space = self.segments.back().is_some_and(|last| self.offset + padded <= last.len);
-        if !has_space {
+        if std::mem::take(&mut self.is_closed) || !has_space {
             let (first_lsn, chain) = RawFrame::peek(frames).expect("an append has at least one frame");
             self.open_segment(first_lsn, chain, padded, &mut ops);
         }
@@ -155,10 +167,11 @@ impl Layout {
         let frame_crc = RawFrame::claimed_crc(frames);
         self.planned = Some(AppendPosition { segment: segment.seq, offset: self.offset, frame_crc, through });
         let file = segment_file(segment.seq);
-        let mut bytes = BytesMut::with_capacity(padded as usize);
-        bytes.put_slice(frames);
-        bytes.resize(padded as usize, 0);
-        ops.push(DiskOp::Write { file: file.clone(), offset: self.offset, bytes: bytes.freeze() });
+        ops.push(DiskOp::Write {
+            file: file.clone(),
+            offset: self.offset,
+            bytes: seal::pad(frames, through),
+        });
         ops.push(DiskOp::Sync { file });
         self.offset += padded;
         ops
@@ -309,22 +322,25 @@ impl Layout {
         let mut ops = Vec::new();
         while self.segments.len() > 1 && self.segments[0].last <= through {
             let segment = self.segments.pop_front().expect("more than one");
-            let file = segment_file(segment.seq);
-            let reusable =
-                segment.len == self.config.segment_bytes && self.spares.len() < self.config.spares_max;
-            if reusable {
-                self.spare_counter += 1;
-                let spare = (self.spare_counter, segment.len);
-                ops.push(DiskOp::Rename { from: file, to: spare_file(spare.0) });
-                self.spares.push_back(spare);
-            } else {
-                ops.push(DiskOp::Remove { file });
-            }
+            ops.push(DiskOp::Remove { file: segment_file(segment.seq) });
             // Each directory change is flushed separately. In another order, a power loss could restore an older
             // segment without the one after it, and the log would have a gap.
             ops.push(DiskOp::SyncDir { dir: DIR });
         }
         ops
+    }
+
+    /// Begins a pass over the log. All planned appends must be durable.
+    pub fn scrub(&self) -> LogScrub {
+        LogScrub::new(self.identity, self.segments.clone())
+    }
+
+    /// Gives up all segments because of a damaged one, so that the next append begins a new one. Returns their last
+    /// frame, for `FurtherInput::DamagedLog`. `None`: the segment was reclaimed while it was being read.
+    pub fn on_damaged(&mut self, damaged: &DamagedSegment) -> Option<Lsn> {
+        self.segments.iter().find(|segment| segment.seq == damaged.seq)?;
+        self.is_closed = true;
+        self.segments.back().map(|segment| segment.last)
     }
 
     /// Bytes of the log's files, including spares.

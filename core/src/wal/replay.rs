@@ -7,9 +7,11 @@
 //! - a later frame has a correct checksum and was appended after the missing one, since an append only starts when the
 //!   previous one is durable.
 //!
-//! Old frames cannot cause a false alarm. Those in a reused segment have lower numbers. An earlier run leaves at most
-//! one torn append; its frames contain the number of that append's first frame, and the next run starts with this
-//! number or a later one. Damage to the very last append cannot be detected: it looks like a torn one.
+//! Old frames cannot cause a false alarm. Those in a segment that an earlier release has reused have lower numbers. An
+//! earlier run leaves at most one torn append; its frames contain the number of that append's first frame, and the next
+//! run starts with this number or a later one.
+//!
+//! A damaged last append is dropped too, but `seal` tells it from a torn one, and the node then doubts its log.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,6 +21,7 @@ use bytes::Bytes;
 use super::frame::{self, Entry, FrameKind, FrameWriter, HardState, RawFrame};
 use super::layout::{Resume, Runs, Segment};
 use super::scan::{End, Scanned, SegmentScan};
+use super::seal::Tail;
 use super::segment::{FileKind, HeaderError, Identity, SegmentHeader, file_kind};
 use crate::base::{LogIndex, Lsn, Term};
 use crate::disk::BLOCK_LEN;
@@ -97,7 +100,7 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// A torn append at the end of the log, which was dropped. It acknowledged nothing.
+/// A frame at the end of the log that is not whole, and was dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dropped {
     pub file: String,
@@ -137,6 +140,11 @@ pub struct Replayed {
 }
 
 impl Replayed {
+    /// What follows the last whole frame.
+    pub fn tail(&self) -> Tail {
+        self.resume.tail
+    }
+
     /// Whether the log, of which some segments were skipped, has everything that is needed after a checkpoint at
     /// `index`: the entries that follow it, and a hard state.
     pub fn continues(&self, index: LogIndex) -> bool {
@@ -238,7 +246,9 @@ impl Replay {
             });
         }
         self.segments.push_back(Segment { seq: header.seq, len: header.len, last: writer.last() });
-        self.scan = Some(SegmentScan::new(file, len));
+        let mut scan = SegmentScan::new(file, len);
+        scan.is_sealing = self.scan.as_ref().is_some_and(|previous| previous.is_sealing);
+        self.scan = Some(scan);
         Ok(())
     }
 
@@ -383,7 +393,8 @@ impl Replay {
         };
         let (End { offset, resume, is_torn, is_proved_durable }, last_append) =
             (scan.end(), scan.last_append());
-        let file = scan.file;
+        let tail = scan.tail(writer);
+        let SegmentScan { file, is_sealing, has_remains, .. } = scan;
         let lost = Lsn(writer.last().0 + 1);
         if is_proved_durable {
             return Err(Damage { file, offset, why: Why::Lost { lsn: lost } });
@@ -393,9 +404,19 @@ impl Replay {
             let why = Why::CommitBeyondLog { commit: self.hard.commit, last };
             return Err(Damage { file, offset, why });
         }
-        let dropped = is_torn.then_some(Dropped { file, offset, lsn: lost });
+        let dropped = (is_torn || tail == Tail::Damaged).then_some(Dropped { file, offset, lsn: lost });
         let Replay { segments, hard, hard_at, frames, entries, base, runs, .. } = self;
-        let resume = Resume { segments, offset: resume, last_append, spares, temporaries, runs };
+        let resume = Resume {
+            segments,
+            offset: resume,
+            last_append,
+            spares,
+            temporaries,
+            runs,
+            tail,
+            is_sealing,
+            has_remains,
+        };
         let entries = entries.into();
         Ok(Some(Replayed { identity, hard, base, entries, frames, hard_at, writer, resume, dropped }))
     }

@@ -3,6 +3,7 @@
 use bytes::{Buf, Bytes};
 
 use super::frame::{FrameWriter, HEADER_LEN, RawFrame};
+use super::seal::{self, Tail};
 use crate::base::Lsn;
 use crate::byte_queue::ByteQueue;
 use crate::disk::{BLOCK_LEN, is_zero, round_up};
@@ -21,6 +22,14 @@ pub(super) struct SegmentScan {
     /// Set if the last frame is followed by something other than padding in its block.
     torn: Option<End>,
     end: Option<End>,
+    /// Whether the run that wrote the last frame seals its appends.
+    pub is_sealing: bool,
+    /// The offset after the last frame.
+    frames_end: u64,
+    /// Whether a block after the last frame is not empty.
+    pub has_remains: bool,
+    /// These blocks with their offsets, if `is_sealing`.
+    remains: Vec<(u64, Bytes)>,
 }
 
 /// The bytes of an append that have been read so far.
@@ -69,6 +78,10 @@ impl SegmentScan {
             last_append: None,
             torn: None,
             end: None,
+            is_sealing: false,
+            frames_end: BLOCK_LEN,
+            has_remains: false,
+            remains: Vec::new(),
         }
     }
 
@@ -91,13 +104,14 @@ impl SegmentScan {
             if has_header {
                 let bytes = self.peek(RawFrame::claimed_len(&header))?;
                 if let Some(frame) = RawFrame::read(&bytes) {
+                    self.is_sealing &= !frame.is_boot_record();
                     self.take_frame(frame.batch, bytes);
                     return Some(Scanned::Frame { frame, offset });
                 }
             }
             let end = End { offset, resume: round_up(offset), is_torn: has_header, is_proved_durable: false };
             if end.resume > offset {
-                return self.take_padding(end);
+                return self.take_padding(end, chain.last());
             }
             self.end = Some(self.torn.unwrap_or(end));
         }
@@ -111,6 +125,21 @@ impl SegmentScan {
         self.end.expect("the chain ends with the file at the latest")
     }
 
+    /// What follows the last frame of `chain`. All bytes of the file must have been scanned.
+    pub fn tail(&self, chain: FrameWriter) -> Tail {
+        if !self.is_sealing {
+            return if self.end().is_torn { Tail::Torn } else { Tail::Clean };
+        }
+
+        let (start, last_append) = self.last_append().unwrap_or((BLOCK_LEN, Bytes::new()));
+        let mut bytes = Vec::from(last_append);
+        for (offset, block) in &self.remains {
+            bytes.resize((offset - start) as usize, 0);
+            bytes.extend_from_slice(block);
+        }
+        seal::judge(&bytes, (self.frames_end - start) as usize, chain)
+    }
+
     /// The offset and a copy of the blocks of the last append; `None` if the segment has no frames.
     pub fn last_append(&self) -> Option<(u64, Bytes)> {
         self.last_append.as_ref().map(|append| (append.offset, append.parts.concat().into()))
@@ -122,14 +151,17 @@ impl SegmentScan {
         }
         self.torn = None;
         self.take_part(bytes.len() as u64, bytes);
+        self.frames_end = self.offset;
     }
 
     /// The last frame of an append is followed by padding, or by the torn rest of an append that a later run dropped.
     /// In both cases, the next append starts on the next block.
-    fn take_padding(&mut self, end: End) -> Option<Scanned> {
+    fn take_padding(&mut self, end: End, last: Lsn) -> Option<Scanned> {
         let bytes = end.resume - end.offset;
         let rest = self.peek(bytes as usize)?;
-        self.torn = (!is_zero(&rest)).then_some(end);
+        let is_sealed = seal::seems_sealed(&rest, last);
+        self.is_sealing |= is_sealed;
+        self.torn = (end.is_torn || !(is_sealed || is_zero(&rest))).then_some(end);
         self.take_part(bytes, rest);
         Some(Scanned::Padding { bytes })
     }
@@ -142,12 +174,17 @@ impl SegmentScan {
     /// Continues to search for an append that started after frame `lsn`. Appends start on blocks.
     fn search_proof(&mut self, lsn: Lsn) {
         while self.offset < self.len
-            && let Some(header) = self.peek(HEADER_LEN)
+            && let Some(block) = self.peek(BLOCK_LEN as usize)
         {
-            if RawFrame::claims_batch_behind(&header, lsn) {
-                let Some(bytes) = self.peek(RawFrame::claimed_len(&header)) else { return };
+            if RawFrame::claims_batch_behind(&block, lsn) {
+                let Some(bytes) = self.peek(RawFrame::claimed_len(&block)) else { return };
                 let end = self.end.as_mut().expect("the search begins where the chain ends");
                 end.is_proved_durable |= RawFrame::read(&bytes).is_some();
+            }
+            if !is_zero(&block) {
+                self.has_remains = true;
+                let is_needed = self.is_sealing && self.end.is_some_and(|end| !end.is_proved_durable);
+                self.remains.extend(is_needed.then_some((self.offset, block)));
             }
             self.skip(BLOCK_LEN);
         }

@@ -1,5 +1,7 @@
 //! Writes logs to a small disk in memory, and replays them.
 
+mod tails;
+
 use bytes::{Bytes, BytesMut};
 
 use super::*;
@@ -185,22 +187,9 @@ fn shortened_file_is_damage() {
 }
 
 #[test]
-fn old_frames_of_reused_segments_and_earlier_runs_are_ignored() {
+fn old_frames_of_earlier_runs_are_ignored() {
     let mut log = Log::new();
-    for _ in 0..12 {
-        log.append(&[3000]);
-    }
-    let ops = log.layout.reclaim(log.writer.last());
-    log.files.perform(ops);
-    assert!(log.files.0.keys().any(|file| file.ends_with(".spare")));
-    let mut recycled = false;
-    for _ in 0..12 {
-        log.append(&[10]);
-        recycled |= !log.files.0.keys().any(|file| file.ends_with(".spare"));
-        let replayed = log.files.replay().expect("undamaged").expect("not empty");
-        assert_eq!(replayed.writer, log.writer);
-    }
-    assert!(recycled, "the spare became a segment");
+    log.append(&[10]);
     // A torn append whose later frames are intact, partly overwritten by a shorter one.
     let stale = log.frames(&[3900, 3900, 10, 10]);
     let mut torn = stale.to_vec();
@@ -237,18 +226,15 @@ fn error_for_a_foreign_file_contains_its_name() {
 }
 
 #[test]
-fn spare_segments_have_different_names() {
+fn reclaimed_segments_are_removed() {
     let mut log = Log::new();
-    log.layout = Layout::new(IDENTITY, LayoutConfig { spares_max: 2, ..CONFIG }, Resume::default());
     for _ in 0..12 {
         log.append(&[3000]);
     }
-    let bytes = log.layout.bytes();
     let ops = log.layout.reclaim(log.writer.last());
     log.files.perform(ops);
-    assert_eq!(log.files.0.keys().filter(|file| file.ends_with(".spare")).count(), 2);
-    assert_eq!(log.files.0.values().map(|file| file.len() as u64).sum::<u64>(), log.layout.bytes());
-    assert!(log.layout.bytes() < bytes, "the third segment was removed");
+    assert_eq!(log.files.0.len(), 1);
+    assert_eq!(log.layout.bytes(), CONFIG.segment_bytes);
 }
 
 #[test]

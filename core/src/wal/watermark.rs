@@ -53,6 +53,11 @@ impl Watermark {
         earlier.is_none_or(|earlier| earlier.append.segment != self.append.segment)
     }
 
+    /// The member that has written it.
+    pub fn identity(&self) -> Identity {
+        self.identity
+    }
+
     /// The number of the segment that contains the append.
     pub fn segment(&self) -> u64 {
         self.append.segment

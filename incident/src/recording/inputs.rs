@@ -6,6 +6,7 @@ use holdfast_core::base::{Alarm, ClusterId, LeaseId, LogIndex, Lsn, MemberId, St
 use holdfast_core::boundary::{EtcdDifference, PastRevision, StreamOp, WatchCreate};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::introduction::Introduction;
 use holdfast_core::memory::ProgramMemory;
 use holdfast_core::node::{AutoCompaction, IntegrityChecks, PastSize};
 use holdfast_core::peer::PeerMessage;
@@ -157,6 +158,11 @@ impl Codec for FurtherInput {
             FurtherInput::CheckpointRead(Err(why)) => why.put(e.u8(13)),
             FurtherInput::OrderedElections { round_trip_ns } => round_trip_ns.put(e.u8(14)),
             FurtherInput::PeerEnded(member) => member.put(e.u8(15)),
+            FurtherInput::Ledger(contents) => contents.put(e.u8(17)),
+            FurtherInput::LedgerStored => e.0.extend_from_slice(&[18]),
+            FurtherInput::Introduced(introduction) => introduction.encode().put(e.u8(19)),
+            FurtherInput::LossAccepted(id) => id.put(e.u8(20)),
+            FurtherInput::DamagedLog(through) => through.put(e.u8(21)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -186,6 +192,11 @@ impl Codec for FurtherInput {
             13 => Ok(FurtherInput::CheckpointRead(Err(Codec::get(d)?))),
             14 => Ok(FurtherInput::OrderedElections { round_trip_ns: Codec::get(d)? }),
             15 => Codec::get(d).map(FurtherInput::PeerEnded),
+            17 => Codec::get(d).map(FurtherInput::Ledger),
+            18 => Ok(FurtherInput::LedgerStored),
+            19 => Ok(FurtherInput::Introduced(Box::new(Introduction::decode(Codec::get(d)?)?))),
+            20 => Codec::get(d).map(FurtherInput::LossAccepted),
+            21 => Codec::get(d).map(FurtherInput::DamagedLog),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

@@ -13,6 +13,7 @@ use holdfast_core::node::{AutoCompaction, Boot, BootError, Config, Node};
 use holdfast_core::recover;
 use holdfast_core::recover::{EarlierRuns, Found, Listed, Loss, ReadWith, RecoverError, Recovered, Source};
 use holdfast_core::wal::Identity;
+use holdfast_core::wal::seal::Tail;
 
 use super::World;
 use super::checks::downgrades::OLDER;
@@ -157,6 +158,10 @@ impl World {
         {
             return self.refuse(m, loss.to_string());
         }
+        if found.is_some_and(|found| !self.notices_lost_append(m, found)) {
+            return self
+                .refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
+        }
         copy_disk(&self.env, &mut self.machines, m);
         match self.checks.logs[m].restart(found) {
             Ok(lost) => self.env.counts.entries_lost += lost,
@@ -175,7 +180,12 @@ impl World {
             self.env.counts.restored_checkpoints += 1;
             self.env.marks.hit(Mark::CheckpointRestored);
         }
-        // Half of the starts leave the whole log to the node. The others apply a long one first, as the server does.
+        self.catch_up_and_open(m, recovered);
+    }
+
+    /// Half of the starts leave the whole log to the node. The others apply a long one first, as the server does.
+    fn catch_up_and_open(&mut self, m: usize, recovered: Recovered) {
+        let found = recovered.found.as_ref();
         if !self.env.random.rng_for("catch up", m as u64, self.machines[m].run_count).chance(0.5) {
             return self.open(m, recovered);
         }
@@ -195,6 +205,18 @@ impl World {
                 self.env.fail("recovery", format!("m{m} cannot apply a log that it can read: {error}"))
             }
         }
+    }
+
+    /// False if the disk has lost a flushed append in a way that looks like a power failure. Whether the cluster then
+    /// notices it depends on what the others have seen, which the worlds of `tests/bad_member` follow.
+    fn notices_lost_append(&mut self, m: usize, found: &Found) -> bool {
+        if !self.machines[m].directory.has_damaged_end
+            || found.log.writer.last().0 >= self.checks.logs[m].durable
+        {
+            return true;
+        }
+        self.checks.on_append_lost(m, found);
+        found.log.tail() == Tail::Damaged
     }
 
     fn open(&mut self, m: usize, recovered: Recovered) {
@@ -229,6 +251,7 @@ impl World {
         }
         self.limit_memory(m, &mut node);
         self.order_elections(m, &mut node);
+        self.pass_ledger(m, &mut node);
         if let Some(past_size) = self.machines[m].directory.past_size {
             node.pass(FurtherInput::PastSize(past_size));
         }
@@ -274,10 +297,13 @@ impl World {
     }
 
     /// Handles a refused directory. This is correct only if files were damaged. With a single member it ends the run.
-    fn refuse(&mut self, m: usize, why: String) {
+    pub(super) fn refuse(&mut self, m: usize, why: String) {
         self.env.log(Some(m), Class::Start, || format!("m{m} refuses its data directory: {why}"));
         if self.machines[m].disk.counts.damaged == 0 && !self.machines[m].directory.is_mishandled {
             return self.env.fail("recovery", format!("m{m} refuses a data directory without damage: {why}"));
+        }
+        if self.env.phase == Phase::FinalRestart && !self.machines[m].directory.has_damaged_end {
+            return self.env.fail("scrub", format!("m{m} has not repaired its damage while it ran: {why}"));
         }
         if !self.machines.may_refuse(m) {
             let what =

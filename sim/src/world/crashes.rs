@@ -175,6 +175,10 @@ impl World {
         if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }
+        if why.contains("there is no other voter") && self.machines[m].disk.counts.damaged > 0 {
+            self.switch_off(m, "because it doubts its log");
+            return self.refuse(m, why.to_owned());
+        }
         if why.contains("cannot read the received snapshot") && self.machines[m].disk.counts.damaged > 0 {
             return self.end_run(m, false, why);
         }

@@ -97,6 +97,7 @@ impl World {
         match done {
             Done::Appended { through } => {
                 machine.directory.last_append.clone_from(&process.storage.append_at);
+                machine.directory.has_damaged_end = false;
                 let epochs = [process.node.epoch(), machine.directory.past_size.map_or(0, |past| past.epoch)];
                 let watermark = process.storage.layout.watermark(epochs).expect("an append was planned");
                 if watermark.is_due_after(process.storage.watermark.replace(watermark).as_ref()) {

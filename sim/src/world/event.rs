@@ -74,6 +74,10 @@ pub enum Event {
         run: u32,
         kind: DiskQueueKind,
     },
+    /// The disk has written the ledger.
+    LedgerStored {
+        run: u32,
+    },
     /// A completion arrives at the node.
     Complete {
         run: u32,
@@ -97,7 +101,7 @@ pub enum Event {
     Join {
         member: u32,
     },
-    /// A bit flips in the newest checkpoint of this process run.
+    /// A bit flips in the log or the newest checkpoint of this process run.
     FlipBit {
         run: u32,
     },
@@ -225,6 +229,7 @@ impl World {
             Event::Wake { run } => {
                 self.if_running(run, |world, m| world.machines.schedule_turn_now(&mut world.env, m))
             }
+            Event::LedgerStored { run } => self.if_running(run, World::on_ledger_stored),
             Event::Message { index } => self.on_message(index),
             Event::Lost { run, to } => {
                 self.if_running(run, |world, m| world.machines.on_lost(&mut world.env, m, to as usize))

@@ -62,7 +62,9 @@ impl World {
             .marks
             .hit_if(Mark::MessageOfRemovedMember, self.checks.configs.is_removed(self.machines[from].id));
         let run = process.run;
-        if self.machines[to].directory.is_wiped && !self.may_reach_wiped(to, &sent.message) {
+        if !self.is_carried(&sent)
+            || (self.machines[to].directory.is_wiped && !self.may_reach_wiped(to, &sent.message))
+        {
             self.env.record_end(sent.recorded, DeliveryResult::NotRunning);
             return self.network.lose(&mut self.env, &self.machines, from, to, &sent.message);
         }

@@ -59,7 +59,7 @@ pub struct MessageInFlight {
     pub to: usize,
     pub message: PeerMessage,
     /// Process runs of sender and receiver when it was sent.
-    from_run: usize,
+    pub from_run: usize,
     to_run: Option<usize>,
     pub sent_ns: u64,
     is_late: bool,

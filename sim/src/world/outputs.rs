@@ -6,6 +6,7 @@ use holdfast_core::checkpoint::files::checkpoint_file;
 
 use super::World;
 use crate::marks::Mark;
+use crate::record::Class;
 
 impl World {
     /// Follows the effects of a turn, if the process has survived them.
@@ -31,6 +32,14 @@ impl World {
                     self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
                 }
                 FurtherOutput::LeaderEnded(_) => self.env.marks.hit(Mark::LeaderEnded),
+                FurtherOutput::StoreLedger(ref contents) => self.store_ledger(m, contents.clone()),
+                FurtherOutput::Doubting(ref why) => {
+                    self.env.log(Some(m), Class::Node, || format!("m{m}: {why}"))
+                }
+                FurtherOutput::DoubtEnded { is_proved, .. } => {
+                    self.env.marks.hit_if(Mark::DoubtResolved, is_proved)
+                }
+                FurtherOutput::LogRepaired => self.env.marks.hit(Mark::DamagedLogRepaired),
                 _ => {}
             }
         }

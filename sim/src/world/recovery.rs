@@ -266,6 +266,16 @@ impl World {
         }
     }
 
+    /// Whether the faults are over, and a damaged member cannot recover because another voter is gone for good.
+    pub(super) fn waits_for_operator(&self, m: usize) -> bool {
+        let machine = &self.machines[m];
+        let is_gone = |voter: &usize| !self.checks.healthy(&self.machines).any(|healthy| healthy == *voter);
+        self.env.phase != Phase::Faults
+            && machine.disk.counts.damaged > 0
+            && machine.process.as_ref().is_some_and(|process| process.node.is_in_doubt())
+            && self.checks.configs.voters().iter().any(is_gone)
+    }
+
     /// The checks at the end of a run.
     pub fn check_end(&mut self) {
         if self.machines.len() == 1 && self.machines[0].directory.is_refused {

@@ -22,6 +22,10 @@ const TURNS_MAX: u64 = 3_000_000;
 
 impl World {
     pub(super) fn on_tick(&mut self, m: usize) {
+        if self.waits_for_operator(m) {
+            return self.switch_off(m, "because it is damaged, and waits for a voter that is gone");
+        }
+        self.machines.scrub_log(&mut self.env, m);
         self.machines.schedule_tick(&mut self.env, m);
         self.report_false_version(m);
         self.invent_evidence(m);

@@ -1,9 +1,8 @@
 //! Lost disks: a member loses everything that it had acknowledged, and the cluster must lose nothing.
 //!
-//! If such a member restarts under its old id with an empty disk, it must stop when a message of the leader shows that
-//! it lost entries. Until then Raft guarantees nothing: if it could vote, a member without the lost entries could be
-//! elected, here as in etcd. It has also forgotten its term, so it could confirm a deposed leader. So the simulator
-//! ends the process when it receives a vote request, or a message of such a leader.
+//! If such a member restarts under its old id with an empty disk, every member that knows of an earlier run must refuse
+//! it, and it must stop. Beside a member that has never seen it, it cannot be told from one that starts for the first
+//! time. So only then does the simulator end the process before it votes, or confirms a deposed leader.
 
 use holdfast_core::peer::PeerMessage;
 use holdfast_scenarios::{Action, MemberRef};
@@ -65,6 +64,8 @@ impl World {
         machine.disk.flush_faults = lost_disk.flush_faults;
         machine.directory.last_append = (String::new(), 0);
         machine.directory.watermark = None;
+        machine.directory.ledger = None;
+        machine.directory.runs_before_wipe = self.env.history.runs.len();
         machine.directory.past_size = None;
         self.checks.members[m].revision_history.clear();
         // What it had acknowledged still counts: committed entries are on other disks too.
@@ -76,9 +77,13 @@ impl World {
         }
     }
 
-    /// Whether a message may be delivered to a member that lost its disk. If not, the process ends.
+    /// Whether a message may be delivered to a member that lost its disk, from one that has accepted it. If not, the
+    /// process ends.
     pub(super) fn may_reach_wiped(&mut self, m: usize, message: &PeerMessage) -> bool {
         let PeerMessage::Raft(raft_message) = message else { return true };
+        if self.machines[m].process.as_ref().is_some_and(|process| process.node.is_in_doubt()) {
+            return true;
+        }
         let lost_term = self.checks.wiped_logs.get(&m).map_or(0, |log| log.term_on_disk());
         let is_deposed = raft_message.term < lost_term;
         match raft_message.get_msg_type() {

@@ -9,7 +9,8 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 8] = [
+const CONSTANTS: [(&str, &[&str]); 9] = [
+    ("It bounds what members tell and keep of each other.", &["EARLIER_RUNS_MAX", "UNKNOWN_MEMBERS_MAX"]),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (
         "All members must agree on it, since it decides which requests, entries and files are valid.",

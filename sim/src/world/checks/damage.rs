@@ -2,6 +2,8 @@
 
 use holdfast_core::base::LogIndex;
 use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::introduction::Objection;
+use holdfast_core::recover::Found;
 
 use super::Checks;
 use super::members::is_quorum;
@@ -50,9 +52,56 @@ impl Checks {
         has_disk_in_use && configs.all(|voters| is_quorum(voters, has_disk)) && is_quorum(&promoted, has_disk)
     }
 
+    /// Whether `witness` has applied a proposal that `m` made before it lost its disk.
+    fn knows_lost_run(&self, machines: &Machines, witness: usize, m: usize) -> bool {
+        let state = machines[witness].process.as_ref().expect("it is running").node.state();
+        let run = self.epochs.get(&(m, state.seen.epoch(machines[m].id)));
+        run.is_some_and(|run| *run < machines[m].directory.runs_before_wipe)
+    }
+
+    /// Checks the result of an introduction of `from` to `to`: a witness refuses a wiped member, and nobody else is
+    /// refused.
+    pub fn observe_meeting(
+        &mut self,
+        env: &mut Environment,
+        machines: &Machines,
+        [from, to]: [usize; 2],
+        verdict: Result<(), Objection>,
+    ) {
+        let may_have_lost = |m: usize| self.wiped_logs.contains_key(&m);
+        match verdict {
+            Ok(()) if self.knows_lost_run(machines, to, from) && self.statuses[from].applied == 0 => {
+                env.fail("wiped", format!("m{to} accepts m{from}, which has lost a run that it knows"));
+            }
+            Err(objection) if !may_have_lost(from) && !may_have_lost(to) => {
+                env.fail("wiped", format!("m{to} refuses m{from}, although both are intact: {objection}"));
+            }
+            _ => {}
+        }
+
+        if self.wiped_logs.contains_key(&from) {
+            self.on_forgetful_follower(to, machines[from].id);
+        }
+    }
+
+    /// Records that a member starts without its last append, although that was flushed. What it had acknowledged still
+    /// counts, and so do its votes for others.
+    pub fn on_append_lost(&mut self, m: usize, found: &Found) {
+        let log = std::mem::take(&mut self.logs[m]);
+        self.logs[m] = log.without_frames_after(found);
+        self.wiped_logs.insert(m, log);
+
+        let is_lost_candidacy =
+            |term: u64, vote: u64| term > found.log.hard.term.0 && vote == found.identity.member_id.0;
+        self.elections.votes.retain(|(term, voter), vote| *voter != m || !is_lost_candidacy(*term, *vote));
+    }
+
     /// Checks that a member stopped after a message showed that it lost entries.
     pub fn check_wiped_member(&self, env: &mut Environment, machines: &Machines, m: usize) {
         let Some(process) = &machines[m].process else { return };
+        if process.node.is_in_doubt() {
+            return;
+        }
         if process.inbox.inputs.is_empty() && self.runs[m].required_index > process.node.gauges().last_index {
             let what = format!(
                 "m{m} lost its disk and continues, although a message showed which entries it had acknowledged"

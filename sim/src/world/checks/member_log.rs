@@ -222,6 +222,14 @@ impl MemberLog {
         }
     }
 
+    /// This log, as if the append in which the frames of `found` end had never been flushed.
+    pub fn without_frames_after(&self, found: &Found) -> MemberLog {
+        let mut log = MemberLog { base: self.base, entries: self.entries.clone(), ..MemberLog::default() };
+        log.durable = found.log.writer.last().0;
+        log.hard = found.log.hard;
+        log
+    }
+
     /// Records that the whole log was written to new files and flushed, where its frames have new numbers.
     pub fn on_copied(&mut self) {
         self.on_durable(u64::MAX);

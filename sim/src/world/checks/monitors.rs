@@ -217,6 +217,21 @@ impl Checks {
         }
     }
 
+    /// The next turn of a member may act on a doubt about its log.
+    pub fn on_doubt(&mut self, m: usize) {
+        self.runs[m].is_idle = false;
+        if let Some(monitors) = &mut self.runs[m].monitors {
+            monitors.loyalty.has_reason = true;
+        }
+    }
+
+    /// A leader may send entries again that this follower has acknowledged and lost.
+    pub fn on_forgetful_follower(&mut self, m: usize, follower: MemberId) {
+        if let Some(monitors) = &mut self.runs[m].monitors {
+            monitors.replication.acknowledged.remove(&follower);
+        }
+    }
+
     pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
         let m = turn.member;
         self.members[m].last_index_max = self.members[m].last_index_max.max(turn.gauges.last_index);

@@ -12,6 +12,7 @@ use holdfast_core::conf::ConfCommand;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::raft::Payload;
 use holdfast_core::request::Request;
+use holdfast_core::seen::HistoryId;
 use holdfast_core::wal::EntryKind;
 use raft::eraftpb::{Message, MessageType};
 
@@ -323,7 +324,8 @@ impl Checks {
                 {
                     return Err(format!("it counts as {counted_bytes} bytes, but has {bytes} in etcd"));
                 }
-                (Some(id), EntryUser { user, auth_revision }, command)
+                let id = Some(id).filter(|id| id.member != HistoryId::FOUNDER);
+                (id, EntryUser { user, auth_revision }, command)
             }
         };
         let run = match id {

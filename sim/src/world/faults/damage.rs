@@ -1,13 +1,13 @@
 //! Damages the files of a member, at random or as a script requests.
-//!
-//! The last append is never damaged, since that cannot be distinguished from a torn write.
 
+use bytes::Bytes;
 use holdfast_core::checkpoint::files::DIR as CHECKPOINTS;
+use holdfast_core::wal::frame::{HEADER_LEN, RawFrame};
 use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_scenarios::{Action, Damage, DamageKind, MemberRef, Part};
 
 use super::accidents::mishandle_at_random;
-use crate::plan::SECOND;
+use crate::plan::{BLOCK_BYTES, SECOND};
 use crate::record::Class;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
@@ -18,7 +18,7 @@ use crate::world::machines::scrubs::DamagedFile;
 /// Number of bytes that count as the end of a file.
 const END_BYTES: u64 = 64;
 
-/// Latest time after the start of a process at which a bit of its checkpoint flips.
+/// Latest time after the start of a process at which a bit of its files flips.
 const FLIP_WHILE_RUNNING_NS_MAX: u64 = 20 * SECOND;
 
 /// Whether the files of a member may be damaged at random now. A majority of the members is never damaged.
@@ -27,7 +27,7 @@ pub fn may_damage(env: &Environment, machines: &Machines, m: usize) -> bool {
     env.plan.crashes.flips_max > 0 && env.phase == Phase::Faults && (size == 1 || m < (size - 1) / 2)
 }
 
-/// Lets a bit flip in a checkpoint of a process that has just started, if it runs for long enough.
+/// Lets a bit flip in a file of a process that has just started, if it runs for long enough.
 pub fn schedule_flip(env: &mut Environment, machines: &Machines, m: usize, run: usize) {
     if may_damage(env, machines, m) {
         let after_ns =
@@ -38,7 +38,9 @@ pub fn schedule_flip(env: &mut Environment, machines: &Machines, m: usize, run: 
 
 pub fn on_flip_due(env: &mut Environment, machines: &mut Machines, m: usize) {
     if may_damage(env, machines, m) {
-        let _fails_without_a_checkpoint = damage_part(env, machines, m, Part::Checkpoint, DamageKind::Bit);
+        let part =
+            *env.random.rng_for("part", m as u64, env.clock.now_ns).pick(&[Part::Checkpoint, Part::Log]);
+        let _fails_without_files = damage_part(env, machines, m, part, DamageKind::Bit);
     }
 }
 
@@ -61,11 +63,14 @@ pub fn damage_at_rest(env: &mut Environment, machines: &mut Machines, m: usize) 
             None
         };
         let name = name.unwrap_or_else(|| env.random.faults.pick(&names)).clone();
-        let length = damageable_bytes(machines, m, &name);
+        let length = machine.disk.length(&name).expect("it is listed");
         if length == 0 {
             continue;
         }
-        let offset = if is_targeted {
+        let (last_file, last_append) = &machine.directory.last_append;
+        let offset = if is_targeted && name == *last_file {
+            last_append + env.random.faults.below(2 * END_BYTES)
+        } else if is_targeted {
             let last = machines[m].disk.last_set_byte(&name, length);
             last.saturating_sub(env.random.faults.below(END_BYTES))
         } else {
@@ -82,7 +87,7 @@ pub fn damage_at_rest(env: &mut Environment, machines: &mut Machines, m: usize) 
 }
 
 /// Length of the file, or of the part before the last append if that is in it.
-fn damageable_bytes(machines: &Machines, m: usize, name: &str) -> u64 {
+fn bytes_before_last_append(machines: &Machines, m: usize, name: &str) -> u64 {
     let (file, from) = &machines[m].directory.last_append;
     let length = machines[m].disk.length(name).unwrap_or(0);
     if file == name { length.min(*from) } else { length }
@@ -101,6 +106,9 @@ pub fn damage_file(
     if !disk.damage(name, offset, damage) {
         return;
     }
+    let (last_file, last_append) = &directory.last_append;
+    let reach = if let Damage::MisplacedWrite { to } = damage { to.max(offset) } else { offset };
+    directory.has_damaged_end |= name == last_file && reach >= *last_append;
     if let Some(before) = before {
         let earlier = directory.damaged_checkpoints.remove(name).filter(|earlier| earlier.damaged == before);
         let intact = earlier.map_or(before, |earlier| earlier.intact);
@@ -136,7 +144,7 @@ pub fn damage_part(
         .list(directory)
         .into_iter()
         .filter(|name| !name.ends_with(".spare") && !name.ends_with(".tmp"))
-        .map(|name| (disk.last_set_byte(&name, damageable_bytes(machines, m, &name)), name))
+        .map(|name| (disk.last_set_byte(&name, bytes_before_last_append(machines, m, &name)), name))
         .filter(|(last, _)| *last > 0)
         .map(|(last, name)| (name, last))
         .collect();
@@ -150,10 +158,26 @@ pub fn damage_part(
             let (file, last) = rng.pick(&files).clone();
             (file, rng.below(last + 1), last)
         }
-        Part::LogEnd => (newest, last.saturating_sub(rng.below(END_BYTES)), last),
+        Part::LogEnd => {
+            let end =
+                end_of_frames(&disk.read(&newest).expect("it is listed")[..=last as usize]).unwrap_or(last);
+            (newest, end.saturating_sub(rng.below(END_BYTES)), last)
+        }
+        Part::LastAppend => {
+            let (file, offset) = machines[m].directory.last_append.clone();
+            (file, offset + rng.below(HEADER_LEN as u64), last)
+        }
         Part::Checkpoint => (newest, rng.below(last + 1), last),
     };
     let damage = kind.draw(&mut rng, last + 1);
     damage_file(env, machines, m, &file, offset, damage);
     Ok(())
+}
+
+/// The last byte of the last whole frame in a part of a segment. Padding with a seal follows it.
+fn end_of_frames(segment: &[u8]) -> Option<u64> {
+    let segment = Bytes::copy_from_slice(segment);
+    let after_frame = |at: &usize| Some(at + RawFrame::read(&segment.slice(*at..))?.encoded_len());
+    let first = (0..segment.len()).step_by(BLOCK_BYTES as usize).rev().find_map(|at| after_frame(&at));
+    std::iter::successors(first, after_frame).last().map(|end| end as u64 - 1)
 }

@@ -163,8 +163,12 @@ pub struct PendingCrash {
 /// What has happened to the data directory of a machine, which decides what its recovery may report.
 #[derive(Default)]
 pub struct Directory {
-    /// File and offset of the last append on disk. Damage to it cannot be distinguished from a torn write.
+    /// File and offset of the last append on disk.
     pub last_append: (String, u64),
+    /// That append, or the space after it, has been damaged.
+    pub has_damaged_end: bool,
+    /// The ledger, which is replaced as a whole.
+    pub ledger: Option<Bytes>,
     /// The watermark. It is not among the files of the disk, because it is on another one if the log has its own.
     pub watermark: Option<Watermark>,
     /// The size of the database when the member last served clients.
@@ -181,8 +185,10 @@ pub struct Directory {
     pub is_refused: bool,
     /// The disk was lost, with entries that the member had acknowledged.
     pub is_wiped: bool,
+    /// The number of process runs of all members before that.
+    pub runs_before_wipe: usize,
     /// The index of the snapshot that the member is receiving.
     pub receiving: Option<LogIndex>,
-    /// Whether the member has ever received a snapshot.
+    /// Whether a checkpoint has ever replaced its log: a received one, or that of a repair.
     pub has_received: bool,
 }

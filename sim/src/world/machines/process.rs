@@ -27,9 +27,17 @@ pub struct Process {
     pub connected: BTreeMap<MemberId, Vec<String>>,
     /// Members to which it must not keep a connection, and since when.
     pub disconnected: Vec<(MemberId, u64)>,
+    /// Its last exchange of introductions with each run of another process.
+    pub meetings: BTreeMap<usize, Meeting>,
     /// It has applied its own removal while it was leader.
     pub is_leaving: bool,
     pub effects: Effects,
+}
+
+#[derive(Clone, Copy)]
+pub struct Meeting {
+    pub at_ns: u64,
+    pub is_accepted: bool,
 }
 
 impl Process {
@@ -51,6 +59,7 @@ impl Process {
             passwords: Vec::new(),
             connected: BTreeMap::new(),
             disconnected: Vec::new(),
+            meetings: BTreeMap::new(),
             is_leaving: false,
             effects: Effects::default(),
         }

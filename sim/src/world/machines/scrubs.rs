@@ -1,11 +1,14 @@
-//! A process scrubs its checkpoints, and reports the damaged ones to its node.
+//! A process scrubs its checkpoints and its log, and reports damage to its node.
 
+use bytes::Bytes;
 use holdfast_core::base::LogIndex;
 use holdfast_core::boundary::{FurtherInput, Input};
 use holdfast_core::checkpoint::Scrub;
 use holdfast_core::checkpoint::files::checkpoint_file;
 
 use super::Machines;
+use super::machine::Machine;
+use super::process::Process;
 use crate::marks::Mark;
 use crate::record::Class;
 use crate::world::environment::Environment;
@@ -15,6 +18,7 @@ use crate::world::environment::Environment;
 pub struct Scrubbing {
     /// How often the disk had been damaged at the last scrub.
     damage_count: u64,
+    log_damage_count: u64,
     /// Whether that scrub found a damaged checkpoint.
     is_damaged: bool,
     /// The disk has completed a step of a checkpoint, and the completion is not in the inbox yet.
@@ -44,6 +48,28 @@ impl Machines {
             .flat_map(|process| process.storage.checkpoints.indexes())
             .filter(is_damaged)
             .collect()
+    }
+
+    /// On each tick: scrubs the log of a process after new damage, between two appends.
+    pub fn scrub_log(&mut self, env: &mut Environment, m: usize) {
+        let Machine { disk, directory, process, .. } = &mut self[m];
+        let Process { storage, node, .. } = process.as_mut().expect("it is running");
+        if storage.scrubbing.log_damage_count == disk.counts.damaged || !storage.log_queue.is_idle() {
+            return;
+        }
+        storage.scrubbing.log_damage_count = disk.counts.damaged;
+
+        let mut scrub = storage.layout.scrub();
+        while !scrub.is_finished() {
+            let read_all = |path: &str, _, _| disk.read(path).map(Bytes::from).ok_or("no such file");
+            if let Err(damaged) = scrub.step(u64::MAX, read_all) {
+                let through =
+                    storage.layout.on_damaged(&damaged).expect("no segment was reclaimed meanwhile");
+                node.pass(FurtherInput::DamagedLog(through));
+                directory.has_received = true;
+                return env.log(Some(m), Class::Disk, || format!("m{m} finds damage in {damaged}"));
+            }
+        }
     }
 
     /// On each tick: scrubs the checkpoints of a process after new damage, and reports the damaged ones to its node,

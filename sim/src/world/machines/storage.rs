@@ -36,6 +36,8 @@ pub struct Storage {
     pub reclaimed: Vec<String>,
     /// The watermark of the last durable append.
     pub watermark: Option<Watermark>,
+    /// The ledger that is being written.
+    pub ledger: Option<Bytes>,
 }
 
 impl Storage {
@@ -53,6 +55,7 @@ impl Storage {
             full_segments: Vec::new(),
             reclaimed: Vec::new(),
             watermark: None,
+            ledger: None,
         }
     }
 

@@ -43,11 +43,13 @@ impl Monitor for Figures {
             Response::Defragment => self.is_defragmented = true,
             Response::Status(status) => {
                 if let Some((_, mut expected)) = self.status.take_if(|(asker, _)| asker == waiter) {
+                    let mut status = status.clone();
+                    status.errors.retain(|error| !may_explain_trouble(after, error));
                     // The monitor of the move checks that error.
                     if after.etcd_difference.is_some() {
                         expected.errors.clone_from(&status.errors);
                     }
-                    require!("report", *status == expected, "reports {status:?}, not {expected:?}");
+                    require!("report", status == expected, "reports {status:?}, not {expected:?}");
                 }
             }
             // A later entry of the same turn could have ended the token.
@@ -116,4 +118,13 @@ fn status_of(before: &Before<'_>) -> StatusResponse {
         cluster_version: gauges.cluster_version,
         downgrade: state.versions.downgrade,
     }
+}
+
+/// Whether an error of Status is a sentence about a wait, a refusal or damage for which the member may have a reason.
+fn may_explain_trouble(after: &After<'_>, error: &str) -> bool {
+    let may_wait =
+        !after.before.has_leader || after.env.plan.settings.doubts_torn_appends || after.has_damaged_files;
+    (error.starts_with("this member waits for ") && may_wait)
+        || (error.starts_with("this member refuses ") && after.env.counts.wipes + after.env.counts.flips > 0)
+        || (error.starts_with("the log of this member is damaged") && after.has_damaged_files)
 }

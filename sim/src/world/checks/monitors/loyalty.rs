@@ -23,7 +23,7 @@ pub struct Loyalty {
     ticks_without_heartbeat: u32,
     ticks_without_message: u32,
     /// Whether something in this turn allows it to give up its leader.
-    has_reason: bool,
+    pub has_reason: bool,
     /// Whether messages of a time without a leader may still wait for the disk.
     has_earlier_messages: bool,
 }

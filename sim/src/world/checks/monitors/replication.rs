@@ -17,7 +17,7 @@ use crate::world::faults::forgeries::FORGED;
 #[derive(Debug, Default)]
 pub struct Replication {
     /// The last entry that each follower has acknowledged in this term.
-    acknowledged: BTreeMap<MemberId, u64>,
+    pub acknowledged: BTreeMap<MemberId, u64>,
     /// The ticks since the leader was elected or the members changed, and the tick of each member's last message.
     ticks: u64,
     heard_at: BTreeMap<MemberId, u64>,

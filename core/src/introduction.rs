@@ -1,0 +1,196 @@
+//! Introductions: what two members tell each other before they exchange messages.
+//!
+//! Raft assumes that a member keeps its disk. An introduction lets both sides check that: it has the history and the
+//! runs of its sender, and what the sender remembers of the receiver.
+//!
+//! A program that has passed [`FurtherInput::Ledger`](crate::FurtherInput::Ledger) does this for each connection:
+//!
+//! 1. When it is open, both sides send [`Node::introduction`](crate::Node::introduction).
+//! 2. Each side calls [`Node::judge`](crate::Node::judge), and then passes
+//!    [`FurtherInput::Introduced`](crate::FurtherInput::Introduced), whatever the result.
+//! 3. Messages follow only if neither side has an [`Objection`].
+//!
+//! It repeats the exchange about once a second. A release that sends no introduction is accepted without one.
+
+mod codec;
+
+use std::fmt;
+
+use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::ledger::{Cause, Sighting};
+use crate::raft::Position;
+use crate::seen::HistoryId;
+use crate::wal::frame::boot_record_of;
+
+/// What a member tells another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Introduction {
+    pub(crate) from: MemberId,
+    /// `None`: it has nothing from a leader yet, and can join any history.
+    pub(crate) history: Option<HistoryId>,
+    pub(crate) runs: Runs,
+    /// The last durable frame of its log.
+    pub(crate) frame: Lsn,
+    pub(crate) term: Term,
+    pub(crate) last: Position,
+    pub(crate) committed: Position,
+    /// The voters after the entry `applied`.
+    pub(crate) voters: Vec<MemberId>,
+    pub(crate) applied: LogIndex,
+    pub(crate) has_leader: bool,
+    pub(crate) doubt: Option<Cause>,
+    /// It needs no further evidence of a loss, because it has stored a doubt or has caught up.
+    pub(crate) is_warned: bool,
+    /// This run has forced a new cluster, which has neither writes nor other members yet.
+    pub(crate) is_newly_forced: bool,
+    pub(crate) of_receiver: Recollection,
+}
+
+/// The runs of a member, by their epochs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Runs {
+    /// The first run in its directory, or 0 if that is unknown.
+    pub first: u64,
+    /// All runs that began at the frame `since` or later, oldest first. The last one is the current run.
+    pub epochs: Vec<u64>,
+    pub since: Lsn,
+    /// The newest run with a proposal in its own log or state, or 0.
+    pub published: u64,
+}
+
+/// What a member remembers of another one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recollection {
+    /// The newest run of the other with a proposal in this member's log or state, or 0.
+    pub published: u64,
+    pub sighting: Sighting,
+    /// On a leader: the last entry that the other has acknowledged.
+    pub acknowledged: Position,
+    pub is_removed: bool,
+}
+
+/// Why two members must not exchange messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Objection {
+    /// Their data began with different restores or forced starts, or only one of them with such a start.
+    OtherHistory,
+    /// Their data began alike, but has developed apart.
+    Diverged,
+    /// This one of the two has an empty or older directory.
+    Outdated(MemberId),
+}
+
+impl Introduction {
+    /// The member that introduces itself.
+    pub fn sender(&self) -> MemberId {
+        self.from
+    }
+
+    /// Compares the introductions of two members to each other. The order does not matter.
+    pub(crate) fn compare(&self, other: &Introduction) -> Result<(), Objection> {
+        if let (Some(own), Some(others)) = (self.history, other.history) {
+            if own != others {
+                return Err(Objection::OtherHistory);
+            }
+            if self.contradicts(other) || other.contradicts(self) {
+                return Err(Objection::Diverged);
+            }
+        }
+
+        // If neither is what the other remembers, neither has lost anything: they have never met.
+        if self.is_stranger_to(other) && other.is_stranger_to(self) {
+            return Err(Objection::Diverged);
+        }
+        self.check_not_outdated(other.of_receiver.published)?;
+        other.check_not_outdated(self.of_receiver.published)
+    }
+
+    /// Terms never fall along the committed entries of one cluster.
+    fn contradicts(&self, other: &Introduction) -> bool {
+        self.committed.index <= other.committed.index && self.committed.term > other.committed.term
+    }
+
+    fn is_stranger_to(&self, other: &Introduction) -> bool {
+        let Recollection { published, sighting, .. } = other.of_receiver;
+        !self.runs.may_include(published) || self.runs.began_otherwise(sighting)
+    }
+
+    /// `published`: a run of the sender that the other member has in its log.
+    fn check_not_outdated(&self, published: u64) -> Result<(), Objection> {
+        let runs = &self.runs;
+        if runs.may_include(published) {
+            return Ok(());
+        }
+
+        let has_served_since = runs.published == runs.current()
+            || (runs.may_include(runs.published)
+                && boot_record_of(runs.published) >= boot_record_of(published));
+        Err(if has_served_since { Objection::Diverged } else { Objection::Outdated(self.from) })
+    }
+
+    /// Whether the sender's log lacks something that `other` has seen in it.
+    pub(crate) fn is_behind_recollection_of(&self, other: &Introduction) -> bool {
+        let Recollection { sighting, acknowledged, .. } = other.of_receiver;
+        // The leader of a later term may have overwritten the entries.
+        let lacks_entries = self.term <= other.term && self.last < acknowledged;
+        lacks_entries || self.frame < sighting.frame || self.runs.end_before(sighting)
+    }
+
+    /// `None`: a power failure could still undo the run.
+    pub(crate) fn sighting(&self) -> Option<Sighting> {
+        let run = self.runs.current();
+        (self.frame >= boot_record_of(run)).then_some(Sighting {
+            first_run: self.runs.first,
+            run,
+            frame: self.frame,
+        })
+    }
+}
+
+impl Runs {
+    pub fn current(&self) -> u64 {
+        self.epochs.last().copied().unwrap_or(0)
+    }
+
+    /// False only if it is certain that the directory has not had this run.
+    fn may_include(&self, epoch: u64) -> bool {
+        if boot_record_of(epoch) >= self.since {
+            return self.epochs.contains(&epoch);
+        }
+        epoch == self.published || boot_record_of(epoch) != boot_record_of(self.published)
+    }
+
+    fn began_otherwise(&self, sighting: Sighting) -> bool {
+        self.first != 0 && sighting.first_run != 0 && self.first != sighting.first_run
+    }
+
+    /// Whether the directory has lost the frame of `sighting`.
+    pub fn end_before(&self, sighting: Sighting) -> bool {
+        let replaces_frame = |epoch: &u64| *epoch > sighting.run && boot_record_of(*epoch) <= sighting.frame;
+        self.began_otherwise(sighting)
+            || !self.may_include(sighting.run)
+            || self.epochs.iter().any(replaces_frame)
+    }
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Objection::OtherHistory => write!(
+                f,
+                "their data has different histories: one was restored or started with --force-new-cluster without the \
+                 other, or they were restored from different backups"
+            ),
+            Objection::Diverged => write!(
+                f,
+                "their data has different histories: it belongs to two clusters with equal ids, or to two copies of one"
+            ),
+            Objection::Outdated(member) => {
+                write!(f, "the data directory of member {member:x} is empty, or older than its last run")
+            }
+        }
+    }
+}
+
+impl std::error::Error for Objection {}

@@ -1,0 +1,94 @@
+//! The encoding of an introduction: its fields in order. Those that a later release adds at the end are skipped.
+
+use bytes::{Bytes, BytesMut};
+
+use super::{Introduction, Recollection, Runs};
+use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::ledger::{Cause, Sighting};
+use crate::raft::Position;
+use crate::raft::check::NUMBER_MAX;
+use crate::seen::HistoryId;
+
+impl Introduction {
+    /// The bytes that a transport sends, and that `decode` reads.
+    pub fn encode(&self) -> Bytes {
+        let mut buffer = BytesMut::new();
+        let e = &mut Encoder(&mut buffer);
+        e.u64(self.from.0).u64(self.history.unwrap_or_default().0).bool(self.history.is_some());
+
+        let Runs { first, epochs, since, published } = &self.runs;
+        encode_numbers(e.u64(*first), epochs.iter().copied());
+        e.u64(since.0).u64(*published);
+
+        e.u64(self.frame.0).u64(self.term.0);
+        encode_position(e, self.last);
+        encode_position(e, self.committed);
+        encode_numbers(e, self.voters.iter().map(|voter| voter.0));
+        Cause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
+        e.bool(self.is_warned).bool(self.is_newly_forced);
+
+        let Recollection { published, sighting, acknowledged, is_removed } = self.of_receiver;
+        sighting.encode(e.u64(published));
+        encode_position(e, acknowledged);
+        e.bool(is_removed);
+        buffer.freeze()
+    }
+
+    /// Errors: the bytes are no introduction.
+    pub fn decode(bytes: Bytes) -> Result<Introduction, DecodeError> {
+        let d = &mut Decoder(bytes);
+        let from = MemberId(d.u64()?);
+        let history = HistoryId(d.u64()?);
+        Ok(Introduction {
+            from,
+            history: d.bool()?.then_some(history),
+            runs: Runs {
+                first: d.u64()?,
+                epochs: decode_numbers(d)?,
+                since: Lsn(d.u64()?),
+                published: d.u64()?,
+            },
+            frame: Lsn(d.u64()?),
+            term: decode_term(d)?,
+            last: decode_position(d)?,
+            committed: decode_position(d)?,
+            voters: decode_numbers(d)?.into_iter().map(MemberId).collect(),
+            applied: LogIndex(d.u64()?),
+            has_leader: d.bool()?,
+            doubt: Cause::decode(d)?,
+            is_warned: d.bool()?,
+            is_newly_forced: d.bool()?,
+            of_receiver: Recollection {
+                published: d.u64()?,
+                sighting: Sighting::decode(d)?,
+                acknowledged: decode_position(d)?,
+                is_removed: d.bool()?,
+            },
+        })
+    }
+}
+
+fn encode_numbers(e: &mut Encoder<'_>, numbers: impl ExactSizeIterator<Item = u64>) {
+    e.list_len(numbers.len());
+    for number in numbers {
+        e.u64(number);
+    }
+}
+
+fn decode_numbers(d: &mut Decoder) -> Result<Vec<u64>, DecodeError> {
+    (0..d.list_len()?).map(|_| d.u64()).collect()
+}
+
+fn encode_position(e: &mut Encoder<'_>, position: Position) {
+    e.u64(position.term.0).u64(position.index.0);
+}
+
+fn decode_position(d: &mut Decoder) -> Result<Position, DecodeError> {
+    Ok(Position { term: decode_term(d)?, index: LogIndex(d.u64()?) })
+}
+
+fn decode_term(d: &mut Decoder) -> Result<Term, DecodeError> {
+    let term = d.u64()?;
+    if term < NUMBER_MAX { Ok(Term(term)) } else { Err(DecodeError("a term is out of range")) }
+}

@@ -1,0 +1,163 @@
+//! The ledger: a small file in which a member records how far it has seen the others, and whether it doubts its own log.
+//!
+//! The file is replaced as a whole. An older version of it is still true, and only knows less.
+//!
+//! Shape (`codec`): `magic u64 | len u32 | crc u32`, and then `len` bytes with the fields of [`Ledger`].
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::base::{Lsn, MemberId};
+use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::disk::DiskOp;
+
+/// Path of the file in the member directory.
+pub const FILE: &str = "ledger";
+const TEMPORARY: &str = "ledger.tmp";
+
+const MAGIC: u64 = u64::from_le_bytes(*b"HFASTLDG");
+const HEADER_LEN: u64 = 16;
+/// A longer file is damaged: a member takes 32 bytes.
+const BODY_LEN_MAX: u32 = 1 << 20;
+
+/// The contents of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ledger {
+    pub(crate) owner: MemberId,
+    /// The epoch of the first run in this directory, or 0 if it is unknown.
+    pub(crate) first_run: u64,
+    pub(crate) doubt: Option<Doubt>,
+    pub(crate) sightings: BTreeMap<MemberId, Sighting>,
+}
+
+/// A member may have forgotten votes or entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    pub(crate) cause: Cause,
+    /// Identifies the doubt in [`FurtherInput::LossAccepted`](crate::FurtherInput::LossAccepted).
+    pub id: u64,
+    /// For whom the member waits and why, in a sentence for the operator.
+    pub explanation: String,
+}
+
+/// Why a member doubts its log. A later cause is more serious.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// Almost always a power failure, but a disk that has lost a sector leaves the same bytes.
+    TornAppend = 1,
+    /// The file may have recorded a doubt.
+    DamagedLedger,
+    /// Another member has seen it with a longer log.
+    OlderLog,
+    DamagedAppend,
+}
+
+/// How far a member has written its log. The default stands for a member that was never seen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sighting {
+    /// The epoch of its first run, or 0.
+    pub first_run: u64,
+    /// The epoch of a run, and a frame that was durable in it.
+    pub run: u64,
+    pub frame: Lsn,
+}
+
+/// Reads the file with `read(offset, len)`, which returns exactly these bytes.
+pub fn read<E>(mut read: impl FnMut(u64, u64) -> Result<Bytes, E>) -> Result<Bytes, E> {
+    let mut header = Decoder(read(0, HEADER_LEN)?);
+    let len = header.u64().and_then(|_| header.u32()).unwrap_or(0);
+    read(0, HEADER_LEN + u64::from(len.min(BODY_LEN_MAX)))
+}
+
+/// Operations that replace the file.
+pub fn plan(contents: Bytes) -> Vec<DiskOp> {
+    vec![
+        DiskOp::Create { file: TEMPORARY.to_owned(), len: contents.len() as u64, head: contents },
+        DiskOp::Sync { file: TEMPORARY.to_owned() },
+        DiskOp::Rename { from: TEMPORARY.to_owned(), to: FILE.to_owned() },
+        DiskOp::SyncDir { dir: "" },
+    ]
+}
+
+impl Ledger {
+    /// `None`: the member trusts its log.
+    pub fn doubt(&self) -> Option<&Doubt> {
+        self.doubt.as_ref()
+    }
+
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.doubt.as_ref().map(|doubt| doubt.cause)
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut body = BytesMut::new();
+        let e = &mut Encoder(&mut body);
+        Cause::encode(self.cause(), e.u64(self.owner.0).u64(self.first_run));
+        if let Some(doubt) = &self.doubt {
+            e.u64(doubt.id).str(&doubt.explanation);
+        }
+        e.list_len(self.sightings.len());
+        for (member, sighting) in &self.sightings {
+            sighting.encode(e.u64(member.0));
+        }
+
+        let mut file = BytesMut::new();
+        Encoder(&mut file).u64(MAGIC).u32(body.len() as u32).u32(crc32c::crc32c(&body));
+        file.extend_from_slice(&body);
+        file.freeze()
+    }
+
+    /// Errors: the file is damaged.
+    pub fn decode(contents: Bytes) -> Result<Ledger, DecodeError> {
+        let d = &mut Decoder(contents);
+        if d.u64()? != MAGIC || d.u32()? as usize + 4 != d.0.len() || d.u32()? != crc32c::crc32c(&d.0) {
+            return Err(DecodeError("the file is damaged (checksum)"));
+        }
+
+        let mut ledger = Ledger { owner: MemberId(d.u64()?), first_run: d.u64()?, ..Ledger::default() };
+        if let Some(cause) = Cause::decode(d)? {
+            ledger.doubt = Some(Doubt { cause, id: d.u64()?, explanation: d.string()? });
+        }
+        for _ in 0..d.list_len()? {
+            ledger.sightings.insert(MemberId(d.u64()?), Sighting::decode(d)?);
+        }
+        Ok(ledger)
+    }
+}
+
+impl Cause {
+    pub fn text(self) -> &'static str {
+        match self {
+            Cause::TornAppend => "the last write of its log is incomplete",
+            Cause::DamagedLedger => "its file member/ledger is damaged",
+            Cause::OlderLog => "its data is older than another member has seen it",
+            Cause::DamagedAppend => "the last write of its log is damaged",
+        }
+    }
+
+    pub fn encode(cause: Option<Cause>, e: &mut Encoder<'_>) {
+        e.u8(cause.map_or(0, |cause| cause as u8));
+    }
+
+    /// A cause that only a later release knows counts as the most serious one.
+    pub fn decode(d: &mut Decoder) -> Result<Option<Cause>, DecodeError> {
+        Ok(match d.u8()? {
+            0 => None,
+            1 => Some(Cause::TornAppend),
+            2 => Some(Cause::DamagedLedger),
+            3 => Some(Cause::OlderLog),
+            _ => Some(Cause::DamagedAppend),
+        })
+    }
+}
+
+impl Sighting {
+    pub fn encode(&self, e: &mut Encoder<'_>) {
+        e.u64(self.first_run).u64(self.run).u64(self.frame.0);
+    }
+
+    pub fn decode(d: &mut Decoder) -> Result<Sighting, DecodeError> {
+        Ok(Sighting { first_run: d.u64()?, run: d.u64()?, frame: Lsn(d.u64()?) })
+    }
+}

@@ -1,0 +1,69 @@
+//! What the data with which a node is opened shows about its past, before that log is applied.
+
+use std::collections::BTreeMap;
+
+use super::Boot;
+use crate::apply::members_after;
+use crate::base::{LogIndex, Lsn, MemberId};
+use crate::command::{Action, Command};
+use crate::members::{Member, Members};
+use crate::seen::HistoryId;
+use crate::state::State;
+use crate::wal::layout::Runs;
+use crate::wal::seal::Tail;
+use crate::wal::{Entry, EntryKind};
+
+/// The past of a member. It does not change during a run.
+#[derive(Default)]
+pub(super) struct Origin {
+    pub earlier_runs: Runs,
+    pub tail: Tail,
+    /// The end of the log, and the members there.
+    pub last_index: LogIndex,
+    pub members: Members,
+    /// If this run forces a new cluster: the members of the old one.
+    pub former_members: Vec<Member>,
+    /// The newest run of each member that has begun in the log.
+    logged_runs: BTreeMap<MemberId, u64>,
+}
+
+impl Origin {
+    /// Takes what recovery knows of the files. `read_log` adds the rest.
+    pub fn of(boot: &Boot) -> Origin {
+        match boot {
+            Boot::Fresh(_) => {
+                Origin { earlier_runs: Runs { since: Lsn(1), epochs: Vec::new() }, ..Origin::default() }
+            }
+            Boot::Existing(found, _) | Boot::ForceNewCluster(found) => Origin {
+                earlier_runs: found.log.resume.runs.clone(),
+                tail: found.log.tail(),
+                ..Origin::default()
+            },
+        }
+    }
+
+    /// Reads the entries that follow `state`, whether or not they are committed.
+    pub fn read_log(&mut self, state: &State, entries: &[Entry]) {
+        self.last_index = entries.last().map_or(state.applied, |entry| entry.index);
+        self.members = members_after(state, entries);
+
+        let commands = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
+        for Command { header, action } in commands.filter_map(|entry| Command::decode_beginning(&entry.data))
+        {
+            let newest = self.logged_runs.entry(header.id.member).or_default();
+            *newest = header.id.epoch.max(*newest);
+            if let Action::Publish { member, name, client_urls } = action {
+                self.members.publish(member, name, client_urls);
+            }
+        }
+    }
+
+    /// The newest run of `member` with a proposal in that log or in `state`, or 0.
+    pub fn published_run(&self, state: &State, member: MemberId) -> u64 {
+        state.seen.epoch(member).max(self.logged_runs.get(&member).copied().unwrap_or(0))
+    }
+
+    pub fn history(&self, state: &State) -> HistoryId {
+        HistoryId(self.published_run(state, HistoryId::FOUNDER))
+    }
+}

@@ -1,0 +1,63 @@
+//! Decides when the ledger is written.
+
+use bytes::Bytes;
+
+use crate::base::MemberId;
+use crate::ledger::{Cause, Ledger};
+
+/// The time between two writes if only the logs of the others have grown.
+const PAUSE_NS: u64 = 10_000_000_000;
+
+/// The ledger in memory, on its way, and on the disk.
+#[derive(Default)]
+pub(super) struct LedgerFile {
+    pub current: Ledger,
+    writing: Option<Ledger>,
+    stored: Ledger,
+    written_at_ns: u64,
+}
+
+impl LedgerFile {
+    /// `first_run`: the epoch of the first run, if the log still has it.
+    pub fn new(found: Option<Ledger>, owner: MemberId, first_run: Option<u64>) -> LedgerFile {
+        let found = found.unwrap_or_default();
+        // These two fields are no reason for a write, so a member without others has no file.
+        let current = Ledger { owner, first_run: first_run.unwrap_or(found.first_run), ..found };
+        LedgerFile { stored: current.clone(), current, ..LedgerFile::default() }
+    }
+
+    /// Whether the disk has a doubt that is at least so serious.
+    pub fn has_stored(&self, cause: Cause) -> bool {
+        self.stored.cause() >= Some(cause)
+    }
+
+    /// Whether there is such a doubt that a crash would make the member forget.
+    pub fn has_unstored(&self, cause: Cause) -> bool {
+        self.current.cause() >= Some(cause) && !self.has_stored(cause)
+    }
+
+    /// The next contents of the file, if a write is due. `running_ns`: the time since the start.
+    pub fn take_due(&mut self, running_ns: u64) -> Option<Bytes> {
+        if self.writing.is_some() || self.current == self.stored {
+            return None;
+        }
+
+        let is_urgent =
+            self.current.doubt != self.stored.doubt || !runs(&self.current).eq(runs(&self.stored));
+        if !is_urgent && running_ns - self.written_at_ns < PAUSE_NS {
+            return None;
+        }
+        self.written_at_ns = running_ns;
+        Some(self.writing.insert(self.current.clone()).encode())
+    }
+
+    pub fn on_stored(&mut self) {
+        if let Some(written) = self.writing.take() {
+            self.stored = written;
+        }
+    }
+}
+
+fn runs(ledger: &Ledger) -> impl Iterator<Item = u64> {
+    ledger.sightings.values().map(|sighting| sighting.run)
+}

@@ -1,0 +1,128 @@
+//! Decides which side stops when members refuse each other.
+
+use crate::base::MemberId;
+use crate::boundary::{FORCED_OUT, OUTDATED_DATA};
+use crate::introduction::{Introduction, Objection};
+use crate::ledger::Cause;
+use crate::node::{Node, Phase};
+
+/// How long a refusal counts. A member that is refused tries again in less than half of this time.
+const REFUSAL_NS: u64 = 12_000_000_000;
+
+/// Election timeouts without a leader after which a member gives way to a forced cluster.
+const LEADERLESS_ELECTIONS: u64 = 5;
+
+/// The last introduction of a member with which this one exchanges no messages.
+pub(super) struct Refusal {
+    pub objection: Objection,
+    pub introduction: Introduction,
+    pub tick: u64,
+}
+
+impl Refusal {
+    fn is_foreign(&self) -> bool {
+        matches!(self.objection, Objection::OtherHistory | Objection::Diverged)
+    }
+}
+
+impl Node {
+    pub(super) fn review_refusals(&mut self) {
+        let oldest_tick = self.trust.ticks.saturating_sub(REFUSAL_NS / self.config.heartbeat_ns.max(1));
+        self.trust.refusals.retain(|_, refusal| refusal.tick >= oldest_tick);
+        if self.trust.refusals.is_empty() || self.trust.verdict.is_some() {
+            return;
+        }
+
+        let is_behind = self.verdict_of_witness().or_else(|| self.verdict_of_former_cluster());
+        if let Some(why) = &is_behind {
+            // The next run may meet only members that know less.
+            self.begin_doubt(Cause::OlderLog);
+            self.trust.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation.clone_from(why));
+        }
+        self.trust.verdict =
+            is_behind.or_else(|| self.verdict_of_forced_cluster()).or_else(|| self.verdict_of_majority());
+    }
+
+    fn refusal_by(&self, is_meant: impl Fn(&Refusal) -> bool) -> Option<String> {
+        let (member, _) = self.trust.refusals.iter().find(|(_, refusal)| is_meant(refusal))?;
+        Some(self.names(&[*member]))
+    }
+
+    fn verdict_of_witness(&self) -> Option<String> {
+        let witness = self.refusal_by(|refusal| refusal.objection == Objection::Outdated(self.id()))?;
+        Some(format!("{witness} knows of a later run of this member: {OUTDATED_DATA}"))
+    }
+
+    /// A forced cluster gives way to the old one as long as that loses nothing.
+    fn verdict_of_former_cluster(&self) -> Option<String> {
+        let still_works = |Refusal { objection, introduction, .. }: &Refusal| {
+            *objection == Objection::OtherHistory
+                && introduction.has_leader
+                && !introduction.of_receiver.is_removed
+        };
+        let former = self.refusal_by(still_works).filter(|_| self.is_newly_forced())?;
+        Some(format!(
+            "this member has forced a new cluster, but {former} has a leader in the old one: {OUTDATED_DATA}"
+        ))
+    }
+
+    /// Members that return after a forced start must not form a second cluster beside one that is in use.
+    fn verdict_of_forced_cluster(&self) -> Option<String> {
+        let leaderless_ticks = self.trust.ticks - self.trust.led_at_tick;
+        let is_leaderless = leaderless_ticks >= LEADERLESS_ELECTIONS * u64::from(self.config.election_ticks);
+        let is_starting =
+            self.phase != Phase::Serving && !self.trust.peers.values().any(|peer| peer.latest.has_leader);
+
+        if !is_leaderless && !is_starting {
+            return None;
+        }
+
+        let forced = self.refusal_by(|Refusal { objection, introduction, .. }| {
+            let is_in_use = introduction.has_leader && !introduction.is_newly_forced;
+            *objection == Objection::OtherHistory && introduction.of_receiver.is_removed && is_in_use
+        })?;
+        Some(format!(
+            "{forced} was started with --force-new-cluster, which has removed this member; {FORCED_OUT}"
+        ))
+    }
+
+    /// Until the others have a leader, they may be the next to be restored.
+    fn verdict_of_majority(&self) -> Option<String> {
+        let voters: Vec<MemberId> = self.state().members.voters().map(|voter| voter.id).collect();
+        let foreign =
+            |voter: &MemberId| self.trust.refusals.get(voter).filter(|refusal| refusal.is_foreign());
+        let working: Vec<&Refusal> =
+            voters.iter().filter_map(foreign).filter(|other| other.introduction.has_leader).collect();
+        if 2 * working.len() <= voters.len() || self.consensus.leader().is_some() {
+            return None;
+        }
+
+        let others: Vec<MemberId> = working.iter().map(|refusal| refusal.introduction.from).collect();
+        let objection = working[0].objection;
+        Some(format!("{} work without this member, and {objection}: {OUTDATED_DATA}", self.names(&others)))
+    }
+
+    pub(super) fn is_newly_forced(&self) -> bool {
+        let state = self.state();
+        let is_untouched = |first| state.kv.revision() == first && state.members.iter().count() == 1;
+        !self.former_members().is_empty() && self.trust.first_revision.is_none_or(is_untouched)
+    }
+
+    /// An error in its status makes a member look unhealthy, so one with a leader only reports a second cluster.
+    pub(super) fn explain_refusals(&self) -> impl Iterator<Item = String> {
+        let matters =
+            |refusal: &&Refusal| self.consensus.leader().is_none() || refusal.introduction.has_leader;
+        self.trust.refusals.values().filter(matters).map(|refusal| {
+            let remedy = if refusal.is_foreign() {
+                "restore all members from one backup, or replace the one that is wrong"
+            } else {
+                "put its data back, or replace it"
+            };
+            format!(
+                "this member refuses {}, because {}; {remedy}",
+                self.names(&[refusal.introduction.from]),
+                refusal.objection
+            )
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! The introductions with which connections begin, and the ledgers in which members remember each other.
+//!
+//! The network has no connections, so two processes exchange introductions when a message passes between them.
+
+use bytes::Bytes;
+use holdfast_core::{FurtherInput, Node};
+
+use super::World;
+use super::event::Event;
+use super::machines::process::Meeting;
+use super::network::MessageInFlight;
+use crate::plan::MS;
+
+/// Heartbeat intervals after which the introductions are repeated.
+const REPEAT_TICKS: u64 = 10;
+
+/// The longest write of a ledger.
+const LEDGER_NS_MAX: u64 = 20 * MS;
+
+impl World {
+    pub(super) fn pass_ledger(&self, m: usize, node: &mut Node) {
+        if !self.env.plan.settings.doubts_torn_appends {
+            node.trust_torn_append();
+        }
+        if !self.env.plan.member(m).runs_etcd {
+            node.pass(FurtherInput::Ledger(self.machines[m].directory.ledger.clone()));
+        }
+    }
+
+    pub(super) fn store_ledger(&mut self, m: usize, contents: Bytes) {
+        let process = self.machines[m].process.as_mut().expect("it is running");
+        process.storage.ledger = Some(contents);
+
+        let takes_ns =
+            self.env.random.rng_for("ledger", m as u64, self.env.clock.now_ns).between(1, LEDGER_NS_MAX);
+        self.env.clock.schedule_after(takes_ns, Event::LedgerStored { run: process.run as u32 });
+    }
+
+    pub(super) fn on_ledger_stored(&mut self, m: usize) {
+        let machine = &mut self.machines[m];
+        machine.directory.ledger = machine.process.as_mut().expect("it is running").storage.ledger.take();
+        self.pass_news(m, FurtherInput::LedgerStored);
+    }
+
+    /// Whether a connection carries this message to its receiver, which is running.
+    pub(super) fn is_carried(&mut self, sent: &MessageInFlight) -> bool {
+        let MessageInFlight { from, to, from_run, .. } = *sent;
+        let earlier =
+            self.machines[to].process.as_ref().expect("it is running").meetings.get(&from_run).copied();
+        let repeat_ns = REPEAT_TICKS * self.env.plan.settings.heartbeat_ns;
+        let is_recent = earlier.is_some_and(|meeting| self.env.clock.now_ns < meeting.at_ns + repeat_ns);
+
+        if !is_recent && self.machines[from].run_number() == Some(from_run) {
+            return self.introduce(from, to);
+        }
+        // No connection joins two processes that have never met. Between intact members, that must not matter.
+        let are_intact = || !self.machines[from].directory.is_wiped && !self.machines[to].directory.is_wiped;
+        earlier.map_or_else(are_intact, |meeting| meeting.is_accepted)
+    }
+
+    /// Returns whether two running members accept each other.
+    fn introduce(&mut self, one: usize, other: usize) -> bool {
+        if self.env.plan.member(one).runs_etcd || self.env.plan.member(other).runs_etcd {
+            return true;
+        }
+
+        let node = |m: usize| &self.machines[m].process.as_ref().expect("it is running").node;
+        let to_other = node(one).introduction(self.machines[other].id);
+        let to_one = node(other).introduction(self.machines[one].id);
+        let verdict = node(other).judge(&to_other).and(node(one).judge(&to_one));
+
+        let meeting = Meeting { at_ns: self.env.clock.now_ns, is_accepted: verdict.is_ok() };
+        for (from, to, introduction) in [(one, other, to_other), (other, one, to_one)] {
+            self.checks.observe_meeting(&mut self.env, &self.machines, [from, to], verdict);
+            let run = self.machines[from].run_number().expect("it is running");
+            self.machines[to].process.as_mut().expect("it is running").meetings.insert(run, meeting);
+            self.pass_news(to, FurtherInput::Introduced(Box::new(introduction)));
+        }
+        meeting.is_accepted
+    }
+
+    /// Only a member in doubt has to act before its next tick.
+    fn pass_news(&mut self, m: usize, input: FurtherInput) {
+        let node = &mut self.machines[m].process.as_mut().expect("it is running").node;
+        node.pass(input);
+
+        if node.is_in_doubt() || self.machines[m].directory.is_wiped {
+            self.checks.on_doubt(m);
+            self.machines.schedule_turn_now(&mut self.env, m);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Clients that write new keys and read acknowledged ones, and the checks of their responses.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use holdfast_core::request::{PutRequest, RangeRequest};
+use holdfast_core::{Credentials, Input, Request, Response, WaiterId};
+use holdfast_sim::rng::Rng;
+
+#[derive(Default)]
+pub struct Clients {
+    /// The keys of acknowledged puts, by their revisions.
+    pub acknowledged: BTreeMap<i64, Bytes>,
+    /// The number of reads that have succeeded.
+    pub read_count: u64,
+    /// By waiter.
+    calls: Vec<Call>,
+}
+
+enum Call {
+    Put(Bytes),
+    /// It must return the put of this revision.
+    Read(i64),
+}
+
+impl Clients {
+    pub fn put(&mut self, rng: &mut Rng) -> Input {
+        let key = Bytes::from(format!("{:x}", rng.next()));
+        // Values of zeros look like unwritten sectors.
+        let value = vec![*rng.pick(&[0, b'v']); *rng.pick(&[10, 10, 10, 900, 6000])].into();
+        self.call(Call::Put(key.clone()), Request::Put(PutRequest { key, value, ..PutRequest::default() }))
+    }
+
+    /// A linearizable read of the last acknowledged key.
+    pub fn read_last(&mut self) -> Option<Input> {
+        let revision = *self.acknowledged.last_key_value()?.0;
+        Some(self.read(revision))
+    }
+
+    pub fn read(&mut self, revision: i64) -> Input {
+        let key = self.acknowledged[&revision].clone();
+        self.call(Call::Read(revision), Request::Range(RangeRequest { key, ..RangeRequest::default() }))
+    }
+
+    fn call(&mut self, call: Call, request: Request) -> Input {
+        self.calls.push(call);
+        Input::Client {
+            waiter: WaiterId(self.calls.len() as u64 - 1),
+            credentials: Credentials::None,
+            request,
+        }
+    }
+
+    pub fn on_response(&mut self, m: usize, waiter: WaiterId, response: Response) {
+        match (&self.calls[waiter.0 as usize], response) {
+            (Call::Put(key), Response::Put(put)) => {
+                let earlier = self.acknowledged.insert(put.header.revision, key.clone());
+                assert_eq!(
+                    earlier, None,
+                    "m{m} acknowledges a second write at revision {}",
+                    put.header.revision
+                );
+            }
+            (Call::Read(revision), Response::Range(range)) => {
+                let found = range.kvs.first().map(|kv| kv.mod_revision);
+                assert_eq!(found, Some(*revision), "m{m} lacks an acknowledged write");
+                self.read_count += 1;
+            }
+            (_, response) => panic!("m{m} responds with {response:?}"),
+        }
+    }
+}

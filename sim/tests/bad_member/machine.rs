@@ -1,0 +1,197 @@
+//! A machine with its data directory, and the program around its node.
+
+use bytes::Bytes;
+use holdfast_core::base::Lsn;
+use holdfast_core::boundary::Note;
+use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::disk::DiskOp;
+use holdfast_core::recover::{self, Found};
+use holdfast_core::state::STATE_VERSION;
+use holdfast_core::wal::{Layout, LayoutConfig, Watermark, watermark};
+use holdfast_core::{
+    Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Start,
+    ledger,
+};
+use holdfast_sim::disk::{DiskFaults, SimDisk};
+use holdfast_sim::rng::Rng;
+use holdfast_sim::world::boot::{check_not_older, recover_disk};
+
+pub const LAYOUT: LayoutConfig =
+    LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 0 };
+
+pub struct Machine {
+    pub bootstrap: Bootstrap,
+    pub config: Config,
+    pub disk: SimDisk,
+    pub process: Option<Process>,
+    /// Whether it starts with `--force-new-cluster`.
+    pub is_forced: bool,
+    pub last_append: Option<Append>,
+}
+
+/// An append, with its place on the disk.
+#[derive(Clone)]
+pub struct Append {
+    pub file: String,
+    pub offset: u64,
+    pub frames_len: u64,
+    pub through: Lsn,
+}
+
+pub struct Process {
+    pub node: Node,
+    pub inputs: Vec<Input>,
+    pub is_serving: bool,
+    /// The last frame of whose flush the node knows.
+    pub durable: Lsn,
+    layout: Layout,
+    checkpoints: Checkpoints,
+    watermark: Option<Watermark>,
+    /// These two reach the disk before the next turn.
+    unflushed: Option<Append>,
+    ledger: Option<Bytes>,
+}
+
+impl Machine {
+    pub fn new(bootstrap: Bootstrap, rng: &mut Rng) -> Machine {
+        let mut config = Config::new(&bootstrap).expect("it is one of the members");
+        config.client_urls = vec![format!("http://{}:2379", bootstrap.name)];
+        config.limits.checkpoint_log_bytes_min = *rng.pick(&[32 << 10, 256 << 10, 128 << 20]);
+        config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 64 << 20]);
+
+        let disk = SimDisk::new(rng.next(), DiskFaults::default());
+        Machine { bootstrap, config, disk, process: None, is_forced: false, last_append: None }
+    }
+
+    /// What a start would find, unless it refuses the files.
+    pub fn found(&self) -> Option<Found> {
+        recover_disk(&self.disk, STATE_VERSION).ok()?.found
+    }
+
+    /// Errors: why the directory is refused.
+    pub fn start(&mut self, seed: u64, now: Instant) -> Result<(), String> {
+        let recovered = recover_disk(&self.disk, STATE_VERSION).map_err(|error| error.to_string())?;
+        let found = recovered.found;
+        check_not_older(&self.disk, found.as_ref(), self.disk.read(watermark::FILE), None)
+            .map_err(|loss| loss.to_string())?;
+
+        let identity = found.as_ref().map_or(self.config.identity, |found| found.identity);
+        let mut layout = recover::layout(identity, LAYOUT, found.as_ref());
+        let start = Start::New(self.bootstrap.clone());
+        let boot = match found {
+            Some(found) if self.is_forced => Boot::ForceNewCluster(Box::new(found)),
+            Some(found) => Boot::Existing(Box::new(found), start),
+            None => Boot::Fresh(start),
+        };
+
+        let config = Config { identity, ..self.config.clone() };
+        let mut node = Node::open(config, boot, seed, now).map_err(|error| error.to_string())?;
+        node.check_owner().map_err(|loss| loss.to_string())?;
+        node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
+        node.pass(FurtherInput::Ledger(self.disk.read(ledger::FILE).map(Bytes::from)));
+
+        perform(&mut self.disk, layout.clean_up());
+        self.process = Some(Process {
+            node,
+            inputs: Vec::new(),
+            is_serving: false,
+            durable: Lsn(0),
+            layout,
+            checkpoints: recovered.checkpoints,
+            watermark: None,
+            unflushed: None,
+            ledger: None,
+        });
+        Ok(())
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_serving)
+    }
+
+    /// Takes a turn, and returns the effects that do not concern the disk.
+    pub fn take_turn(&mut self, now: Instant, has_tick: bool) -> Vec<Effect> {
+        self.finish_writes();
+        let Some(process) = &mut self.process else { return Vec::new() };
+
+        let mut effects = Effects::default();
+        process.inputs.extend(has_tick.then_some(Input::Tick));
+        process.node.step(now, &mut process.inputs, &mut effects);
+        process.node.assert_invariants();
+
+        while let Some(output) = process.node.next_output() {
+            if let FurtherOutput::StoreLedger(contents) = output {
+                process.ledger = Some(contents);
+            }
+        }
+        effects.list.into_iter().filter_map(|effect| process.perform(&mut self.disk, effect)).collect()
+    }
+
+    fn finish_writes(&mut self) {
+        let Some(process) = &mut self.process else { return };
+        if let Some(contents) = process.ledger.take() {
+            perform(&mut self.disk, ledger::plan(contents));
+            process.node.pass(FurtherInput::LedgerStored);
+        }
+
+        let Some(append) = process.unflushed.take() else { return };
+        self.disk.sync(&append.file).expect("no flush fails");
+        let watermark = process.layout.watermark([0; 2]).expect("an append was planned");
+        if watermark.is_due_after(process.watermark.replace(watermark).as_ref()) {
+            perform(&mut self.disk, watermark.plan());
+        }
+
+        process.durable = append.through;
+        process.inputs.push(Input::Persisted { through: append.through });
+        self.last_append = Some(append);
+    }
+
+    /// One pass of the scrubber over the log, in small chunks.
+    pub fn scrub(&mut self) {
+        self.finish_writes();
+        let process = self.process.as_mut().expect("it is running");
+        let read = |path: &str, offset: u64, len: u64| {
+            let file = Bytes::from(self.disk.read(path).ok_or("no such file")?);
+            Ok::<_, &str>(file.slice(offset as usize..(offset + len) as usize))
+        };
+
+        let mut scrub = process.layout.scrub();
+        while !scrub.is_finished() {
+            if let Some(through) =
+                scrub.step(8 << 10, read).err().and_then(|found| process.layout.on_damaged(&found))
+            {
+                process.node.pass(FurtherInput::DamagedLog(through));
+            }
+        }
+    }
+}
+
+impl Process {
+    /// Returns the effect if it is for the world.
+    fn perform(&mut self, disk: &mut SimDisk, effect: Effect) -> Option<Effect> {
+        match effect {
+            Effect::Append { frames, through } => {
+                let mut ops = self.layout.append(&frames, through);
+                let _flush = ops.pop();
+                let Some(DiskOp::Write { file, offset, .. }) = ops.last().cloned() else { panic!("{ops:?}") };
+                self.unflushed = Some(Append { file, offset, frames_len: frames.len() as u64, through });
+                perform(disk, ops);
+            }
+            Effect::Reclaim { through } => perform(disk, self.layout.reclaim(through)),
+            Effect::Checkpoint(step) => {
+                perform(disk, self.checkpoints.plan(step));
+                self.inputs.push(Input::Checkpointed { ok: true });
+            }
+            Effect::Note(Note::Published { .. }) => self.is_serving = true,
+            other => return Some(other),
+        }
+        None
+    }
+}
+
+pub fn perform(disk: &mut SimDisk, ops: Vec<DiskOp>) {
+    for op in &ops {
+        let performed = disk.begin(op).and_then(|flush| flush.map_or(Ok(()), |flush| disk.end(flush)));
+        performed.expect("no operation fails");
+    }
+}

@@ -1,0 +1,156 @@
+//! What happens to the directory of a member that is down.
+
+use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::disk::{BLOCK_LEN, round_up};
+use holdfast_core::snapshot::StateEncoder;
+use holdfast_core::state::State;
+use holdfast_core::wal::{Layout, Resume};
+use holdfast_scenarios::Damage;
+use holdfast_sim::disk::{DiskFaults, SimDisk};
+use holdfast_sim::rng::Rng;
+
+use crate::machine::{Append, LAYOUT, Machine, perform};
+use crate::world::World;
+
+const SECTOR: u64 = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mishap {
+    /// The machine never returns.
+    Gone,
+    BitInLastAppend,
+    NoiseInLastAppend,
+    LastAppendLost,
+    /// In any file.
+    BlockDamaged,
+    FileLost,
+    Empty,
+    OlderCopy,
+    OtherMember,
+    /// The directory of an earlier cluster with the same ids.
+    OtherCluster,
+    Restored,
+    Forced,
+}
+
+/// What operators have kept of the past.
+pub struct Copies {
+    /// By member.
+    pub directories: Vec<SimDisk>,
+    pub backup: State,
+}
+
+impl Mishap {
+    pub const ALL: [Mishap; 12] = [
+        Mishap::Gone,
+        Mishap::BitInLastAppend,
+        Mishap::NoiseInLastAppend,
+        Mishap::LastAppendLost,
+        Mishap::BlockDamaged,
+        Mishap::FileLost,
+        Mishap::Empty,
+        Mishap::OlderCopy,
+        Mishap::OtherMember,
+        Mishap::OtherCluster,
+        Mishap::Restored,
+        Mishap::Forced,
+    ];
+
+    /// Whether a member must never serve clients after it.
+    pub fn is_final(self) -> bool {
+        matches!(
+            self,
+            Mishap::Empty | Mishap::OtherMember | Mishap::OtherCluster | Mishap::Restored | Mishap::Forced
+        )
+    }
+
+    pub fn strike(self, world: &mut World, m: usize, copies: &Copies) {
+        world.log(|| format!("m{m}: {self:?}"));
+        world.bad.insert(m);
+        let size = world.machines.len();
+        let World { rng, machines, .. } = world;
+        let machine = &mut machines[m];
+        let append = machine.last_append.clone().expect("it has run");
+
+        let mut may_leave_no_trace = false;
+        match self {
+            Mishap::Gone => {}
+            Mishap::BitInLastAppend => may_leave_no_trace = flip_bit(&mut machine.disk, &append, rng),
+            Mishap::NoiseInLastAppend => write_noise(&mut machine.disk, &append, rng),
+            Mishap::LastAppendLost => {
+                machine.disk.damage(
+                    &append.file,
+                    append.offset + rng.below(append.frames_len),
+                    Damage::LostWrite,
+                );
+                may_leave_no_trace = true;
+            }
+            Mishap::BlockDamaged | Mishap::FileLost => {
+                damage_file(&mut machine.disk, "", self == Mishap::FileLost, rng);
+                may_leave_no_trace = true;
+            }
+            Mishap::Empty => machine.disk = SimDisk::new(rng.next(), DiskFaults::default()),
+            Mishap::OlderCopy => {
+                machine.disk = copies.directories[m].clone();
+                may_leave_no_trace = true;
+            }
+            Mishap::OtherMember => machine.disk = copies.directories[(m + 1) % size].clone(),
+            Mishap::OtherCluster => {
+                let mut other = crate::story::found_cluster(size, Rng::new(rng.next()), false);
+                machine.disk = other.machines.swap_remove(m).disk;
+            }
+            Mishap::Restored => restore(machine, &copies.backup, rng),
+            Mishap::Forced => machine.is_forced = true,
+        }
+
+        let last_frame = machine.found().map(|found| found.log.writer.last());
+        if let Some(last_frame) = last_frame.filter(|last| may_leave_no_trace && *last < append.through) {
+            world.unaware.insert(m, last_frame);
+        }
+    }
+}
+
+/// Returns true if the sector then ends with more zeros, as a torn one does.
+fn flip_bit(disk: &mut SimDisk, append: &Append, rng: &mut Rng) -> bool {
+    let offset = append.offset + rng.below(append.frames_len);
+    disk.damage(&append.file, offset, Damage::Bit(rng.below(8) as u8));
+    disk.last_set_byte(&append.file, (offset + 1).next_multiple_of(SECTOR)) < offset
+}
+
+/// Overwrites a sector or a block with bytes that are not zero.
+fn write_noise(disk: &mut SimDisk, append: &Append, rng: &mut Rng) {
+    let len = *rng.pick(&[SECTOR, BLOCK_LEN]);
+    let offset = append.offset + rng.below(round_up(append.frames_len) / len) * len;
+    let noise: Vec<u8> = (0..len).map(|_| rng.between(1, 255) as u8).collect();
+    disk.write(&append.file, offset, &noise).and_then(|()| disk.sync(&append.file)).expect("the file exists");
+}
+
+/// Damages or removes one of the files whose paths begin with `prefix`.
+pub fn damage_file(disk: &mut SimDisk, prefix: &str, removes: bool, rng: &mut Rng) {
+    let names: Vec<String> =
+        disk.names().filter(|name| name.starts_with(prefix)).map(str::to_owned).collect();
+    let name = rng.pick(&names);
+    if removes {
+        disk.remove(name).expect("it is listed");
+        return disk.sync_dir(name.rsplit_once('/').map_or("", |(directory, _)| directory));
+    }
+
+    let used = disk.last_set_byte(name, u64::MAX) + 1;
+    let kinds =
+        [Damage::Bit(rng.below(8) as u8), Damage::LostWrite, Damage::MisplacedWrite { to: rng.below(used) }];
+    disk.damage(name, rng.below(used), *rng.pick(&kinds));
+}
+
+pub fn restore(machine: &mut Machine, state: &State, rng: &mut Rng) {
+    let identity = machine.config.identity;
+    machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
+
+    let mut checkpoints = Checkpoints::default();
+    let mut encoder = StateEncoder::begin(state, identity);
+    while !encoder.is_finished() {
+        perform(&mut machine.disk, checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
+    }
+
+    let mut layout = Layout::new(identity, LAYOUT, Resume::default());
+    perform(&mut machine.disk, layout.begin_after(state.applied, state.applied_term, rng.next()));
+}

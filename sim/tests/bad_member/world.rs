@@ -1,0 +1,226 @@
+//! Machines, the connections between their processes, and the passing of time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use holdfast_core::base::Lsn;
+use holdfast_core::boundary::Note;
+use holdfast_core::introduction::Introduction;
+use holdfast_core::{Effect, FurtherInput, Input, Instant, Node};
+use holdfast_sim::rng::Rng;
+use holdfast_sim::world::boot::bootstrap;
+
+use crate::clients::Clients;
+use crate::machine::Machine;
+
+/// Time passes in steps, in each of which every process takes a turn.
+const STEP_NS: u64 = 50_000_000;
+const TICK: u64 = 2;
+pub const SECOND: u64 = 20;
+
+/// What a member has seen of another one is on its disk after this time.
+const LEDGER_STEPS: u64 = 11 * SECOND;
+
+/// A sender and a receiver.
+type Link = (usize, usize);
+
+pub struct World {
+    pub rng: Rng,
+    pub machines: Vec<Machine>,
+    pub clients: Clients,
+    /// The chance that a member receives a put in a step, and also that of a read.
+    pub load: f64,
+    /// The machines that reach each other, but not the rest.
+    pub cut_off: BTreeSet<usize>,
+    /// The machines whose directories have had a mishap. No other may be refused or stop.
+    pub bad: BTreeSet<usize>,
+    /// The machines that have lost frames without a trace, each with its last frame. Until one has met a witness of
+    /// that loss, no protocol could notice it, so it meets nobody else.
+    pub unaware: BTreeMap<usize, Lsn>,
+    step: u64,
+    is_verbose: bool,
+    /// The messages on their way. Both directions are open, or neither.
+    connections: BTreeMap<Link, VecDeque<Input>>,
+    /// The frames that a sender has had when it met a receiver, by the step of the meeting.
+    sightings: BTreeMap<Link, BTreeMap<u64, Lsn>>,
+}
+
+impl World {
+    pub fn new(size: usize, mut rng: Rng, is_verbose: bool) -> World {
+        World {
+            machines: (0..size).map(|m| Machine::new(bootstrap(m, size), &mut rng)).collect(),
+            rng,
+            clients: Clients::default(),
+            load: 0.03,
+            cut_off: BTreeSet::new(),
+            bad: BTreeSet::new(),
+            unaware: BTreeMap::new(),
+            step: 0,
+            is_verbose,
+            connections: BTreeMap::new(),
+            sightings: BTreeMap::new(),
+        }
+    }
+
+    pub fn log(&self, text: impl FnOnce() -> String) {
+        if self.is_verbose {
+            println!("{:7.2} s  {}", self.step as f64 / SECOND as f64, text());
+        }
+    }
+
+    pub fn node(&self, m: usize) -> Option<&Node> {
+        self.machines[m].process.as_ref().map(|process| &process.node)
+    }
+
+    pub fn start(&mut self, m: usize) {
+        if self.node(m).is_none() {
+            let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS));
+            self.log(|| format!("m{m} starts: {started:?}"));
+            assert!(
+                started.is_ok() || self.bad.contains(&m),
+                "m{m} refuses an intact directory: {started:?}"
+            );
+        }
+    }
+
+    pub fn lose_power(&mut self, m: usize) {
+        self.log(|| format!("m{m} loses power"));
+        self.end_process(m);
+        self.machines[m].disk.lose_power();
+    }
+
+    fn end_process(&mut self, m: usize) {
+        if self.machines[m].process.take().is_none() {
+            return;
+        }
+        self.connections.retain(|(from, to), _| *from != m && *to != m);
+        for (_, seen) in self.sightings.iter_mut().filter(|((_, to), _)| *to == m) {
+            seen.retain(|step, _| step + LEDGER_STEPS <= self.step);
+        }
+    }
+
+    pub fn pass(&mut self, steps: u64) {
+        (0..steps).for_each(|_| self.take_step());
+    }
+
+    /// Lets time pass until the condition holds. Returns false after `steps_max`.
+    pub fn pass_until(&mut self, steps_max: u64, condition: impl Fn(&World) -> bool) -> bool {
+        (0..steps_max).any(|_| {
+            self.take_step();
+            condition(self)
+        })
+    }
+
+    fn take_step(&mut self) {
+        self.step += 1;
+        for m in 0..self.machines.len() {
+            (0..m).for_each(|other| self.keep_connected(m, other));
+        }
+        for ((_, to), messages) in &mut self.connections {
+            if !messages.is_empty() && self.rng.chance(0.8) {
+                self.machines[*to]
+                    .process
+                    .as_mut()
+                    .expect("it is connected")
+                    .inputs
+                    .extend(messages.drain(..));
+            }
+        }
+
+        for m in 0..self.machines.len() {
+            self.call(m);
+            for effect in
+                self.machines[m].take_turn(Instant(self.step * STEP_NS), self.step.is_multiple_of(TICK))
+            {
+                self.perform(m, effect);
+            }
+        }
+    }
+
+    /// Whoever forces a new cluster gives up writes, so that one has no clients here.
+    fn call(&mut self, m: usize) {
+        let machine = &mut self.machines[m];
+        let Some(process) =
+            machine.process.as_mut().filter(|process| process.is_serving && !machine.is_forced)
+        else {
+            return;
+        };
+        if self.rng.chance(self.load) {
+            process.inputs.push(self.clients.put(&mut self.rng));
+        }
+        if self.rng.chance(self.load) {
+            process.inputs.extend(self.clients.read_last());
+        }
+    }
+
+    fn perform(&mut self, m: usize, effect: Effect) {
+        match effect {
+            Effect::Send { to, message } => {
+                let Some(from) = self.node(m).map(Node::id) else { return };
+                let is_receiver = |other: &usize| self.node(*other).is_some_and(|node| node.id() == to);
+                let receiver = (0..self.machines.len()).find(is_receiver);
+                if let Some(messages) = receiver.and_then(|receiver| self.connections.get_mut(&(m, receiver)))
+                {
+                    messages.push_back(Input::Peer { from, message });
+                }
+            }
+            Effect::Reply { waiter, result: Ok(response) } => self.clients.on_response(m, waiter, response),
+            Effect::Note(Note::BecameLeader { term }) => self.log(|| format!("m{m} leads in term {term}")),
+            Effect::Halt { why } => {
+                self.log(|| format!("m{m} stops: {why}"));
+                assert!(self.bad.contains(&m), "m{m} is intact, but stops: {why}");
+                self.end_process(m);
+            }
+            _ => {}
+        }
+    }
+
+    fn keep_connected(&mut self, one: usize, other: usize) {
+        let was_open = self.connections.contains_key(&(one, other));
+        let is_due = if was_open { self.step.is_multiple_of(SECOND) } else { self.rng.chance(0.2) };
+        let is_reachable = self.cut_off.contains(&one) == self.cut_off.contains(&other);
+        let is_open = is_reachable && if is_due { self.introduce(one, other) } else { was_open };
+        if is_open == was_open {
+            return;
+        }
+
+        self.log(|| format!("m{one} and m{other} are connected: {is_open}"));
+        for link in [(one, other), (other, one)] {
+            if is_open {
+                self.connections.insert(link, VecDeque::new())
+            } else {
+                self.connections.remove(&link)
+            };
+        }
+    }
+
+    /// Returns whether two processes run and accept each other.
+    fn introduce(&mut self, one: usize, other: usize) -> bool {
+        let (Some(first), Some(second)) = (self.node(one), self.node(other)) else { return false };
+        if first.id() == second.id() || !self.may_meet(one, other) || !self.may_meet(other, one) {
+            return false;
+        }
+
+        let send = |from: &Node, to: &Node| {
+            Introduction::decode(from.introduction(to.id()).encode()).expect("it is valid")
+        };
+        let (to_second, to_first) = (send(first, second), send(second, first));
+        let is_accepted = second.judge(&to_second).and(first.judge(&to_first)).is_ok();
+
+        for (from, to, introduction) in [(one, other, to_second), (other, one, to_first)] {
+            self.unaware.remove(&from);
+            if self.machines[from].is_serving() && self.machines[to].is_serving() {
+                let frame = self.machines[from].process.as_ref().expect("it is running").durable;
+                self.sightings.entry((from, to)).or_default().insert(self.step, frame);
+            }
+            let receiver = self.machines[to].process.as_mut().expect("it is running");
+            receiver.node.pass(FurtherInput::Introduced(Box::new(introduction)));
+        }
+        is_accepted
+    }
+
+    fn may_meet(&self, m: usize, other: usize) -> bool {
+        let Some(last_frame) = self.unaware.get(&m) else { return true };
+        let seen = self.sightings.get(&(m, other)).and_then(|seen| seen.values().max());
+        !self.bad.contains(&other) && seen > Some(last_frame)
+    }
+}
