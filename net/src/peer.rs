@@ -3,7 +3,9 @@
 //! Each member opens a connection to every other one and sends its messages there, so that two members have a
 //! connection in each direction. Where one cannot connect to the other, its messages use the connection that the
 //! other one opened (`sending_half`). Chunks of a snapshot have a connection of their own, opened when there are any,
-//! so that they never delay a heartbeat. A connection begins with a hello from both sides (`hello`).
+//! so that they never delay a heartbeat. A connection begins with a hello from both sides (`hello`), and
+//! carries messages only if both nodes accept the other one (`introductions`).
+//!
 //! Messages wait in an `Outbox`, whose size in bytes is limited. If it is full or the member cannot be reached, further
 //! messages are dropped, and the core is notified. A slow member does not delay the others.
 //!
@@ -13,6 +15,7 @@
 mod accept;
 mod dial;
 mod hello;
+mod introductions;
 mod members;
 mod metrics;
 mod outbox;
@@ -27,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use accept::{PeerService, REMOVED, ResponseFrames, SENDER_REMOVED};
+use bytes::Bytes;
 pub use dial::{Dial, dial};
 #[doc(hidden)]
 pub use hello::Hello;
@@ -35,6 +39,8 @@ use holdfast_api::proto::holdfast::PeerFrame;
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
+#[doc(hidden)]
+pub use introductions::{Greeting, Introductions, Meeting};
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
@@ -183,6 +189,8 @@ pub struct Shared {
     pub etcd: Option<Arc<crate::from_etcd::EtcdPeers>>,
     #[doc(hidden)]
     pub round_trips: RoundTrips,
+    #[doc(hidden)]
+    pub introductions: Introductions,
     /// A permit for each byte of `queue_bytes_max`.
     received_bytes: Arc<Semaphore>,
     /// `RECEIVED_BYTES_MAX`, or less under a memory limit.
@@ -209,13 +217,14 @@ impl Shared {
             #[cfg(not(madsim))]
             etcd: None,
             round_trips: RoundTrips::default(),
+            introductions: Introductions::default(),
             received_bytes,
             queue_bytes_max: RECEIVED_BYTES_MAX,
         }
     }
 
     /// The first frame that this member sends on a connection.
-    fn hello(&self, to: MemberId, kind: ConnectionKind) -> PeerFrame {
+    fn hello(&self, to: MemberId, kind: ConnectionKind, introduction: Option<Bytes>) -> PeerFrame {
         let PeerIdentity { cluster_id, member_id, peer_urls } = &*self.identity;
         let hello = Hello {
             protocol: PROTOCOL,
@@ -226,7 +235,8 @@ impl Shared {
             kind,
             peer_urls: peer_urls.clone(),
         };
-        PeerFrame { hello: hello.encode(), reads_responses: true, ..PeerFrame::default() }
+        let messages = Vec::from_iter(introduction);
+        PeerFrame { hello: hello.encode(), messages, reads_responses: true, ..PeerFrame::default() }
     }
 
     /// Updates the number of connections on which this member sends messages to the member `to`.

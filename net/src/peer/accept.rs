@@ -3,10 +3,12 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
 use holdfast_api::proto::holdfast::peer_server;
-use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame};
+use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse, PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
+use holdfast_core::introduction::Objection;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
@@ -56,12 +58,28 @@ impl PeerService {
         let hello = Hello::decode(first.hello).map_err(|error| refuse(MemberId(0), error))?;
         let checked = hello.check(identity.cluster_id, identity.member_id, None);
         checked.map_err(|error| refuse(hello.from, error))?;
-        if self.shared.is_removed(hello.from) {
-            let why = SENDER_REMOVED.to_owned();
-            self.shared.report(PeerEvent::Note(PeerNote::Refused { from: hello.from, why }));
+        Ok(hello)
+    }
+
+    /// Returns the first frame of this member. If it has `unreachable`, it is also the last one: the other member needs
+    /// the introduction to find out which of the two is wrong.
+    async fn greet(&self, hello: &Hello, introduction: Option<Bytes>) -> Result<PeerFrame, Status> {
+        let from = hello.from;
+        let report =
+            |why: &str| self.shared.report(PeerEvent::Note(PeerNote::Refused { from, why: why.to_owned() }));
+        let greeting =
+            self.shared.introductions.meet(from, introduction).await.map_err(Status::unavailable)?;
+
+        // A removal means nothing in another history.
+        let is_foreign = matches!(greeting.objection, Some(Objection::OtherHistory | Objection::Diverged));
+        if self.shared.is_removed(from) && !is_foreign {
+            report(SENDER_REMOVED);
             return Err(Status::failed_precondition(REMOVED));
         }
-        Ok(hello)
+
+        let why = greeting.objection.map(|objection| objection.to_string()).inspect(|why| report(why));
+        let unreachable = why.map(|why| Unreachable { url: String::new(), why });
+        Ok(PeerFrame { unreachable, ..self.shared.hello(from, hello.kind, greeting.introduction) })
     }
 }
 
@@ -78,10 +96,18 @@ impl peer_server::Peer for PeerService {
         let first = first.map_err(|_| Status::deadline_exceeded("no hello"))??;
         let first = first.ok_or_else(|| Status::invalid_argument("no hello"))?;
         let reads_responses = first.reads_responses;
-        let Hello { from, kind, peer_urls, .. } = self.check_hello(first)?;
+        let introduction = first.messages.first().cloned();
+        let hello = self.check_hello(first)?;
+        let greeting = self.greet(&hello, introduction).await?;
+        let is_refused = greeting.unreachable.is_some();
+        let Hello { from, kind, peer_urls, .. } = hello;
+
         let (responses, response_frames) = mpsc::channel(1);
-        let hello = self.shared.hello(from, kind);
-        responses.try_send(Ok(hello)).expect("the channel is new and has capacity for one frame");
+        responses.try_send(Ok(greeting)).expect("the channel is new and has capacity for one frame");
+        if is_refused {
+            return Ok(Response::new(Box::pin(Frames(response_frames))));
+        }
+
         let (outboxes_sender, outboxes) = oneshot::channel();
         let outboxes_sender = reads_responses.then_some(outboxes_sender);
         self.shared.report(PeerEvent::Hello { from, peer_urls, outboxes: outboxes_sender });
@@ -140,6 +166,7 @@ impl ReceivingHalf {
             if self.shared.is_removed(self.from) {
                 return Err(Status::failed_precondition(REMOVED));
             }
+            self.receiver.check_introduction(frame.hello).map_err(Status::unavailable)?;
             self.receiver.receive(frame.messages).await.map_err(Status::invalid_argument)?;
             LastReceived::update(&self.last_received, frame.probe);
         }

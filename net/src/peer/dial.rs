@@ -236,7 +236,9 @@ impl Dial {
     ) -> Result<Streaming<PeerFrame>, Ended> {
         let channel = self.shared.transport.connect(target).await.map_err(Ended::Broken)?;
         let identity = &self.shared.identity;
-        let hello = self.shared.hello(self.member, self.kind);
+        let introductions = &self.shared.introductions;
+        let greeting = introductions.meet(self.member, None).await.map_err(Ended::Broken)?;
+        let hello = self.shared.hello(self.member, self.kind, greeting.introduction);
         frames.try_send(hello).expect("the channel is new and has capacity for one frame");
         let mut client = PeerClient::new(channel).max_decoding_message_size(RECEIVE_BYTES_MAX);
         let mut responses = client.carry(outgoing).await.map_err(ended_by)?.into_inner();
@@ -244,9 +246,14 @@ impl Dial {
         let first = first.ok_or_else(|| Ended::Broken("the connection ended".to_owned()))?;
         let checked = Hello::decode(first.hello)
             .and_then(|hello| hello.check(identity.cluster_id, identity.member_id, Some(self.member)));
-        match checked {
-            Ok(()) => Ok(responses),
-            Err(error) => Err(Ended::Refused(error.to_string())),
+        checked.map_err(|error| Ended::Refused(error.to_string()))?;
+
+        let greeting =
+            introductions.meet(self.member, first.messages.first().cloned()).await.map_err(Ended::Broken)?;
+        let objection = greeting.objection.map(|objection| objection.to_string());
+        match objection.or(first.unreachable.map(|refusal| refusal.why)) {
+            Some(why) => Err(Ended::Refused(why)),
+            None => Ok(responses),
         }
     }
 
@@ -277,7 +284,7 @@ impl Dial {
         mut responses: Streaming<PeerFrame>,
         last_received: watch::Sender<LastReceived>,
     ) -> Ended {
-        let receiver = MessageReceiver::new(self.shared.clone(), self.member);
+        let mut receiver = MessageReceiver::new(self.shared.clone(), self.member);
         loop {
             let frame = match responses.message().await {
                 Ok(Some(frame)) => frame,
@@ -288,6 +295,9 @@ impl Dial {
             if let Some(Unreachable { url, why }) = frame.unreachable {
                 let failure = Failure { url, why };
                 self.shared.report(PeerEvent::UnreachableFrom { from: self.member, failure });
+            }
+            if let Err(why) = receiver.check_introduction(frame.hello) {
+                return Ended::Broken(why);
             }
             if let Err(why) = receiver.receive(frame.messages).await {
                 return Ended::Broken(why);
@@ -331,7 +341,8 @@ impl Dial {
                         return Ended::Idle;
                     }
                     let probe = probes.next(now);
-                    match frames.try_send(PeerFrame { probe, ..PeerFrame::default() }) {
+                    let hello = self.shared.introductions.recent(self.member);
+                    match frames.try_send(PeerFrame { probe, hello, ..PeerFrame::default() }) {
                         Ok(()) => accepted_at = now,
                         Err(_) if now - accepted_at > self.shared.timeouts.write => {
                             return Ended::Broken("the member has stopped receiving".to_owned());

@@ -4,28 +4,47 @@ use bytes::Bytes;
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use prometheus::IntCounter;
-use tokio::sync::watch;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::{PeerEvent, PeerNote, Shared};
+use super::{Greeting, PeerEvent, PeerNote, Shared};
 
 /// Passes the messages of one member to the core.
 pub(super) struct MessageReceiver {
     shared: Shared,
     from: MemberId,
     received_bytes: IntCounter,
+    /// The verdict on the last introduction, until it has arrived.
+    greeting: Option<oneshot::Receiver<Greeting>>,
 }
 
 impl MessageReceiver {
     pub fn new(shared: Shared, from: MemberId) -> MessageReceiver {
         let received_bytes = shared.metrics.received_bytes.with_label_values(&[&format!("{from:x}")]);
-        MessageReceiver { shared, from, received_bytes }
+        MessageReceiver { shared, from, received_bytes, greeting: None }
+    }
+
+    /// Passes on the introduction of a frame, unless it is empty. Errors: the node has objected to an earlier one, and
+    /// the connection must end.
+    pub fn check_introduction(&mut self, received: Bytes) -> Result<(), String> {
+        match self.greeting.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(Greeting { objection: Some(objection), .. })) => return Err(objection.to_string()),
+            // A core loop that is busy has at most one introduction of each connection in its queue.
+            Some(Err(TryRecvError::Empty)) => return Ok(()),
+            _ => self.greeting = None,
+        }
+
+        if !received.is_empty() {
+            self.greeting = Some(self.shared.introductions.ask(self.from, Some(received))?);
+        }
+        Ok(())
     }
 
     /// Passes messages to the core. Waits while the core still has `RECEIVED_BYTES_MAX` to process. Errors: a message
     /// cannot be decoded, and the connection must end.
     pub async fn receive(&self, messages: Vec<Bytes>) -> Result<(), String> {
-        let MessageReceiver { shared, from, received_bytes } = self;
+        let MessageReceiver { shared, from, received_bytes, .. } = self;
         for bytes in messages {
             received_bytes.inc_by(bytes.len() as u64);
             let permit = shared.reserve_bytes(bytes.len()).await;

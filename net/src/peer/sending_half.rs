@@ -88,6 +88,9 @@ impl SendingHalf {
                     // The other side has closed the connection.
                     let Ok(permit) = permit else { return Ok(()) };
                     let mut frame = take(&mut next);
+                    if frame.probe > 0 {
+                        frame.hello = shared.introductions.recent(to);
+                    }
                     if let Some(attached) = &mut attached {
                         frame.messages = attached.take();
                     }

@@ -8,6 +8,9 @@ pub mod checkpoint_writer;
 pub mod durable;
 #[cfg(not(madsim))]
 pub mod from_etcd;
+#[doc(hidden)]
+pub mod ledger_writer;
+pub(crate) mod log_scrubber;
 pub mod log_writer;
 pub mod read_ahead;
 #[cfg(not(madsim))]

@@ -6,10 +6,12 @@ pub mod clock;
 pub mod core_loop;
 #[cfg(not(madsim))]
 mod etcd_comparison;
+mod exit_reason;
 mod memory;
 mod observed_node;
 pub mod passwords;
 mod recording;
+mod recovery;
 mod reports;
 pub mod run;
 pub mod streams;

@@ -2,6 +2,7 @@
 
 #[cfg(not(madsim))]
 pub(crate) mod discovery;
+pub(crate) mod forced;
 pub mod join;
 pub mod listener;
 pub(crate) mod members_file;

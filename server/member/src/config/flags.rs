@@ -94,7 +94,7 @@ pub const FLAGS: &[Flag] = flags! {
         "max-snapshots" Uint, "5", Deprecated("--max-snapshots is deprecated in 3.6 and will be decommissioned in \
             3.8.");
             "Number of snapshot files that etcd keeps."
-        "max-wals" Uint, "5", NoEffect("log segments are reused after a verified checkpoint");
+        "max-wals" Uint, "5", NoEffect("log segments are removed after a verified checkpoint");
             "Number of write-ahead log files that etcd keeps."
         "memory-mlock" Bool, "false", Supported;
             "Lock the server's memory into RAM, so that it is never swapped out. The start fails if the system does \

@@ -1,5 +1,8 @@
 //! The worker that writes checkpoints step by step, and scrubs them in between.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use holdfast_core::boundary::CheckpointStep;
 use holdfast_core::checkpoint::Checkpoints;
 use tokio::sync::mpsc;
@@ -7,7 +10,7 @@ use tokio::time::Instant;
 
 use super::Disk;
 use super::log_writer::describe;
-use super::scrubber::Scrubber;
+use super::scrubber::{Scrubber, read_back};
 use crate::event::Event;
 use crate::metrics::DiskMetrics;
 
@@ -23,7 +26,12 @@ pub struct CheckpointWriter<D> {
 impl<D: Disk> CheckpointWriter<D> {
     /// Runs until the core loop ends. After a failure, such as a full disk, the writer removes the incomplete file and
     /// reports the failure. The log keeps its entries until a checkpoint succeeds.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        self.run_with(Arc::default()).await;
+    }
+
+    /// Like `run`. While `reads_back` is set, a checkpoint counts as written only when it has been read again.
+    pub(crate) async fn run_with(mut self, reads_back: Arc<AtomicBool>) {
         for op in self.checkpoints.clean_up() {
             // Files that cannot be removed now are removed at the next start.
             self.disk.perform(&op).await.ok();
@@ -36,7 +44,16 @@ impl<D: Disk> CheckpointWriter<D> {
             }
             let is_end = matches!(step, CheckpointStep::End { .. });
             let step_began = Instant::now();
-            let ok = self.write(step).await;
+            let mut ok = self.write(step).await;
+            if ok
+                && is_end
+                && reads_back.load(Ordering::Acquire)
+                && let Err(error) = read_back(&self.disk, &self.checkpoints)
+            {
+                tracing::error!(error, "a snapshot is damaged and will be replaced; check the disk");
+                self.remove_incomplete_file().await;
+                ok = false;
+            }
             if is_end {
                 scrubber.restart();
             }

@@ -177,7 +177,14 @@ fn is_own_path(path: &Path) -> bool {
     }
     let Some(path) = path.strip_prefix("member/") else { return matches!(&*path, MEMBER | "fixtures") };
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
-    let replaced = [watermark::FILE, SIZE_FILE, owner::FILE, super::from_etcd::VERDICT_FILE];
+    let replaced = [
+        watermark::FILE,
+        holdfast_core::ledger::FILE,
+        super::ledger_writer::CONSENT_FILE,
+        SIZE_FILE,
+        owner::FILE,
+        super::from_etcd::VERDICT_FILE,
+    ];
     is_own_file(path)
         || kept.contains(&path)
         || replaced.contains(&path.strip_suffix(".tmp").unwrap_or(path))

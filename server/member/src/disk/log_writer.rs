@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Disk;
+use super::log_scrubber::ScrubRequest;
 use super::watermark_writer::Watermarks;
 use crate::event::{DiskFailure, Event};
 use crate::host::system::is_disk_full;
@@ -67,20 +68,39 @@ pub struct LogWriter<D> {
 
 impl<D: Disk> LogWriter<D> {
     /// Runs until the core loop ends or the disk fails.
-    pub async fn run(mut self) {
-        if let Err(why) = self.write_all().await {
+    pub async fn run(self) {
+        let (_, no_requests) = mpsc::unbounded_channel();
+        self.run_with(no_requests).await;
+    }
+
+    /// Like `run`, and also responds to a scrubber.
+    pub(crate) async fn run_with(mut self, scrubber: mpsc::UnboundedReceiver<ScrubRequest>) {
+        if let Err(why) = self.write_all(scrubber).await {
             // If the loop has already ended, the report is not needed.
             self.events.send(Event::DiskFailed(why)).ok();
         }
         self.watermarks.finish();
     }
 
-    async fn write_all(&mut self) -> Result<(), DiskFailure> {
+    async fn next_work(&mut self, scrubber: &mut mpsc::UnboundedReceiver<ScrubRequest>) -> Option<LogWork> {
+        loop {
+            tokio::select! {
+                biased;
+                Some(request) = scrubber.recv() => request.respond(&mut self.layout),
+                work = self.work.recv() => return work,
+            }
+        }
+    }
+
+    async fn write_all(
+        &mut self,
+        mut scrubber: mpsc::UnboundedReceiver<ScrubRequest>,
+    ) -> Result<(), DiskFailure> {
         let ops = self.layout.clean_up();
         self.perform(ops, FullDiskAction::Fail).await?;
         // If there is no space for the boot record, the member stops. Later appends wait for space.
         let mut on_full_disk = FullDiskAction::Fail;
-        while let Some(work) = self.work.recv().await {
+        while let Some(work) = self.next_work(&mut scrubber).await {
             match work {
                 LogWork::Append { frames, through } => {
                     self.append(&frames, through, on_full_disk).await?;

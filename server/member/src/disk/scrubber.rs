@@ -13,8 +13,8 @@ pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
 pub const PASS_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
 /// A pass reads at most 20 MiB a second, so that writes of the log hardly wait for it.
-const CHUNK_BYTES: u64 = 1 << 20;
-const CHUNK_PAUSE: Duration = Duration::from_millis(50);
+pub const CHUNK_BYTES: u64 = 1 << 20;
+pub const CHUNK_PAUSE: Duration = Duration::from_millis(50);
 
 /// The pass in progress, and the time of the next step.
 pub struct Scrubber {
@@ -52,6 +52,17 @@ impl Scrubber {
         self.pass = Some(pass).filter(|pass| !pass.is_finished());
         result.err()
     }
+}
+
+/// Reads the newest checkpoint at once. Errors: it is damaged.
+pub fn read_back(disk: &impl Disk, checkpoints: &Checkpoints) -> Result<(), String> {
+    let newest = Checkpoints::new(Vec::from_iter(checkpoints.indexes().last()), Vec::new());
+    let mut pass = begin(disk, &newest).map_err(|error| error.to_string())?;
+    while !pass.is_finished() {
+        let step = pass.step(CHUNK_BYTES, |path, offset, len| disk.read_uncached(path, offset, len));
+        step.map_err(|damaged| damaged.to_string())?;
+    }
+    Ok(())
 }
 
 fn begin(disk: &impl Disk, checkpoints: &Checkpoints) -> io::Result<Scrub> {

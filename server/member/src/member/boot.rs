@@ -19,11 +19,12 @@ use holdfast_core::node::{BootError, Config, Node, PastSize};
 use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
 use holdfast_core::request::Member;
 use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{Identity, Layout, watermark};
+use holdfast_core::wal::seal::Tail;
+use holdfast_core::wal::{Dropped, Identity, Layout, watermark};
 use holdfast_incident::recording::Opening;
 use holdfast_net::peer::PeerTransport;
 use thiserror::Error;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
 use crate::disk::read_ahead::ReadAhead;
@@ -33,9 +34,9 @@ pub use crate::host::Progress;
 use crate::journal::SIZE_FILE;
 use crate::member::run::Host;
 use crate::peers::join::{self, FirstStart, Joined};
-use crate::peers::members_file;
 #[cfg(not(madsim))]
 use crate::peers::{discovery, names, srv};
+use crate::peers::{forced, members_file};
 
 /// Why a member does not start. Nothing in its directory has been changed.
 #[derive(Debug, Error)]
@@ -88,6 +89,9 @@ impl StartError {
                 member.join(watermark::FILE).display(),
                 member.join(SIZE_FILE).display()
             ),
+            StartError::Loss(Loss::OtherOwner { .. }) => {
+                format!("{self}; mount the right disk, or correct --data-dir; a copy cannot replace a member")
+            }
             StartError::Recover(_) | StartError::Loss(_) => format!("{self}; {put_back}; {lost}"),
             StartError::Boot(BootError::LogStartsTooLate { .. } | BootError::CommittedLost { .. }) => {
                 format!(
@@ -197,7 +201,11 @@ pub async fn open<D: Disk, C>(
     transport: &PeerTransport,
 ) -> Result<Opened, StartError> {
     let recovered = match stored {
-        Stored::Member(opened) => return Ok(*opened),
+        Stored::Member(opened) => {
+            let former = opened.node.former_members().to_vec();
+            forced::check_majority_stopped(&config.cluster, opened.identity, &former, transport).await?;
+            return Ok(*opened);
+        }
         Stored::Nothing(recovered) => *recovered,
     };
     let first = match &config.cluster.members_file {
@@ -237,6 +245,7 @@ fn open_node<D, C>(
     let settings = node_config(config, limits.clone(), identity);
     let opening = Opening::new(settings, limits.clone(), start, config.cluster.force_new_cluster, host.seed);
     let node = opening.open(found)?;
+    node.check_owner().map_err(StartError::Loss)?;
     if config.storage.bootstrap_defrag_bytes > 0 {
         // A start reads all data into memory without gaps, so there is nothing to defragment. Source: etcd 3.7.4
         // bootstrap.go (maybeDefragBackend).
@@ -300,12 +309,12 @@ fn log_recovery(found: &Found) {
         warn!(path, %fault, "a snapshot is damaged; an older one or the log is used instead");
     }
     if let Some(dropped) = found.dropped() {
-        warn!(
-            path = dropped.file,
-            offset = dropped.offset,
-            frame = dropped.lsn.0,
-            "dropped an incomplete write at the end of the log; it contained no acknowledged data"
-        );
+        let Dropped { file: path, offset, lsn } = dropped;
+        if found.log.tail() == Tail::Damaged {
+            error!(path, offset, frame = lsn.0, "the last write of the log is damaged; check the disk");
+        } else {
+            warn!(path, offset, frame = lsn.0, "dropped an incomplete write at the end of the log");
+        }
     }
     let applied = found.checkpoint.as_ref().map_or(0, |(state, ..)| state.applied.0);
     let last_index = found.log.entries.last().map_or(applied, |entry| entry.index.0);

@@ -12,11 +12,13 @@ use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, Fur
 use holdfast_core::node::{AutoCompaction, PastSize};
 use holdfast_core::status::Status;
 use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, Reply, ReplyBatch};
-use holdfast_net::peer::{PeerEvent, REMOVED};
+use holdfast_net::peer::PeerEvent;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
+pub use super::exit_reason::ExitReason;
 use super::memory::MemoryKeeper;
+use super::recovery::RecoveryQueues;
 use crate::disk::log_writer::LogWork;
 use crate::event::DiskFailure;
 #[doc(hidden)]
@@ -41,28 +43,6 @@ const BATCH_MAX: usize = 4096;
 /// How long a member that others report as removed waits for the log entry that removes it. Its own clients may have
 /// requested the removal, and receive their response when that entry is applied.
 const LEARN_REMOVAL_NS: u64 = 1_000_000_000;
-
-/// Why the loop ended without `Event::Stop`. The text is one line for the operator.
-#[derive(Debug, thiserror::Error)]
-pub enum ExitReason {
-    #[error(transparent)]
-    Disk(#[from] DiskFailure),
-    /// The node has stopped itself, for this reason.
-    #[error("{0}{caution}", caution = caution(.0))]
-    Halted(String),
-    /// The cluster has removed this member.
-    #[error("{REMOVED}")]
-    Removed,
-}
-
-/// What to consider before the remedy in the reason for a halt. The others may be the ones that have lost their data.
-fn caution(why: &str) -> &'static str {
-    if why.ends_with(holdfast_core::boundary::OUTDATED_DATA) {
-        ", but check the data of the cluster first, and keep this directory"
-    } else {
-        ""
-    }
-}
 
 /// Everything that the loop needs besides the node.
 pub struct CoreLoopParts<C> {
@@ -108,6 +88,7 @@ pub struct CoreLoop<C> {
     responses: ReplyBatch,
     streams: Streams,
     memory: MemoryKeeper,
+    recovery: RecoveryQueues,
     clients: Clients,
     inbound: Vec<Inbound>,
     events: Vec<Event>,
@@ -138,7 +119,12 @@ pub struct CoreLoop<C> {
 }
 
 impl<C: MemberClock> CoreLoop<C> {
-    pub(super) fn new(node: ObservedNode, memory: MemoryKeeper, parts: CoreLoopParts<C>) -> CoreLoop<C> {
+    pub(super) fn new(
+        node: ObservedNode,
+        memory: MemoryKeeper,
+        recovery: RecoveryQueues,
+        parts: CoreLoopParts<C>,
+    ) -> CoreLoop<C> {
         let next_tick = Instant(parts.clock.ticking_now().0 + parts.tick_ns);
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
@@ -150,6 +136,7 @@ impl<C: MemberClock> CoreLoop<C> {
             responses: ReplyBatch::default(),
             streams,
             memory,
+            recovery,
             clients: Clients::default(),
             inbound: Vec::with_capacity(BATCH_MAX),
             events: Vec::new(),
@@ -217,6 +204,7 @@ impl<C: MemberClock> CoreLoop<C> {
             // `parts` contains a sender of this channel, so it is never closed.
             _ = self.parts.peer_events.recv_many(&mut self.peer_events, BATCH_MAX) => {}
             _ = self.parts.inbox.recv_many(&mut self.inbound, BATCH_MAX) => {}
+            () = self.recovery.pass_next(&mut self.node) => {}
             () = tokio::time::sleep_until(self.parts.clock.when(deadline)) => {}
         }
     }
@@ -245,6 +233,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 Event::Stop => return Ok(true),
             }
         }
+        self.recovery.pass_all(&mut self.node);
         self.collect_peers()?;
         while self.inbound.len() < BATCH_MAX
             && let Ok(inbound) = self.parts.inbox.try_recv()
@@ -264,6 +253,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 self.node.pass(round_trip);
             }
             self.parts.peers.update_members(&self.node);
+            self.recovery.renew_introductions(&self.node);
             self.next_tick.0 += self.parts.tick_ns;
             if now.0 > self.next_tick.0 + self.parts.tick_ns && self.parts.metrics.raft.is_leader.get() == 1 {
                 // The followers receive this heartbeat more than two intervals after the previous one.
@@ -415,6 +405,7 @@ impl<C: MemberClock> CoreLoop<C> {
         let mut effects = std::mem::take(&mut self.effects.list);
         let mut held = BTreeSet::new();
         for output in self.node.outputs() {
+            self.recovery.on_output(output);
             if let FurtherOutput::ResponseHeld(waiter) = output {
                 held.insert(*waiter);
             }
@@ -475,7 +466,7 @@ impl<C: MemberClock> CoreLoop<C> {
             }
             Effect::Note(note) => self.on_note(&note),
             Effect::Halt { .. } if self.is_removed => return Err(ExitReason::Removed),
-            Effect::Halt { why } => return Err(ExitReason::Halted(why)),
+            Effect::Halt { why } => return Err(ExitReason::of_halt(why)),
         }
         Ok(())
     }

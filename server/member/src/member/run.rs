@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join;
 use holdfast_api::clock::WallClock;
 use holdfast_core::boundary::{FurtherInput, Limits, OUTDATED_DATA};
 use holdfast_core::disk::DiskOp;
@@ -14,15 +15,18 @@ use holdfast_incident::recording::Opening;
 use holdfast_net::core_handle::{self, CoreHandle};
 #[cfg(not(madsim))]
 use holdfast_net::from_etcd::EtcdPeers;
-use holdfast_net::peer::{Dial, PeerEvent, PeerIdentity, PeerService, Roster, Shared};
+use holdfast_net::peer::{Dial, Introductions, PeerEvent, PeerIdentity, PeerService, Roster, Shared};
 use holdfast_net::tokens::SignedTokens;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
 use super::memory::MemoryKeeper;
+use super::recovery::RecoveryQueues;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
+use crate::disk::ledger_writer::LedgerWriter;
+use crate::disk::log_scrubber::{LogScrubber, ScrubRequest};
 use crate::disk::log_writer::{LogWork, LogWriter, create_spares};
 use crate::disk::watermark_writer::{WatermarkWriter, Watermarks};
 use crate::event::Event;
@@ -85,6 +89,7 @@ struct Assembled<D, C> {
     published: tokio::sync::oneshot::Receiver<()>,
     core: CoreLoop<C>,
     writers: Writers<D>,
+    guards: Guards<D>,
     links: PeerLinks,
 }
 
@@ -94,6 +99,14 @@ struct Writers<D> {
     spares: Spares<D>,
     watermark: WatermarkWriter<D>,
     checkpoints: CheckpointWriter<D>,
+}
+
+/// The workers that guard against a loss of data.
+struct Guards<D> {
+    ledger: LedgerWriter<D>,
+    scrubber: LogScrubber<D>,
+    /// For the log writer.
+    scrub_requests: mpsc::UnboundedReceiver<ScrubRequest>,
 }
 
 /// The parameters of the worker that creates spare segments.
@@ -122,13 +135,17 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     stored: Stored,
 ) -> Result<Member, StartError> {
     let assembled = assemble(config, limits, host, stored).await?;
-    let Assembled { core_handle, identity, metrics, events, published, core, writers, links } = assembled;
+    let Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links } =
+        assembled;
     let Writers { log, spares, watermark, checkpoints } = writers;
-    worker::start("log", move || log.run()).map_err(StartError::Thread)?;
+    let Guards { ledger, scrubber, scrub_requests } = guards;
+    let reads_back = Arc::clone(&scrubber.has_found_damage);
+    worker::start("guards", move || join(ledger.run(), scrubber.run())).map_err(StartError::Thread)?;
+    worker::start("log", move || log.run_with(scrub_requests)).map_err(StartError::Thread)?;
     worker::start("spares", move || create_spares(spares.disk, spares.requests, spares.log))
         .map_err(StartError::Thread)?;
     let watermark = worker::start("watermark", move || watermark.run()).map_err(StartError::Thread)?;
-    worker::start("checkpoint", move || checkpoints.run()).map_err(StartError::Thread)?;
+    worker::start("checkpoint", move || checkpoints.run_with(reads_back)).map_err(StartError::Thread)?;
     #[cfg(not(madsim))]
     let published =
         etcd_comparison::start(config, links.service.shared(), &core_handle, &events, &metrics, published)
@@ -219,8 +236,10 @@ async fn assemble<D: Disk, C: MemberClock>(
         events: events.clone(),
         metrics: metrics.disk.clone(),
     };
+    let (guards, recovery) = new_guards(&mut node, &disk, &metrics);
     let spares = Spares { disk, requests, log: work.downgrade() };
-    let (peers, links, peer_events) = new_peer_links(config, &node, identity, known, &metrics, peer_listener);
+    let (peers, links, peer_events) =
+        new_peer_links(config, &node, identity, known, &metrics, peer_listener, &recovery);
     node.watch_links(links.service.shared());
     let parts = CoreLoopParts {
         core_handle: core_handle.clone(),
@@ -241,9 +260,30 @@ async fn assemble<D: Disk, C: MemberClock>(
         journal,
         progress,
     };
-    let core = CoreLoop::new(node, memory, parts);
+    let core = CoreLoop::new(node, memory, recovery, parts);
     let writers = Writers { log, spares, watermark, checkpoints };
-    Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, links })
+    Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links })
+}
+
+/// Passes the ledger to a node before its first turn. Also returns the core loop's end of the workers.
+fn new_guards<D: Disk>(node: &mut ObservedNode, disk: &D, metrics: &Metrics) -> (Guards<D>, RecoveryQueues) {
+    let (inputs, input_queue) = mpsc::unbounded_channel();
+    let (ledger, contents) = LedgerWriter::open(disk.clone(), inputs.clone());
+    ledger.first_inputs().for_each(|input| node.pass(input));
+
+    let (requests, scrub_requests) = mpsc::unbounded_channel();
+    let metrics = metrics.disk.clone();
+    let scrubber = LogScrubber {
+        disk: disk.clone(),
+        requests,
+        inputs,
+        has_found_damage: Arc::default(),
+        metrics: metrics.clone(),
+    };
+
+    let (introductions, meetings) = Introductions::new();
+    let queues = RecoveryQueues { introductions, meetings, inputs: input_queue, ledger: contents, metrics };
+    (Guards { ledger, scrubber, scrub_requests }, queues)
 }
 
 /// Starts the timeline and the recording of a node, and passes it what it needs before its first turn.
@@ -308,6 +348,7 @@ fn new_peer_links(
     known: Vec<request::Member>,
     metrics: &Metrics,
     peer_listener: PeerListener,
+    recovery: &RecoveryQueues,
 ) -> (Peers, PeerLinks, mpsc::UnboundedReceiver<PeerEvent>) {
     let Identity { cluster_id, member_id } = identity;
     let peer_urls = config.cluster.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
@@ -317,6 +358,7 @@ fn new_peer_links(
     let local = PeerIdentity { cluster_id, member_id, peer_urls };
     let mut shared =
         Shared::new(local, roster.clone(), event_sender, metrics.peers.clone(), peer_listener.transport());
+    shared.introductions = recovery.introductions.clone();
     shared.timeouts = config.machine.peer_timeouts;
     shared.limit_queues(config.memory.peer_queue_bytes());
     #[cfg(not(madsim))]

@@ -88,6 +88,11 @@ pub enum Refusal {
          --initial-cluster-state=existing"
     )]
     Etcd,
+    #[error(
+        "--force-new-cluster would create a second cluster, because a majority of this one runs ({0}); start without \
+         the flag, or stop these members first"
+    )]
+    MajorityRuns(String),
 }
 
 /// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by

@@ -3,6 +3,7 @@
 //!
 //! Commands, flags, texts and exit codes are those of etcdutl 3.7.4, as far as they are supported.
 
+mod accept_loss;
 mod archive_restore;
 mod archive_status;
 mod directory;

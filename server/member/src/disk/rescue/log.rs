@@ -11,7 +11,7 @@ use holdfast_core::base::Lsn;
 use holdfast_core::disk::{BLOCK_LEN, is_zero, round_up};
 use holdfast_core::recover::EarlierRuns;
 use holdfast_core::wal::segment::segment_file;
-use holdfast_core::wal::{HeaderError, RawFrame, SegmentHeader, watermark};
+use holdfast_core::wal::{HeaderError, RawFrame, SegmentHeader, seal, watermark};
 
 use super::checkpoint::check_identity;
 use super::files::{DamagedFile, Files};
@@ -167,7 +167,7 @@ impl LogReader<'_> {
         while let Some((at, raw)) = self.find_frame(bytes, offset) {
             if self.next != Some((raw.lsn, raw.prev_crc)) {
                 if self.next.is_some() {
-                    self.report(path, Cause::Frame { offset: skip_padding(bytes, offset) });
+                    self.report(path, Cause::Frame { offset: self.skip_padding(bytes, offset) });
                 }
                 self.history.on_gap()?;
             }
@@ -180,7 +180,7 @@ impl LogReader<'_> {
             self.is_end_known = true;
             offset = at + raw.encoded_len() as u64;
         }
-        let offset = skip_padding(bytes, offset);
+        let offset = self.skip_padding(bytes, offset);
         let is_torn = self.is_torn(&rest(bytes, offset), offset, segment_bytes);
         self.end = Some(End { path: path.to_path_buf(), offset, segment_bytes, is_torn });
         Ok(())
@@ -196,6 +196,15 @@ impl LogReader<'_> {
             let may_be_later = at.is_multiple_of(BLOCK_LEN) && RawFrame::claims_batch_behind(&rest, next_lsn);
             if is_next || may_be_later { Some((at, RawFrame::read(&rest)?)) } else { None }
         })
+    }
+
+    /// The next block if only padding follows `offset` in its block, and otherwise `offset`.
+    fn skip_padding(&self, bytes: &Bytes, offset: u64) -> u64 {
+        let mut padding = rest(bytes, offset);
+        padding.truncate((round_up(offset) - offset) as usize);
+        let is_sealed =
+            self.next.is_some_and(|(next, _)| seal::is_sealed(&padding, Lsn(next.0.saturating_sub(1))));
+        if is_sealed || is_zero(&padding) { round_up(offset) } else { offset }
     }
 
     /// Whether `rest`, which follows the last whole frame and its padding at `offset`, is a part of another frame.
@@ -215,11 +224,4 @@ impl LogReader<'_> {
 /// The bytes from `offset` on; none if the file is shorter.
 fn rest(bytes: &Bytes, offset: u64) -> Bytes {
     bytes.slice((offset as usize).min(bytes.len())..)
-}
-
-/// The next block if only zeros follow `offset` in its block, and otherwise `offset`.
-fn skip_padding(bytes: &Bytes, offset: u64) -> u64 {
-    let mut padding = rest(bytes, offset);
-    padding.truncate((round_up(offset) - offset) as usize);
-    if is_zero(&padding) { round_up(offset) } else { offset }
 }

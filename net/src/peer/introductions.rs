@@ -1,0 +1,85 @@
+//! Passes the introductions of members (`holdfast_core::introduction`) between the connections and the core loop.
+//!
+//! They travel in fields that earlier releases ignore: the first one as the only message of the frame with the hello,
+//! and later ones as the `hello` of a probe and of its response.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use holdfast_core::base::MemberId;
+use holdfast_core::introduction::{Introduction, Objection};
+use tokio::sync::{mpsc, oneshot};
+
+/// The end of the connections. By default, there are no introductions, and every member is accepted.
+#[derive(Clone, Debug, Default)]
+pub struct Introductions {
+    meetings: Option<mpsc::UnboundedSender<Meeting>>,
+    /// A recent introduction to each member, so that a probe need not wait for the core loop.
+    recent: Arc<Mutex<BTreeMap<MemberId, Bytes>>>,
+}
+
+/// A connection needs the introduction of this member, and its verdict on the other one.
+#[derive(Debug)]
+pub struct Meeting {
+    pub member: MemberId,
+    /// `None`: that member has not introduced itself yet.
+    pub introduction: Option<Introduction>,
+    pub reply: oneshot::Sender<Greeting>,
+}
+
+/// The response to a `Meeting`.
+#[derive(Debug, Default)]
+pub struct Greeting {
+    pub introduction: Option<Bytes>,
+    pub objection: Option<Objection>,
+}
+
+impl Introductions {
+    /// Also returns the end of the core loop.
+    pub fn new() -> (Introductions, mpsc::UnboundedReceiver<Meeting>) {
+        let (meetings, queue) = mpsc::unbounded_channel();
+        (Introductions { meetings: Some(meetings), recent: Arc::default() }, queue)
+    }
+
+    /// Replaces the introductions that probes carry.
+    pub fn publish(&self, introductions: BTreeMap<MemberId, Bytes>) {
+        *self.lock() = introductions;
+    }
+
+    /// Empty if there is none.
+    pub(super) fn recent(&self, member: MemberId) -> Bytes {
+        self.lock().get(&member).cloned().unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, Bytes>> {
+        self.recent.lock().expect("no holder panics")
+    }
+
+    /// Asks the core loop without waiting for it. Errors: `received` is not an introduction of `member`.
+    pub(super) fn ask(
+        &self,
+        member: MemberId,
+        received: Option<Bytes>,
+    ) -> Result<oneshot::Receiver<Greeting>, String> {
+        let introduction = received.map(Introduction::decode).transpose();
+        let introduction =
+            introduction.map_err(|error| format!("an introduction cannot be read: {}", error.0))?;
+        if introduction.as_ref().is_some_and(|introduction| introduction.sender() != member) {
+            return Err("an introduction is that of another member".to_owned());
+        }
+
+        // If the core loop has ended, the receiver fails.
+        let (reply, greeting) = oneshot::channel();
+        match &self.meetings {
+            Some(meetings) => meetings.send(Meeting { member, introduction, reply }).ok(),
+            None => reply.send(Greeting::default()).ok(),
+        };
+        Ok(greeting)
+    }
+
+    /// Returns when the node has taken the introduction, so that no message can overtake it.
+    pub(super) async fn meet(&self, member: MemberId, received: Option<Bytes>) -> Result<Greeting, String> {
+        self.ask(member, received)?.await.map_err(|_| "the member has stopped".to_owned())
+    }
+}

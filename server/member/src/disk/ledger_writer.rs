@@ -1,0 +1,104 @@
+//! The worker that writes the ledger, and that looks for an operator's consent while the ledger has a doubt.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_core::FurtherInput;
+use holdfast_core::ledger::{self, Ledger};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::Disk;
+
+/// The file that `holdfastutl accept-loss` writes in the member directory. It has the id of a doubt in 8 bytes, little
+/// endian, so it means nothing for a later one.
+pub const CONSENT_FILE: &str = "accepted-loss";
+
+/// Time between two searches for that file, and between two attempts to write the ledger.
+const PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct LedgerWriter<D> {
+    disk: D,
+    queue: mpsc::UnboundedReceiver<Bytes>,
+    inputs: mpsc::UnboundedSender<FurtherInput>,
+    /// The contents of the file.
+    stored: Option<Bytes>,
+}
+
+impl<D: Disk> LedgerWriter<D> {
+    /// Reads the ledger. Also returns the queue for its next contents.
+    pub fn open(
+        disk: D,
+        inputs: mpsc::UnboundedSender<FurtherInput>,
+    ) -> (Self, mpsc::UnboundedSender<Bytes>) {
+        let stored = match ledger::read(|offset, len| disk.read(ledger::FILE, offset, len)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // A file that cannot be read counts as damaged.
+            read => Some(read.unwrap_or_default()),
+        };
+        let (sender, queue) = mpsc::unbounded_channel();
+        (LedgerWriter { disk, queue, inputs, stored }, sender)
+    }
+
+    /// What the node needs before its first turn.
+    pub fn first_inputs(&self) -> impl Iterator<Item = FurtherInput> {
+        std::iter::once(FurtherInput::Ledger(self.stored.clone())).chain(self.read_consent())
+    }
+
+    /// Runs until the core loop ends.
+    pub async fn run(mut self) {
+        loop {
+            let has_doubt = self.has_doubt();
+            let input = tokio::select! {
+                biased;
+                contents = self.queue.recv() => match contents {
+                    Some(contents) => self.store(contents).await,
+                    None => return,
+                },
+                () = sleep(PAUSE), if has_doubt => self.read_consent(),
+            };
+            if input.is_some_and(|input| self.inputs.send(input).is_err()) {
+                return;
+            }
+        }
+    }
+
+    fn has_doubt(&self) -> bool {
+        self.stored
+            .clone()
+            .and_then(|stored| Ledger::decode(stored).ok())
+            .is_some_and(|ledger| ledger.doubt().is_some())
+    }
+
+    fn read_consent(&self) -> Option<FurtherInput> {
+        let bytes = self.disk.read(CONSENT_FILE, 0, size_of::<u64>() as u64).ok()?;
+        Some(FurtherInput::LossAccepted(u64::from_le_bytes(*bytes.first_chunk()?)))
+            .filter(|_| self.has_doubt())
+    }
+
+    /// `None`: the core loop has ended before the disk has accepted the file.
+    async fn store(&mut self, contents: Bytes) -> Option<FurtherInput> {
+        let mut has_warned = false;
+        while let Err(error) = self.write(&contents).await {
+            if self.inputs.is_closed() {
+                return None;
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                warn!(%error, "cannot write member/ledger; will retry");
+            }
+            sleep(PAUSE).await;
+        }
+
+        self.stored = Some(contents);
+        Some(FurtherInput::LedgerStored)
+    }
+
+    async fn write(&mut self, contents: &Bytes) -> io::Result<()> {
+        for op in ledger::plan(contents.clone()) {
+            self.disk.perform(&op).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! What the core loop does so that a member with bad data harms no other: it passes on introductions, the ledger and
+//! the findings of the scrubber.
+
+use bytes::Bytes;
+use holdfast_core::{FurtherInput, FurtherOutput};
+use holdfast_net::peer::{Greeting, Introductions, Meeting};
+use tokio::sync::mpsc;
+use tracing::{info, warn};
+
+use super::observed_node::ObservedNode;
+use crate::metrics::DiskMetrics;
+
+/// The core loop's end of these queues.
+pub struct RecoveryQueues {
+    pub introductions: Introductions,
+    pub meetings: mpsc::UnboundedReceiver<Meeting>,
+    pub inputs: mpsc::UnboundedReceiver<FurtherInput>,
+    pub ledger: mpsc::UnboundedSender<Bytes>,
+    pub metrics: DiskMetrics,
+}
+
+impl RecoveryQueues {
+    /// Waits until there is something for the node, and passes it. If the future is dropped, nothing is lost.
+    pub async fn pass_next(&mut self, node: &mut ObservedNode) {
+        tokio::select! {
+            biased;
+            Some(input) = self.inputs.recv() => node.pass(input),
+            Some(meeting) = self.meetings.recv() => meet(node, meeting),
+            else => std::future::pending().await,
+        }
+    }
+
+    /// Passes everything that has arrived.
+    pub fn pass_all(&mut self, node: &mut ObservedNode) {
+        while let Ok(input) = self.inputs.try_recv() {
+            node.pass(input);
+        }
+        while let Ok(meeting) = self.meetings.try_recv() {
+            meet(node, meeting);
+        }
+    }
+
+    /// On each tick: renews the introductions that the probes of connections carry.
+    pub fn renew_introductions(&self, node: &ObservedNode) {
+        let others = node.state().members.iter().map(|member| member.id).filter(|id| *id != node.id());
+        self.introductions.publish(others.map(|id| (id, node.introduction(id).encode())).collect());
+        self.metrics.in_doubt.set(i64::from(node.is_in_doubt()));
+    }
+
+    pub fn on_output(&self, output: &FurtherOutput) {
+        match output {
+            FurtherOutput::StoreLedger(contents) => {
+                // The writer ends only after the core loop.
+                self.ledger.send(contents.clone()).ok();
+            }
+            FurtherOutput::Doubting(reason) => warn!(
+                reason,
+                "this member does not count in the cluster yet; if a member is gone for good, see `holdfastutl \
+                 accept-loss`"
+            ),
+            FurtherOutput::DoubtEnded { is_proved: true, .. } => {
+                info!("this member has all that it may have acknowledged, and counts in the cluster again");
+            }
+            FurtherOutput::DoubtEnded { .. } => {
+                warn!("this member has stopped waiting, and continues with its log")
+            }
+            FurtherOutput::LogRepaired => info!("repaired the damaged log"),
+            _ => {}
+        }
+    }
+}
+
+fn meet(node: &mut ObservedNode, Meeting { member, introduction, reply }: Meeting) {
+    let objection = introduction.as_ref().and_then(|other| node.judge(other).err());
+    let own = node.introduction(member).encode();
+    if let Some(other) = introduction {
+        node.pass(FurtherInput::Introduced(Box::new(other)));
+    }
+
+    // The connection may have ended.
+    reply.send(Greeting { introduction: Some(own), objection }).ok();
+}

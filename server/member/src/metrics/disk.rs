@@ -1,0 +1,106 @@
+//! The metrics of the log and of checkpoints.
+
+use std::time::Duration;
+
+use prometheus::{Histogram, IntCounter, IntGauge};
+
+use super::Registrar;
+
+/// Metrics of the log and of checkpoints on disk.
+#[derive(Clone, Debug)]
+pub struct DiskMetrics {
+    pub wal_fsync_seconds: Histogram,
+    pub wal_write_seconds: Histogram,
+    pub wal_write_bytes: IntGauge,
+    /// 1 while a write of the log has been pending for at least an election timeout.
+    pub stalled: IntGauge,
+    pub damaged_checkpoints: IntCounter,
+    pub(crate) damaged_logs: IntCounter,
+    pub(crate) in_doubt: IntGauge,
+    commit_seconds: Histogram,
+    snapshot_seconds: Histogram,
+    save_seconds: Histogram,
+    save_fsync_seconds: Histogram,
+    pub defrag_seconds: Histogram,
+    pub defrags: IntGauge,
+}
+
+impl DiskMetrics {
+    /// Records the duration of a checkpoint, as etcd does for its snapshots and for the commits of its database.
+    /// `flush`: duration of the last step, which flushes the file.
+    pub fn record_checkpoint(&self, total: Duration, flush: Duration) {
+        self.snapshot_seconds.observe(total.as_secs_f64());
+        self.save_seconds.observe(total.as_secs_f64());
+        self.commit_seconds.observe(flush.as_secs_f64());
+        self.save_fsync_seconds.observe(flush.as_secs_f64());
+    }
+
+    pub(super) fn new(registrar: &Registrar<'_>) -> DiskMetrics {
+        DiskMetrics {
+            wal_fsync_seconds: registrar.histogram(
+                "etcd_disk_wal_fsync_duration_seconds",
+                "The latency distributions of fsync called by WAL.",
+                0.001,
+                14,
+            ),
+            wal_write_seconds: registrar.histogram(
+                "etcd_disk_wal_write_duration_seconds",
+                "The latency distributions of write called by WAL.",
+                0.001,
+                14,
+            ),
+            wal_write_bytes: registrar
+                .gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."),
+            stalled: registrar.gauge(
+                "holdfast_disk_stalled",
+                "1 while the disk has not returned a write of the log for an election timeout or longer, 0 otherwise.",
+            ),
+            damaged_checkpoints: registrar.counter(
+                "holdfast_disk_damaged_checkpoints_total",
+                "Times that the member found one of its checkpoint files damaged, unreadable or missing.",
+            ),
+            damaged_logs: registrar.counter(
+                "holdfast_disk_damaged_logs_total",
+                "Times that the running member found its log damaged, unreadable or missing.",
+            ),
+            in_doubt: registrar.gauge(
+                "holdfast_disk_in_doubt",
+                "1 while the member waits for others because its log may lack acknowledged writes, 0 otherwise.",
+            ),
+            commit_seconds: registrar.histogram(
+                "etcd_disk_backend_commit_duration_seconds",
+                "The latency distributions of commit called by backend.",
+                0.001,
+                14,
+            ),
+            snapshot_seconds: registrar.histogram(
+                "etcd_disk_backend_snapshot_duration_seconds",
+                "The latency distribution of backend snapshots.",
+                0.01,
+                17,
+            ),
+            save_seconds: registrar.histogram(
+                "etcd_debugging_snap_save_total_duration_seconds",
+                "The total latency distributions of save called by snapshot.",
+                0.001,
+                14,
+            ),
+            save_fsync_seconds: registrar.histogram(
+                "etcd_snap_fsync_duration_seconds",
+                "The latency distributions of fsync called by snap.",
+                0.001,
+                14,
+            ),
+            defrag_seconds: registrar.histogram(
+                "etcd_disk_backend_defrag_duration_seconds",
+                "The latency distribution of backend defragmentation.",
+                0.1,
+                13,
+            ),
+            defrags: registrar.gauge(
+                "etcd_disk_defrag_inflight",
+                "Whether or not defrag is active on the member. 1 means active, 0 means not.",
+            ),
+        }
+    }
+}
