@@ -7,6 +7,7 @@
 
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
+mod starting;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
@@ -86,6 +87,8 @@ pub(crate) struct ServiceState {
     leader_lost_at: Option<tokio::time::Instant>,
     pub(crate) is_learner: bool,
     pub(crate) closing: bool,
+    /// Whether the member may not serve its data yet.
+    pub(crate) is_starting: bool,
     equality: Option<Equality>,
 }
 

@@ -11,6 +11,15 @@ pub const VERSION_KEY: &str = "holdfast-version";
 /// Key in the metadata of a status response while the memory of the member is short, with a text about its use.
 pub const MEMORY_KEY: &str = "holdfast-memory";
 
+/// How the errors in a status begin that name what the member waits for.
+#[doc(hidden)]
+pub const WAITS_FOR: &str = "this member waits for ";
+
+/// The error in the status of a member that has not published its name in this run.
+#[doc(hidden)]
+pub const NOT_SERVING: &str =
+    "this member waits for a majority to confirm its start, and serves no keys until then";
+
 /// Ids and settings that do not change while a member runs.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerInfo {

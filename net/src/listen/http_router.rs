@@ -21,8 +21,18 @@ use crate::journal::Journal;
 use crate::service::{
     AuthService, BackupService, ClientsService, ClusterService, ElectionService, HealthService,
     JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
-    WatchService,
+    WatchService, refusal, timeout_of,
 };
+
+/// The methods that a member serves while it is starting. None of them returns keys or leases from its data.
+const SERVED_WHILE_STARTING: [&str; 6] = [
+    "/etcdserverpb.Cluster/MemberList",
+    "/etcdserverpb.Maintenance/Status",
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/List",
+    "/grpc.health.v1.Health/Watch",
+    "/holdfast.v1.Journal/Timeline",
+];
 
 /// The HTTP response of a service.
 pub type Response = http::Response<Body>;
@@ -40,7 +50,7 @@ pub fn whole_body(bytes: Bytes) -> Body {
 #[derive(Clone)]
 pub struct HttpRouter {
     /// `None`: the port serves plain HTTP only.
-    services: Option<Arc<GrpcServices>>,
+    services: Option<Arc<MemberServices>>,
     plain: PlainHttp,
 }
 
@@ -68,6 +78,7 @@ impl HttpRouter {
         services.add_journal(JournalService::new(core_handle.clone(), journal.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
         services.add_backup(BackupService(core_handle.clone()));
+        let services = MemberServices { services, core_handle: core_handle.clone() };
         HttpRouter { services: Some(Arc::new(services)), plain }
     }
 
@@ -90,6 +101,29 @@ impl HttpRouter {
             ),
             Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
         }
+    }
+}
+
+/// The gRPC services of a member.
+struct MemberServices {
+    services: GrpcServices,
+    core_handle: CoreHandle,
+}
+
+impl MemberServices {
+    fn call(self: &Arc<Self>, request: http::Request<Body>) -> Call {
+        if !self.core_handle.is_starting() || SERVED_WHILE_STARTING.contains(&request.uri().path()) {
+            return self.services.call(request);
+        }
+
+        let member = Arc::clone(self);
+        let timeout = timeout_of(request.headers());
+        Box::pin(async move {
+            match member.core_handle.check_started(timeout).await {
+                Ok(()) => member.services.call(request).await,
+                Err(status) => Ok(refusal(status).into_http()),
+            }
+        })
     }
 }
 

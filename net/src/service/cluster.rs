@@ -6,7 +6,7 @@ use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::{Request, Response, Status};
 
-use super::{call_core, mismatched};
+use super::{call_core, mismatched, refusal, timeout_of};
 use crate::core_handle::CoreHandle;
 
 /// Implements the gRPC service `etcdserverpb.Cluster`.
@@ -37,6 +37,10 @@ impl pb::cluster_server::Cluster for ClusterService {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
+        if message.linearizable {
+            self.core_handle.check_started(timeout_of(metadata.as_ref())).await.map_err(refusal)?;
+        }
+
         let list = core::Request::MemberList { linearizable: message.linearizable };
         match call_core(&self.core_handle, &metadata, &extensions, list).await? {
             core::Response::MemberList { header, members: list } => {

@@ -28,7 +28,7 @@ impl HealthService {
     }
 
     fn status(&self) -> ServingStatus {
-        if self.core_handle.is_closing() || self.core_handle.is_stopped() {
+        if self.core_handle.is_starting() || self.core_handle.is_closing() || self.core_handle.is_stopped() {
             ServingStatus::NotServing
         } else {
             ServingStatus::Serving
@@ -64,16 +64,26 @@ impl pb::health_server::Health for HealthService {
         Ok(Response::new(pb::HealthListResponse { statuses }))
     }
 
-    /// Sends the current status. The stream stays open even for an unknown service, which might be registered later.
+    /// Sends the current status, and the next one at the end of a start. The stream stays open even for an unknown
+    /// service, which might be registered later.
     async fn watch(
         &self,
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let options = CallOptions::check(&self.core_handle, request.metadata()).await?;
         let known = request.get_ref().service.is_empty();
-        let first = response(if known { self.status() } else { ServingStatus::ServiceUnknown });
+        let status = if known { self.status() } else { ServingStatus::ServiceUnknown };
+        let first = stream::once(future::ready(Ok(response(status))));
+
+        let service = self.clone();
+        let started = stream::once(async move {
+            service.core_handle.wait_for(|state| !state.is_starting).await;
+            service.status()
+        });
+        let changed = started.filter(move |later| future::ready(known && *later != status));
+
         let stream: HealthResponses =
-            Box::pin(stream::once(future::ready(Ok(first))).chain(stream::pending()));
+            Box::pin(first.chain(changed.map(response).map(Ok)).chain(stream::pending()));
         Ok(Response::new(options.limit_endless(&self.core_handle, stream)))
     }
 }

@@ -2,7 +2,7 @@
 
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_api::server_info::{MEMORY_KEY, VERSION_KEY};
+use holdfast_api::server_info::{MEMORY_KEY, NOT_SERVING, VERSION_KEY};
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::metadata::MetadataValue;
@@ -105,7 +105,11 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         match call_core(&self.core_handle, request.metadata(), request.extensions(), core::Request::Status)
             .await?
         {
-            core::Response::Status(status) => {
+            core::Response::Status(mut status) => {
+                if self.core_handle.is_starting() {
+                    status.errors.push(NOT_SERVING.to_owned());
+                }
+
                 let mut response = Response::new(self.status_response(status));
                 response
                     .metadata_mut()

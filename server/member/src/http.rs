@@ -19,6 +19,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_api::server_info::{NOT_SERVING, WAITS_FOR};
 use holdfast_core::node::DISK_STALLED;
 use holdfast_core::request::{RangeRequest, Request, Response, StatusResponse};
 use holdfast_core::status::Status;
@@ -119,6 +120,9 @@ enum Unhealthy {
     Learner,
     #[error("{DISK_STALLED}")]
     DiskStalled,
+    /// The member has not published its name, for these reasons.
+    #[error("{0}")]
+    Starting(String),
 }
 
 impl Check {
@@ -219,7 +223,13 @@ impl Endpoints {
             if excluded.iter().any(|name| name == check.name()) {
                 continue;
             }
-            let result = self.run_check(check).await;
+            let result = match check {
+                // The member can read its data, so it is alive, but clients cannot.
+                Check::SerializableRead if root == "readyz" && self.core_handle.is_starting() => {
+                    Err(Unhealthy::Starting(NOT_SERVING.to_owned()))
+                }
+                _ => self.run_check(check).await,
+            };
             let written = match &result {
                 Ok(()) => writeln!(report, "[+]{} ok", check.name()),
                 Err(why) => writeln!(report, "[-]{} failed: {why}", check.name()),
@@ -253,6 +263,10 @@ impl Endpoints {
     }
 
     async fn check_read(&self, serializable: bool) -> Result<(), Unhealthy> {
+        if !serializable && self.core_handle.is_starting() {
+            return Err(Unhealthy::Starting(reasons_to_wait(&self.member_status().await?)));
+        }
+
         // While a disk operation hangs, the only member of a cluster still serves reads, but no writes.
         if !serializable
             && let Ok(status) = self.member_status().await
@@ -367,6 +381,13 @@ fn find_checks(path: &str) -> Option<(&'static str, Vec<Check>)> {
 /// Source: `StatusResponse.errors`, in which alarms have the format `memberID:N alarm:NAME`.
 fn alarms(status: &StatusResponse) -> impl Iterator<Item = &str> {
     status.errors.iter().filter_map(|error| error.split_once("alarm:")).map(|(_, name)| name.trim())
+}
+
+/// What a member that is starting waits for.
+fn reasons_to_wait(status: &StatusResponse) -> String {
+    let errors = status.errors.iter().map(String::as_str);
+    let reasons: Vec<&str> = errors.filter(|error| error.starts_with(WAITS_FOR)).collect();
+    if reasons.is_empty() { NOT_SERVING.to_owned() } else { reasons.join("; ") }
 }
 
 /// The decoded values of the query parameter `name`, in order.

@@ -4,8 +4,10 @@ mod error;
 mod fit;
 mod from_etcd;
 mod majority;
+mod waiting;
 
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,11 +106,13 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     let connection_limits = open_files::connection_limits()?;
     let mut secured = Secured::read(&config.security, &config.listen)?;
     let tokens = open_tokens(&config.auth)?;
-    let client_ports = bind_all(config, &config.listen.client_urls, "--listen-client-urls")?;
-    let http_ports = bind_all(config, &config.listen.client_http_urls, "--listen-client-http-urls")?;
+    let clients = bind_all(config, &config.listen.client_urls, "--listen-client-urls")?;
+    let http = bind_all(config, &config.listen.client_http_urls, "--listen-client-http-urls")?;
     let mut peer_ports = bind_all(config, &config.listen.peer_urls, "--listen-peer-urls")?;
     let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
-    let metrics_ports = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
+    let metrics = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
+    let ports = Ports { clients, http, metrics };
+
     // A signal ends the process immediately until the member has started.
     signals.exit_immediately(true);
     from_etcd::convert(config, &progress).await?;
@@ -122,20 +126,12 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     let snapshots = Snapshots::new(directory.member.clone());
     let context =
         ServeContext { config, connection_limits, snapshots, journal, stop: watch::Sender::new(false) };
-    let mut serving = context.serve(&member, &metrics_ports, Surface::Metrics, secured.metrics)?;
-    announce::serving(config, member.identity.member_id);
-    // Clients are served only after the member has published its name and client URLs through the log.
-    tokio::select! {
-        biased;
-        ending = signals.next() => return Ok(ending),
-        ended = &mut member.core.ended => return exit_result(ended),
-        // If the sender is dropped, the core loop is ending and its result contains the reason.
-        Ok(()) = &mut member.published => {}
-    }
-    let acceptor = secured.clients.clone();
-    serving.extend(context.serve(&member, &client_ports, Surface::Client, acceptor)?);
-    serving.extend(context.serve(&member, &http_ports, Surface::ClientHttp, secured.clients)?);
-    log_served(&client_ports, &http_ports);
+    let serving = match context.open_ports(&mut member, &ports, &secured, &mut signals).await? {
+        ControlFlow::Continue(serving) => serving,
+        ControlFlow::Break(ending) => return Ok(ending),
+    };
+
+    log_served(&ports.clients, &ports.http);
     logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
     drop(start_limit);
     supervisor::notify_ready();
@@ -155,10 +151,17 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     info!(name = config.cluster.name, "closing etcd server");
     hand_over(&member, config.raft.election_timeout).await;
     // While any handle of a port is open, the kernel accepts connections, which would wait until the process ends.
-    drop((client_ports, http_ports, metrics_ports));
+    drop(ports);
     shut_down(&mut member, &context.stop, serving).await;
     info!(name = config.cluster.name, "closed etcd server");
     Ok(ending)
+}
+
+/// The ports of a member, except for those of its peers.
+struct Ports {
+    clients: Vec<Port>,
+    http: Vec<Port>,
+    metrics: Vec<Port>,
 }
 
 /// Binds the ports that a flag names.
@@ -390,6 +393,55 @@ struct ServeContext<'a> {
 }
 
 impl ServeContext<'_> {
+    /// Serves all ports, and waits until the member has published its name and client URLs through the log. Clients
+    /// reach its data only after that. Returns the ends of the ports' threads, or why the process ends first.
+    async fn open_ports(
+        &self,
+        member: &mut Member,
+        ports: &Ports,
+        secured: &Secured,
+        signals: &mut Signals,
+    ) -> Result<ControlFlow<Ending, Vec<oneshot::Receiver<()>>>, ServeError> {
+        member.core_handle.set_starting(true);
+        let mut serving = self.serve(member, &ports.metrics, Surface::Metrics, secured.metrics.clone())?;
+        announce::serving(self.config, member.identity.member_id);
+
+        let mut are_open = false;
+        while member.core_handle.is_starting() {
+            tokio::select! {
+                biased;
+                ending = signals.next() => return Ok(ControlFlow::Break(ending)),
+                ended = &mut member.core.ended => return exit_result(ended).map(ControlFlow::Break),
+                // If the sender is dropped, the core loop is ending and its result contains the reason.
+                Ok(()) = &mut member.published, if !member.published.is_terminated() => {
+                    member.core_handle.set_starting(false);
+                }
+                () = waiting::until_overdue(&member.metrics, self.config.raft.election_timeout), if !are_open => {
+                    if member.core_handle.is_stopped() {
+                        continue;
+                    }
+                    warn!("this member has found no leader; it reports its status, but serves no keys yet");
+                }
+            }
+
+            if !std::mem::replace(&mut are_open, true) {
+                serving.extend(self.serve(
+                    member,
+                    &ports.clients,
+                    Surface::Client,
+                    secured.clients.clone(),
+                )?);
+                serving.extend(self.serve(
+                    member,
+                    &ports.http,
+                    Surface::ClientHttp,
+                    secured.clients.clone(),
+                )?);
+            }
+        }
+        Ok(ControlFlow::Continue(serving))
+    }
+
     /// Starts to serve ports of the same kind.
     fn serve(
         &self,

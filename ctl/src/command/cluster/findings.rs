@@ -83,7 +83,7 @@ pub fn reads(overview: &Overview, shown: &Side, heartbeat: Option<Duration>) -> 
     for witness in shown.witnesses.iter().filter(|it| !it.status.is_learner) {
         let id = witness.id();
         let is_explained = |problem: &Problem| {
-            ["no_leader", "error"].contains(&problem.kind) && [0, id].contains(&problem.member_id)
+            ["no_leader", "error", "waiting"].contains(&problem.kind) && [0, id].contains(&problem.member_id)
         };
         match &witness.read {
             Some(Ok(read)) => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration;
+use holdfast_api::server_info::{NOT_SERVING, WAITS_FOR};
 use holdfast_core::status::Status as Refusal;
 
 use super::overview::{MemberView, Overview, Report, is_unstarted};
@@ -19,6 +20,13 @@ const CERTIFICATE_DAYS_MIN: i64 = 30;
 const LAG_MAX: u64 = 5000;
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/probing_status.go, which logs a larger difference between members.
 const CLOCKS_APART_MAX_MS: i64 = 1000;
+
+/// The kinds of problems that a member describes itself, each with the beginning of its sentences in a status.
+const DESCRIBED: [(&str, &str); 3] = [
+    ("waiting", WAITS_FOR),
+    ("history", "this member refuses "),
+    ("damage", "the log of this member is damaged"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -47,7 +55,7 @@ pub fn problems(overview: &Overview) -> Vec<Problem> {
         ];
         let name = overview.name_of(view.member.id);
         let found = texts.into_iter().filter_map(|(kind, text)| Some((kind, text?)));
-        all.extend(found.map(|(kind, text)| Problem {
+        all.extend(described(report).chain(found).map(|(kind, text)| Problem {
             kind,
             member_id: view.member.id,
             text: format!("{name} {text}"),
@@ -125,16 +133,31 @@ fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
 
 fn cut_off(overview: &Overview, report: &Report) -> Option<String> {
     let is_cut_off = overview.leader != 0 && report.status.leader == 0;
-    is_cut_off.then(|| {
+    let is_explained = |error: &String| error.starts_with(WAITS_FOR) && error != NOT_SERVING;
+    (is_cut_off && !report.status.errors.iter().any(is_explained)).then(|| {
         "knows no leader, while others do. It has just started, or the connections between it and the others fail or \
          are too slow: its log names the URLs that fail."
             .to_owned()
     })
 }
 
-/// Errors in the status that are neither alarms nor the lack of a leader.
+/// The problems that the member describes itself, with their kinds.
+fn described(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
+    report.status.errors.iter().filter_map(|error| {
+        let kind = described_kind(error)?;
+        let sentence = plain(error.trim_end_matches('.').as_bytes());
+        Some((kind, format!("reports: {sentence}.")))
+    })
+}
+
+fn described_kind(error: &str) -> Option<&'static str> {
+    DESCRIBED.iter().find(|(_, beginning)| error.starts_with(beginning)).map(|(kind, _)| *kind)
+}
+
+/// Errors in the status that have no kind of their own.
 fn reported_errors(report: &Report) -> Option<String> {
-    let errors = report.status.errors.iter().map(|error| error.trim());
+    let errors =
+        report.status.errors.iter().filter(|error| described_kind(error).is_none()).map(|error| error.trim());
     let others = errors.filter(|error| !error.contains("alarm:") && *error != Refusal::NoLeader.text());
     let others: Vec<String> = others.map(|error| plain(error.as_bytes())).collect();
     (!others.is_empty()).then(|| format!("reports: {}.", others.join("; ")))

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
@@ -22,10 +23,15 @@ pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<Stri
     let mut cluster_id = None;
     let mut found = Vec::new();
     for Probe { endpoint, status, .. } in probes {
+        let is_waiting = status.as_ref().is_ok_and(|status| status.errors.iter().any(|it| it == NOT_SERVING));
         match status.map(|status| (status.raft_applied_index, status.header.unwrap_or_default())) {
             Err(why) => {
                 print_error_line(&format!("{endpoint} does not respond, and may have newer data: {why}"))
             }
+            Ok((index, _)) if is_waiting => print_error_line(&format!(
+                "{endpoint} has applied entry {index}, but sends no snapshot, because it has started without a \
+                 majority; `holdfastutl snapshot restore` can read its data directory"
+            )),
             Ok((_, header)) if *cluster_id.get_or_insert(header.cluster_id) != header.cluster_id => {
                 return Err(Exit::error(format!(
                     "{endpoint} belongs to another cluster than the endpoints before it"

@@ -1,5 +1,5 @@
 //! The sockets of a member. They are bound early, so that an occupied port is reported before anything is changed, and
-//! served once the member has joined its cluster.
+//! served once the member has joined its cluster, or has waited for that in vain.
 //!
 //! Connections are distributed to a few single-threaded runtimes, which all accept from the same socket. Calls are
 //! served on the thread of their connection, which costs a third less than a work-stealing runtime. The socket is

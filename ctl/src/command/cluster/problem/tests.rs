@@ -238,3 +238,21 @@ fn moving_cluster_shows_its_tolerance_and_the_next_step() {
         assert!(etcd_move.next_step().starts_with(next), "{programs}: {}", etcd_move.next_step());
     }
 }
+
+#[test]
+fn a_problem_that_a_member_describes_is_shown_once_with_its_sentence() {
+    for (kind, leader, sentence) in [
+        ("waiting", 0, "this member waits for m3, which may have a later entry"),
+        ("history", 1, "this member refuses m3, whose data is older"),
+        ("damage", 1, "the log of this member is damaged in wal/1.wal"),
+    ] {
+        let second = pb::StatusResponse { leader, errors: vec![sentence.to_owned()], ..status(2) };
+        let probes = [probe(1, Ok(status(1))), probe(2, Ok(second))];
+
+        let problems = look(vec![member(1, "m1"), member(2, "m2")], &probes).problems;
+        assert_eq!(
+            problems,
+            [super::Problem { kind, member_id: 2, text: format!("m2 reports: {sentence}.") }]
+        );
+    }
+}
