@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_api::proto::holdfast::MembersRequest;
 use holdfast_api::proto::holdfast::peer_client::PeerClient;
+use holdfast_core::base::MemberId;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -13,6 +14,8 @@ use super::{MemberList, PeerTransport, dial};
 /// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
 const EMPTY_KEY: &str = "holdfast-empty-host-bin";
 const OUTDATED_KEY: &str = "holdfast-outdated-host-bin";
+/// The metadata with the id of the outdated member, in hexadecimal. Earlier releases neither send nor read it.
+const MEMBER_KEY: &str = "holdfast-outdated-member";
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -26,6 +29,8 @@ pub enum Presence {
     Empty,
     /// Its member has stopped, because its data lacks entries that it had acknowledged.
     Outdated,
+    /// The member with this id has stopped, because its data is outdated or damaged.
+    Lost(MemberId),
     /// It does not respond, for this reason.
     Silent(String),
 }
@@ -41,12 +46,19 @@ pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence
         match PeerClient::new(channel).members(MembersRequest {}).await {
             Ok(response) => MemberList::decode(response.into_inner()).map(Presence::Member),
             Err(status) if has_name(&status, EMPTY_KEY) => Ok(Presence::Empty),
-            Err(status) if has_name(&status, OUTDATED_KEY) => Ok(Presence::Outdated),
+            Err(status) if has_name(&status, OUTDATED_KEY) => {
+                Ok(lost_member(&status).map_or(Presence::Outdated, Presence::Lost))
+            }
             Err(status) => Err(dial::reason(&status)),
         }
     };
     let response = timeout(PROBE_TIMEOUT, request).await;
     response.unwrap_or_else(|_| Err("no response in time".to_owned())).unwrap_or_else(Presence::Silent)
+}
+
+fn lost_member(status: &Status) -> Option<MemberId> {
+    let id = status.metadata().get(MEMBER_KEY)?.to_str().ok()?;
+    u64::from_str_radix(id, 16).ok().map(MemberId)
 }
 
 /// The service on the peer port of a host that runs no member. It refuses every request.
@@ -63,6 +75,15 @@ impl WaitingHost {
 
     pub fn outdated(name: &str) -> WaitingHost {
         WaitingHost::new(name, OUTDATED_KEY, "has outdated data, and waits for its removal")
+    }
+
+    /// Like `outdated`, but with the id of the member, so that a late response cannot remove its successor.
+    #[doc(hidden)]
+    pub fn lost(name: &str, member_id: MemberId) -> WaitingHost {
+        let mut host = WaitingHost::new(name, OUTDATED_KEY, "cannot use its data, and waits for its removal");
+        let id = format!("{member_id:x}").parse().expect("it consists of digits");
+        host.refusal.metadata_mut().insert(MEMBER_KEY, id);
+        host
     }
 
     fn new(name: &str, key: &'static str, situation: &str) -> WaitingHost {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_core::base::MemberId;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
@@ -67,8 +68,8 @@ struct Applicant<'a> {
     last_hosts: LastHosts,
     /// Whether it is certain that this host has not lost the data of a voter.
     is_unused: bool,
-    /// Whether this host asks the leader to remove its member.
-    wants_removal: bool,
+    /// The member of this host that it asks the leader to remove.
+    to_remove: Option<MemberId>,
     logged: Option<String>,
 }
 
@@ -86,21 +87,24 @@ pub async fn wait_for_admission(
         transport: &port.transport,
         last_hosts: LastHosts::default(),
         is_unused: has_empty_log,
-        wants_removal: false,
+        to_remove: None,
         logged: None,
     };
     loop {
-        let host = if applicant.wants_removal { WaitingHost::outdated } else { WaitingHost::empty };
+        let host = match applicant.to_remove {
+            Some(member_id) => WaitingHost::lost(&settings.name, member_id),
+            None => WaitingHost::empty(&settings.name),
+        };
         tokio::select! {
             biased;
             admitted = applicant.wait() => if let Some(first_start) = admitted { return first_start },
-            never = port.serve_waiting_host(host(&settings.name)) => match never {},
+            never = port.serve_waiting_host(host) => match never {},
         }
     }
 }
 
 impl Applicant<'_> {
-    /// `None`: `wants_removal` has changed, and with it the response to other hosts.
+    /// `None`: `to_remove` has changed, and with it the response to other hosts.
     async fn wait(&mut self) -> Option<FirstStart> {
         loop {
             let obstacle = match self.round().await {
@@ -111,8 +115,11 @@ impl Applicant<'_> {
             if self.logged.replace(reason.clone()).as_ref() != Some(&reason) {
                 info!(reason, "this host has no data, and waits to join the cluster");
             }
-            let wants_removal = matches!(obstacle, Obstacle::Wait(Wait::Replacement));
-            if std::mem::replace(&mut self.wants_removal, wants_removal) != wants_removal {
+            let to_remove = match obstacle {
+                Obstacle::Wait(Wait::Replacement(member_id)) => Some(member_id),
+                _ => None,
+            };
+            if std::mem::replace(&mut self.to_remove, to_remove) != to_remove {
                 return None;
             }
             sleep(PAUSE).await;
@@ -185,10 +192,11 @@ impl Reconciler {
             }
             false
         };
+        let host = WaitingHost::lost(&self.settings.name, own.member_id);
         tokio::select! {
             biased;
             is_removed = rounds => is_removed,
-            never = self.port.serve_waiting_host(WaitingHost::outdated(&self.settings.name)) => match never {},
+            never = self.port.serve_waiting_host(host) => match never {},
         }
     }
 

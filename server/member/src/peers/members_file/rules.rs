@@ -34,7 +34,7 @@ pub enum Wait {
     #[error(
         "this host may have voted before it lost its data, so the leader has to remove it and add it again"
     )]
-    Replacement,
+    Replacement(MemberId),
     #[error("{0} is not in the file, and will be removed when it has stopped")]
     Running(String),
     #[error("{0} is no member, but has data; if that belongs to another cluster, move it away and keep it")]
@@ -56,7 +56,7 @@ pub enum Change {
 pub fn first_start(name: &str, token: &str, seen: &[Seen]) -> Result<FirstStart, Wait> {
     let own = &seen.iter().find(|seen| seen.host.name == name).expect("the file has this host").host;
     let others = || seen.iter().filter(|seen| seen.host != *own);
-    if !seen.iter().any(|seen| matches!(seen.presence, Presence::Member(_) | Presence::Outdated)) {
+    if !seen.iter().any(Seen::shows_cluster) {
         others().try_for_each(Seen::check_responds)?;
         // Two founders with different copies of the file would create two clusters.
         let founder = &seen[0].host;
@@ -96,7 +96,7 @@ pub fn check_unused_voter(name: &str, own: MemberId, seen: &[Seen]) -> Result<()
     let running = seen.iter().filter(has_data).filter_map(voter_at).count();
     let missing = (voters().count() / 2 + 1).saturating_sub(running);
     if missing == 0 {
-        return Err(Wait::Replacement);
+        return Err(Wait::Replacement(own));
     }
     // No member can be replaced without a majority. If only as many hosts start as that needs, no leader is elected
     // without the votes of all hosts that have data.
@@ -143,6 +143,7 @@ pub fn next_change(
             (Some(member), Presence::Member(_)) if member.is_learner && member.is_started() => {
                 changes.push(Change::Promote(member));
             }
+            (member, Presence::Lost(id)) => changes.extend(member.filter(|it| it.id == *id).map(lost)),
             (Some(_), _) => {}
             (None, Presence::Empty) => changes.push(Change::AddLearner(seen.host.clone())),
             (None, _) => wait = seen.check_responds().err().or(Some(Wait::Foreign(seen.host.name.clone()))),
@@ -163,6 +164,11 @@ pub fn lists(seen: &[Seen]) -> impl Iterator<Item = &MemberList> {
 }
 
 impl Seen {
+    /// Whether the response proves that a cluster has been created.
+    fn shows_cluster(&self) -> bool {
+        matches!(self.presence, Presence::Member(_) | Presence::Outdated | Presence::Lost(_))
+    }
+
     fn check_responds(&self) -> Result<(), Wait> {
         let Presence::Silent(why) = &self.presence else { return Ok(()) };
         Err(Wait::Silent { name: self.host.name.clone(), why: why.clone() })

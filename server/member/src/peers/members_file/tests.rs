@@ -25,11 +25,13 @@ fn members(letters: &str) -> Vec<Member> {
     (0..).zip(letters.chars()).filter(|(_, letter)| *letter != '-').map(member).collect()
 }
 
-/// A word for each host: `empty`, `outdated`, `silent`, or the members that it reports.
+/// A word for each host: `empty`, `outdated`, `lost-3` or `lost-9` with an id, `silent`, or the members that it reports.
 fn seen(words: &str) -> Vec<Seen> {
     let presence = |word| match word {
         "empty" => Presence::Empty,
         "outdated" => Presence::Outdated,
+        "lost-3" => Presence::Lost(MemberId(3)),
+        "lost-9" => Presence::Lost(MemberId(9)),
         "silent" => Presence::Silent("refused".to_owned()),
         letters => Presence::Member(MemberList {
             cluster_id: ClusterId(7),
@@ -56,6 +58,7 @@ fn empty_host_starts_only_if_no_data_can_be_lost() {
         ("m1", "Vl silent silent", Ok("joins")),
         ("m1", "Vvv silent outdated", Ok("joins")),
         ("m0", "silent empty outdated", Err(Wait::Leader)),
+        ("m0", "silent empty lost-3", Err(Wait::Leader)),
         // The list of m0 is outdated in these cases.
         ("m1", "vvv silent silent", silent()),
         ("m1", "vvv silent vVV", Err(Wait::Leader)),
@@ -71,9 +74,9 @@ fn empty_host_starts_only_if_no_data_can_be_lost() {
 #[test]
 fn host_that_may_have_voted_keeps_its_id_only_if_no_majority_can_replace_it() {
     for (number, hosts, expected) in [
-        (2, "VVv VVv silent", Err(Wait::Replacement)),
-        (0, "silent vVv vvv", Err(Wait::Replacement)),
-        (3, "VVVvv VVVvv VVVvv silent outdated", Err(Wait::Replacement)),
+        (2, "VVv VVv silent", Err(Wait::Replacement(MemberId(3)))),
+        (0, "silent vVv vvv", Err(Wait::Replacement(MemberId(1)))),
+        (3, "VVVvv VVVvv VVVvv silent outdated", Err(Wait::Replacement(MemberId(4)))),
         // No client has been served yet, or the host is a learner.
         (2, "vvv vvv silent", Ok(())),
         (2, "VVl VVl silent", Ok(())),
@@ -128,6 +131,8 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
         ("VVl", "silent V outdated", 3, "remove m2, which has lost its data"),
         ("VVv", "silent V outdated", 3, "remove m2, which has lost its data"),
         ("VV", "silent V outdated", 3, "nothing"),
+        ("VVV", "silent V lost-3", 3, "remove m2, which has lost its data"),
+        ("VVl", "silent V lost-9", 3, "nothing"),
         ("VV", "silent V empty", 3, "add m2 as a learner"),
         ("V-L", "silent empty V", 3, "promote m2"),
         ("VV-VV", "silent V empty V empty", 5, "remove m4, which has lost its data"),
