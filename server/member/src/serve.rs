@@ -115,6 +115,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
 
     // A signal ends the process immediately until the member has started.
     signals.exit_immediately(true);
+    DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
     // Holds the lock on the directory until the process ends.
     let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;

@@ -190,8 +190,7 @@ impl ClusterSettings {
 
 fn members_file(settings: &Settings, report: &mut Report) -> Option<PathBuf> {
     let file = Some(settings.text("members-file")).filter(|file| !file.is_empty())?;
-    // The data of a removed member is set aside in one step, so it must be in one directory.
-    for flag in ["initial-cluster", "discovery-srv", "discovery-endpoints", "from-etcd", "wal-dir"] {
+    for flag in ["initial-cluster", "discovery-srv", "discovery-endpoints", "from-etcd"] {
         if settings.is_set(flag) {
             report.refuse(format!("--members-file cannot be used with --{flag}"));
         }

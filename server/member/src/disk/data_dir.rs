@@ -23,6 +23,7 @@ use holdfast_core::checkpoint;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, watermark};
 pub use refusal::Refusal;
+pub(crate) use removed::Cause;
 use survey::ETCD_SNAPSHOTS;
 pub use survey::Survey;
 use tracing::warn;
@@ -85,12 +86,34 @@ impl DataDir {
 
     /// Moves the data to `DIR/removed`, which keeps two such copies. The directory is then empty.
     pub fn set_aside(&mut self) -> Result<(), Refusal> {
+        self.set_aside_for(Cause::Removal)
+    }
+
+    pub(crate) fn set_aside_for(&mut self, cause: Cause) -> Result<(), Refusal> {
         let aside = self.dir.join(REMOVED);
-        removed::add(&aside, &self.member)?;
+        let log = fs::canonicalize(&self.wal).ok().filter(|_| self.has_wal_dir());
+        // A `--wal-dir` in the member directory moves with it.
+        let is_outside =
+            |log: &&Path| !fs::canonicalize(&self.member).is_ok_and(|member| log.starts_with(member));
+        removed::begin(&aside, &self.member, log.as_deref().filter(is_outside), cause)?;
+        removed::finish(&aside)?;
         warn!(path = %aside.display(), "this member was removed; its data is set aside; keep it until the cluster is \
             checked");
-        *self = DataDir::inspect(&self.dir, None)?;
+
+        self.log_lock = None;
+        *self = DataDir::inspect(&self.dir, log.as_deref())?;
         Ok(())
+    }
+
+    /// Completes a `set_aside` in the data directory `dir` that a crash has interrupted.
+    pub(crate) fn finish_setting_aside(dir: &Path) -> Result<(), Refusal> {
+        // A member directory is created only after that, so the segments in its `--wal-dir` are its own.
+        if dir.join(MEMBER).exists() { Ok(()) } else { removed::finish(&dir.join(REMOVED)) }
+    }
+
+    /// Whether the log has a directory of its own.
+    pub(crate) fn has_wal_dir(&self) -> bool {
+        self.wal != self.dir.join(LINK) || self.wal.is_symlink()
     }
 
     /// Creates and locks what is missing, and links the log. Further calls have no effect.
@@ -175,7 +198,9 @@ fn is_own_path(path: &Path) -> bool {
     if path.starts_with(super::from_etcd::ASIDE) {
         return true;
     }
-    let Some(path) = path.strip_prefix("member/") else { return matches!(&*path, MEMBER | "fixtures") };
+    let Some(path) = path.strip_prefix("member/") else {
+        return matches!(&*path, MEMBER | REMOVED | "fixtures");
+    };
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
     let replaced = [
         watermark::FILE,
@@ -188,7 +213,9 @@ fn is_own_path(path: &Path) -> bool {
     is_own_file(path)
         || kept.contains(&path)
         || replaced.contains(&path.strip_suffix(".tmp").unwrap_or(path))
-        || path.strip_prefix("wal/") == Some(PROBE_FILE)
+        || path
+            .strip_prefix("wal/")
+            .is_some_and(|name| name == PROBE_FILE || name.starts_with(removed::LOG_PREFIX))
 }
 
 /// The directory in which a start without `--wal-dir` looks for the log of the data directory `dir`. It may not exist.

@@ -1,40 +1,140 @@
 //! The data of removed members in `DIR/removed`, which is the last copy if their cluster is lost later.
 //!
-//! Two copies are kept, so that the disk does not fill up. `member` is the latest one that has served clients.
-//! `earlier/member` is the largest of the others, so the data of a new, empty cluster does not replace it.
+//! Two copies are kept, so that the disk does not fill up. `member` is the latest one that has served clients or was
+//! replaced. `earlier/member` is the largest of the others, so the data of a new, empty cluster does not replace it.
+//!
+//! A log in a `--wal-dir` stays on its disk, in `WAL-DIR/removed-N`, and the copy links to that directory. One rename
+//! takes the data away from the member. `finish` does the rest, also after a crash.
+
+#[cfg(test)]
+mod tests;
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 
-use super::{MEMBER, Refusal, create_private};
-use crate::journal;
+use holdfast_core::recover::is_own_file;
+use holdfast_core::{checkpoint, wal};
+
+use super::{MEMBER, Refusal, create_private, names, segments};
+use crate::journal::SIZE_FILE;
 
 const EARLIER: &str = "earlier";
 
 /// The name of a copy while it is deleted. A partly deleted one must not look like data.
 const DELETED: &str = "deleted";
 
-/// Moves the directory `member` into `aside`.
-pub(super) fn add(aside: &Path, member: &Path) -> Result<(), Refusal> {
-    let latest = aside.join(MEMBER);
-    let earlier = aside.join(EARLIER);
+/// The names of a copy before it has its place: of one that becomes the latest, and of one that only competes by size.
+const NEXT_LATEST: &str = "next-latest";
+const NEXT_OTHER: &str = "next-other";
+
+/// The link in a copy to the directory into which its log has yet to be moved.
+const NEXT_LOG: &str = "wal.next";
+
+/// How the name of a kept log in a `--wal-dir` begins.
+pub(super) const LOG_PREFIX: &str = "removed-";
+
+/// Why data is set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Removal,
+    /// The files may be damaged, so they do not show whether the member has served clients.
+    Replacement,
+}
+
+/// Takes the directory `member` into `aside`; `finish` must follow. `log`: the absolute path of its `--wal-dir`.
+pub(super) fn begin(aside: &Path, member: &Path, log: Option<&Path>, cause: Cause) -> Result<(), Refusal> {
     create_private(aside)?;
-    if latest.exists() {
-        create_private(&earlier)?;
-        let other = if size(member).is_some() { &latest } else { member };
-        keep_larger(aside, other, &earlier.join(MEMBER))?;
-        flush(&earlier)?;
+    create_private(member)?;
+
+    let link = member.join(NEXT_LOG);
+    if link.is_symlink() {
+        fs::remove_file(&link).map_err(Refusal::io("remove", &link))?;
     }
-    if member.exists() {
-        rename(member, &latest)?;
+    if let Some(log) = log {
+        let mut paths = (1..).map(|number| log.join(format!("{LOG_PREFIX}{number}")));
+        let kept = paths.find(|path| !path.exists()).expect("a directory has finitely many names");
+        create_private(&kept)?;
+        flush(log)?;
+        symlink(kept, &link).map_err(Refusal::io("link", &link))?;
     }
+    flush(member)?;
+
+    let is_latest = cause == Cause::Replacement || member.join(SIZE_FILE).exists();
+    rename(member, &aside.join(if is_latest { NEXT_LATEST } else { NEXT_OTHER }))?;
     flush(aside)?;
     member.parent().map_or(Ok(()), flush)
 }
 
-/// The size of the database. `None`: the member has never served clients.
-fn size(member: &Path) -> Option<u64> {
-    journal::read_size(member).map(|size| size.bytes)
+/// Gives the copy that `begin` has taken its log and its place. Does nothing if there is none.
+pub(super) fn finish(aside: &Path) -> Result<(), Refusal> {
+    let Some(name) = [NEXT_LATEST, NEXT_OTHER].into_iter().find(|name| aside.join(name).exists()) else {
+        return Ok(());
+    };
+    let copy = aside.join(name);
+    move_log(&copy)?;
+
+    let latest = aside.join(MEMBER);
+    if latest.exists() {
+        let earlier = aside.join(EARLIER);
+        create_private(&earlier)?;
+        keep_larger(aside, if name == NEXT_LATEST { &latest } else { &copy }, &earlier.join(MEMBER))?;
+        flush(&earlier)?;
+    }
+
+    if copy.exists() {
+        rename(&copy, &latest)?;
+    }
+    flush(aside)
+}
+
+fn move_log(copy: &Path) -> Result<(), Refusal> {
+    let next = copy.join(NEXT_LOG);
+    let Ok(kept) = fs::read_link(&next) else { return Ok(()) };
+    let log = kept.with_file_name("");
+
+    for name in names(&log).map_err(Refusal::io("read directory", &log))? {
+        if is_own_file(&format!("{}/{name}", wal::segment::DIR)) {
+            rename(&log.join(&name), &kept.join(&name))?;
+        }
+    }
+    flush(&kept)?;
+    flush(&log)?;
+
+    let link = copy.join(wal::segment::DIR);
+    if link.exists() && !link.is_symlink() {
+        rename(&link, &link.with_extension("replaced"))?;
+    }
+    rename(&next, &link)?;
+    flush(copy)
+}
+
+/// The bytes in the largest checkpoint and in the log. `db-size` is not used, because it has no checksum.
+fn size(copy: &Path) -> u64 {
+    let len = |path: PathBuf| fs::metadata(path).map_or(0, |found| found.len());
+    let directory = copy.join(checkpoint::files::DIR);
+    let checkpoints = names(&directory).unwrap_or_default().into_iter().map(|name| len(directory.join(name)));
+
+    let segments = segments(&copy.join(wal::segment::DIR)).unwrap_or_default();
+    let log_bytes: u64 =
+        segments.into_iter().map(|path| written_bytes(&path).unwrap_or_else(|_| len(path))).sum();
+    checkpoints.max().unwrap_or(0) + log_bytes
+}
+
+/// The bytes of a segment that are not zero. Its length is the same whatever it contains.
+fn written_bytes(segment: &Path) -> io::Result<u64> {
+    let mut reader = BufReader::with_capacity(1 << 20, File::open(segment)?);
+    let mut count = 0;
+    loop {
+        let chunk = reader.fill_buf()?;
+        let len = chunk.len();
+        if len == 0 {
+            return Ok(count);
+        }
+        count += chunk.iter().filter(|byte| **byte != 0).count() as u64;
+        reader.consume(len);
+    }
 }
 
 /// Leaves the larger of the two copies at `kept`, and deletes the other.
@@ -50,12 +150,32 @@ fn keep_larger(aside: &Path, other: &Path, kept: &Path) -> Result<(), Refusal> {
 
 fn delete(aside: &Path, copy: &Path) -> Result<(), Refusal> {
     let deleted = aside.join(DELETED);
-    let remove = || fs::remove_dir_all(&deleted).map_err(Refusal::io("remove", &deleted));
+    let remove = |path: &Path| fs::remove_dir_all(path).map_err(Refusal::io("remove", path));
     if deleted.exists() {
-        remove()?;
+        remove(&deleted)?;
     }
     rename(copy, &deleted)?;
-    remove()
+
+    // If an operator has deleted a kept log, its name may have gone to that of a later copy.
+    let others = [
+        aside.join(MEMBER),
+        aside.join(EARLIER).join(MEMBER),
+        aside.join(NEXT_LATEST),
+        aside.join(NEXT_OTHER),
+    ];
+    if let Some(log) = kept_log(&deleted)
+        && others.iter().all(|other| kept_log(other).as_ref() != Some(&log))
+    {
+        remove(&log)?;
+    }
+    remove(&deleted)
+}
+
+/// The log of a copy, if it is in a `--wal-dir`.
+fn kept_log(copy: &Path) -> Option<PathBuf> {
+    let log = fs::read_link(copy.join(wal::segment::DIR)).ok()?;
+    let number = log.file_name()?.to_str()?.strip_prefix(LOG_PREFIX)?;
+    (number.parse::<u64>().is_ok() && log.exists()).then_some(log)
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), Refusal> {
@@ -64,36 +184,4 @@ fn rename(from: &Path, to: &Path) -> Result<(), Refusal> {
 
 fn flush(directory: &Path) -> Result<(), Refusal> {
     File::open(directory).and_then(|file| file.sync_all()).map_err(Refusal::io("flush", directory))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn latest_and_largest_data_remain() {
-        for (sizes, latest, earlier) in [
-            (&[Some(9)][..], Some(9), None),
-            (&[Some(9), Some(1)], Some(1), Some(9)),
-            (&[Some(9), Some(1), Some(2), Some(3)], Some(3), Some(9)),
-            (&[Some(1), Some(9), Some(2)], Some(2), Some(9)),
-            (&[Some(9), Some(5), None, None], Some(5), Some(9)),
-            (&[None, Some(9), Some(1)], Some(1), Some(9)),
-        ] {
-            let dir = tempfile::tempdir().expect("a scratch directory");
-            let member = dir.path().join(MEMBER);
-            let aside = dir.path().join("removed");
-            for bytes in sizes {
-                fs::create_dir(&member).expect("the last one was moved");
-                if let Some(bytes) = bytes {
-                    fs::write(member.join(journal::SIZE_FILE), format!("1 {bytes}"))
-                        .expect("scratch is writable");
-                }
-                add(&aside, &member).expect("scratch is writable");
-            }
-            assert_eq!(size(&aside.join("member")), latest, "{sizes:?}");
-            assert_eq!(size(&aside.join("earlier/member")), earlier, "{sizes:?}");
-            assert!(fs::read_dir(&aside).expect("it was created").count() <= 2);
-        }
-    }
 }
