@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use holdfast_api::dial::is_refused;
 use holdfast_api::proto::etcdserverpb::StatusRequest;
 use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_api::server_info::BEING_REPLACED;
 use holdfast_client::connect::Connector;
 use holdfast_client::endpoint::Security;
 use holdfast_client::{CallError, Endpoint, tls};
@@ -156,6 +157,7 @@ async fn request_status(endpoint: Endpoint, tls: Option<Arc<tls::Config>>) -> Re
     let response = MaintenanceClient::new(channel).status(request).await;
     match response.map_err(CallError::from) {
         Err(error) if error.is(Refusal::NoLeader) => Ok(State::NoLeader),
+        Err(CallError::Status { text, .. }) if text == BEING_REPLACED => Ok(State::Silent(text)),
         Err(CallError::Connection { why, .. }) => Err(why),
         Err(CallError::Status { code: Code::Unimplemented | Code::Internal, .. }) => {
             Err(NOT_FOR_CLIENTS.to_owned())

@@ -18,6 +18,7 @@ mod peer;
 mod services;
 mod small_call;
 mod socket;
+mod stand_in;
 
 pub use connection_limit::ConnectionLimit;
 #[doc(hidden)]
@@ -32,6 +33,8 @@ pub(crate) use long_text::{LongText, LongTexts, copy_text};
 pub use peer::{PROTOCOL_HEADER, serve_peers, serve_waiting_host};
 pub use services::{Call, CallLimits, GrpcServices, split_path, within};
 pub use socket::{Options, Security, serve};
+#[doc(hidden)]
+pub use stand_in::StandIn;
 
 #[doc(hidden)]
 pub use crate::{

@@ -1,11 +1,12 @@
 //! `--members-file`. The tests of the chart add TLS, scaling and a restore.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{STEADY, status};
-use holdfast_tests::process::{Program, Server, built, run_ctl};
+use holdfast_tests::process::{Program, Server, built, http_get, run_ctl};
 use holdfast_tests::wait::{until, until_logged};
 
 fn three_hosts(scratch: &tempfile::TempDir) -> [Server; 3] {
@@ -24,6 +25,34 @@ async fn until_it_votes_and_has_the_colour(host: &Server) {
     let mut client = Client::new(&host.endpoint());
     until("the new member votes", async || client.get("colour", 0).await.is_ok_and(|found| found.is_some()))
         .await;
+}
+
+/// The file of a small member that has its whole log.
+pub const SEGMENT: &str = "member/wal/0000000000000001.wal";
+
+/// Offsets in a segment: in its header, and in its first frame.
+pub const IN_HEADER: usize = 32;
+const IN_FRAME: usize = 4100;
+
+/// Flips a bit in the log of a stopped member. Returns the path and the new contents of the segment.
+pub fn flip_bit(host: &Server, offset: usize) -> (PathBuf, Vec<u8>) {
+    let path = host.directory().join(SEGMENT);
+    let mut bytes = fs::read(&path).expect("the member has a log");
+    bytes[offset] ^= 1;
+    fs::write(&path, &bytes).expect("scratch is writable");
+    (path, bytes)
+}
+
+async fn start_with_a_colour(hosts: &mut [Server]) {
+    hosts.iter_mut().for_each(Server::spawn);
+    hosts.iter_mut().for_each(Server::wait_ready);
+    Client::new(&hosts[0].endpoint()).put("colour", "blue").await.expect("there is a leader");
+}
+
+fn assert_refused(host: &mut Server, reason: &str) {
+    host.spawn();
+    assert_eq!(host.wait_end().code(), Some(1));
+    assert!(host.log().lines().next_back().is_some_and(|line| line.contains(reason)), "{}", host.log_tail());
 }
 
 #[tokio::test]
@@ -95,4 +124,59 @@ async fn initial_member_that_may_have_lost_its_disk_returns_under_a_new_id() {
     let id =
         status(&hosts[2].endpoint()).await.expect("it serves").header.expect("it has a header").member_id;
     assert!(!initial.contains(&format!("{id:x}")), "{id:x} in {initial}");
+}
+
+#[tokio::test]
+async fn damaged_member_is_replaced_once_a_day_and_its_files_are_kept() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut hosts = three_hosts(&scratch);
+    let log = scratch.path().join("log");
+    hosts[0].bootstrap(&[&format!("--wal-dir={}", log.display())]);
+    start_with_a_colour(&mut hosts).await;
+    let host = &mut hosts[0];
+    host.terminate();
+
+    let unmounted = scratch.path().join("unmounted");
+    fs::rename(&log, &unmounted).expect("scratch is writable");
+    assert_refused(host, "mount the disk of the log");
+    fs::rename(&unmounted, &log).expect("scratch is writable");
+
+    let (_, damaged) = flip_bit(host, IN_FRAME);
+    host.spawn();
+    until_it_votes_and_has_the_colour(host).await;
+    assert!(fs::read(host.directory().join("removed").join(SEGMENT)).expect("it is kept") == damaged);
+    let metrics = http_get(host.client_port, "/metrics").expect("it serves");
+    assert!(metrics.contains("holdfast_disk_replacements_total 1"));
+
+    host.terminate();
+    flip_bit(host, IN_FRAME);
+    assert_refused(host, "within the last day");
+}
+
+#[tokio::test]
+async fn damaged_majority_touches_nothing_until_a_majority_is_intact() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut hosts = three_hosts(&scratch);
+    start_with_a_colour(&mut hosts).await;
+    hosts[0].terminate();
+    hosts[1].terminate();
+    fs::remove_file(hosts[0].directory().join(SEGMENT)).expect("scratch is writable");
+    let (path, damaged) = flip_bit(&hosts[1], IN_HEADER);
+
+    hosts[..2].iter_mut().for_each(Server::spawn);
+    for host in &hosts[..2] {
+        until("it is alive", async || http_get(host.client_port, "/livez").is_some()).await;
+        assert_eq!(http_get(host.client_port, "/readyz"), None);
+        assert!(!host.directory().join("removed").exists());
+    }
+    assert!(fs::read(path).expect("it is in its place") == damaged);
+    let (_, shown) = run_ctl(&built("holdfastctl"), &hosts[2], &["cluster", "-w", "json"]);
+    assert_eq!(shown.matches("\"damage\"").count(), 2, "{shown}");
+    let (_, shown) = run_ctl(&built("holdfastctl"), &hosts[0], &["cluster", "--command-timeout=1s"]);
+    assert!(shown.contains("its data directory is damaged"), "{shown}");
+
+    hosts[1].kill();
+    flip_bit(&hosts[1], IN_HEADER);
+    hosts[1].spawn();
+    until_it_votes_and_has_the_colour(&hosts[0]).await;
 }

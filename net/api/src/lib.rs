@@ -13,6 +13,8 @@ pub mod dial;
 #[cfg(not(madsim))]
 pub mod encoded;
 pub mod equality;
+#[doc(hidden)]
+pub mod file_owner;
 pub mod go;
 #[cfg(not(madsim))]
 pub mod http_client;

@@ -20,6 +20,11 @@ pub const WAITS_FOR: &str = "this member waits for ";
 pub const NOT_SERVING: &str =
     "this member waits for a majority to confirm its start, and serves no keys until then";
 
+/// The error with which a host refuses a request for its status while it runs no member.
+#[doc(hidden)]
+pub const BEING_REPLACED: &str =
+    "its data directory is damaged, and it waits for a majority of the members to replace it";
+
 /// Ids and settings that do not change while a member runs.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerInfo {

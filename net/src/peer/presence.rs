@@ -86,6 +86,12 @@ impl WaitingHost {
         host
     }
 
+    /// A host that requests nothing, because it does not know yet whose data it has. It counts as silent.
+    #[doc(hidden)]
+    pub fn damaged(name: &str) -> WaitingHost {
+        WaitingHost { refusal: Status::unavailable(format!("{name} has damaged data")) }
+    }
+
     fn new(name: &str, key: &'static str, situation: &str) -> WaitingHost {
         let mut refusal = Status::unavailable(format!("{name} {situation}"));
         refusal.metadata_mut().insert_bin(key, MetadataValue::from_bytes(name.as_bytes()));

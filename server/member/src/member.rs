@@ -4,6 +4,8 @@ pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
 pub mod core_loop;
+#[doc(hidden)]
+pub mod damage;
 #[cfg(not(madsim))]
 mod etcd_comparison;
 mod exit_reason;

@@ -4,6 +4,7 @@ mod error;
 mod fit;
 mod from_etcd;
 mod majority;
+mod repair;
 mod waiting;
 
 use std::io::{self, Write};
@@ -30,6 +31,7 @@ use tower_layer::Layer;
 use tracing::{error, info, warn};
 
 use self::error::ServeError;
+use self::repair::Repair;
 use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
 use crate::disk::RealDisk;
 use crate::disk::data_dir::{DataDir, log_directory};
@@ -39,6 +41,7 @@ use crate::event::Event;
 use crate::host::Progress;
 use crate::host::memory;
 use crate::host::open_files::{self, ConnectionLimits};
+use crate::host::resident;
 use crate::host::supervisor::{self, Ending, Signals};
 use crate::http::grpc_count::CountCalls;
 use crate::http::header_trace::Traced;
@@ -117,13 +120,12 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     signals.exit_immediately(true);
     DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
-    // Holds the lock on the directory until the process ends.
-    let mut directory = DataDir::inspect(&config.storage.data_dir, config.storage.wal_dir.as_deref())?;
-    fit::watch_start(&config.memory, &directory).map_err(ServeError::Thread)?;
-    let host = new_host(open_disk(config, &mut directory)?, tokens, progress);
-    let started = start_member(config, &mut directory, host, &mut secured, peer_ports).await?;
+    let start = Start { config, ports: &ports, connection_limits: &connection_limits, tokens, progress };
+    let started = start.run(&mut secured, peer_ports).await?;
     signals.exit_immediately(false);
-    let Some((mut member, journal)) = started else { return Ok(Ending::Removed) };
+    let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
+
+    member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     let context =
         ServeContext { config, connection_limits, snapshots, journal, stop: watch::Sender::new(false) };
@@ -179,52 +181,125 @@ fn new_peer_listener(config: &ServerConfig, ports: Vec<Port>, secured: &Secured)
     PeerListener { listeners, transport }
 }
 
-/// A host without a peer port and a journal, which need changes in the data directory.
-fn new_host(disk: RealDisk, tokens: Option<Arc<dyn SignedTokens>>, progress: Progress) -> Host<RealDisk> {
-    let clock = HostClock::system();
-    let seed = rand::random();
-    let (layout, _) = sizes(&disk);
-    let (peer_listener, journal) = Default::default();
-    Host { disk, clock, peer_listener, layout, seed, tokens, journal, progress }
+/// What the start of a member needs.
+struct Start<'a> {
+    config: &'a ServerConfig,
+    ports: &'a Ports,
+    connection_limits: &'a ConnectionLimits,
+    tokens: Option<Arc<dyn SignedTokens>>,
+    progress: Progress,
 }
 
-/// Reads the data directory and starts the member. The directory is changed only after its data has been accepted.
-/// `None`: the member was removed from its cluster.
-async fn start_member(
-    config: &ServerConfig,
-    directory: &mut DataDir,
-    mut host: Host<RealDisk>,
-    secured: &mut Secured,
-    peer_ports: Vec<Port>,
-) -> Result<Option<(Member, Journal)>, ServeError> {
-    let limits = config.memory.fit_log(sizes(&host.disk).1);
-    let mut stored = read_data(config, directory, &host, &limits)?;
-    if stored.is_none() && config.cluster.members_file.is_none() {
-        return Ok(None);
-    }
-    directory.prepare()?;
-    secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
-    let peer_listener = new_peer_listener(config, peer_ports, secured);
-    if let Some(found) = stored {
-        stored = found.unless_removed(&config.cluster, &peer_listener.transport).await;
-    }
-    if stored.is_none() {
-        // The host joins again as a new member.
-        directory.set_aside()?;
-        host.disk = open_disk(config, directory)?;
-        stored = read_data(config, directory, &host, &limits)?;
-    }
-    let Some(stored) = stored else { return Ok(None) };
-    let (writer, journal) = open_journal(config, directory)?;
-    match start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await {
-        // An earlier start has stored nothing but an id that the cluster does not have.
-        Err(StartError::Boot(BootError::BootstrapChanged { .. }))
-            if config.cluster.members_file.is_some() =>
-        {
-            directory.set_aside()?;
-            Ok(None)
+/// A data directory whose contents have been accepted.
+struct Accepted {
+    directory: DataDir,
+    /// It lacks a peer port and a journal, which need changes in the data directory.
+    host: Host<RealDisk>,
+    limits: Limits,
+    /// `None`: the member was removed from its cluster.
+    stored: Option<Stored>,
+}
+
+/// A member that runs.
+struct Started {
+    member: Member,
+    journal: Journal,
+    /// Holds the lock until the process ends.
+    directory: DataDir,
+}
+
+impl Start<'_> {
+    /// Reads the data directory and starts the member. The data is changed only after it has been accepted, or its
+    /// member has been removed. `None`: the member was removed, and no other takes its place.
+    async fn run(self, secured: &mut Secured, peer_ports: Vec<Port>) -> Result<Option<Started>, ServeError> {
+        let config = self.config;
+        let accepted = match self.inspect().and_then(|directory| self.read(directory)) {
+            Ok(Accepted { stored: None, .. }) if config.cluster.members_file.is_none() => return Ok(None),
+            Ok(mut accepted) => {
+                accepted.directory.prepare()?;
+                Ok(accepted)
+            }
+            Err(refusal) => Err(Repair::plan(config, refusal)?),
+        };
+
+        secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
+        let peer_listener = new_peer_listener(config, peer_ports, secured);
+        let repair = match accepted {
+            Ok(accepted) => return self.start_member(accepted, peer_listener).await,
+            Err(repair) => repair,
+        };
+
+        let replacement = async {
+            let empty = repair.remove_member(&peer_listener).await?;
+            // A directory without a log is refused before its start is watched.
+            resident::measure();
+            self.start_member(self.read(empty)?, peer_listener).await
+        };
+        tokio::select! {
+            biased;
+            started = replacement => started,
+            failed = repair::stand_in(self.ports, secured, self.connection_limits) => {
+                let Err(error) = failed;
+                Err(ServeError::Thread(error))
+            }
         }
-        started => Ok(Some((started?, journal))),
+    }
+
+    fn inspect(&self) -> Result<DataDir, ServeError> {
+        let storage = &self.config.storage;
+        let directory = DataDir::inspect(&storage.data_dir, storage.wal_dir.as_deref())?;
+        fit::watch_start(&self.config.memory, &directory).map_err(ServeError::Thread)?;
+        Ok(directory)
+    }
+
+    fn read(&self, mut directory: DataDir) -> Result<Accepted, ServeError> {
+        let disk = open_disk(self.config, &mut directory)?;
+        let (layout, limits) = sizes(&disk);
+        let limits = self.config.memory.fit_log(limits);
+        let host = Host {
+            disk,
+            clock: HostClock::system(),
+            peer_listener: PeerListener::default(),
+            layout,
+            seed: rand::random(),
+            tokens: self.tokens.clone(),
+            journal: JournalWriter::default(),
+            progress: self.progress.clone(),
+        };
+
+        let stored = read_data(self.config, &directory, &host, &limits)?;
+        Ok(Accepted { directory, host, limits, stored })
+    }
+
+    async fn start_member(
+        &self,
+        mut accepted: Accepted,
+        peer_listener: PeerListener,
+    ) -> Result<Option<Started>, ServeError> {
+        let config = self.config;
+        if let Some(found) = accepted.stored.take() {
+            accepted.stored = found.unless_removed(&config.cluster, &peer_listener.transport).await;
+        }
+        if accepted.stored.is_none() {
+            // The host joins again as a new member.
+            accepted.directory.set_aside()?;
+            accepted = self.read(accepted.directory)?;
+        }
+
+        let Accepted { mut directory, host, limits, stored: Some(stored) } = accepted else {
+            return Ok(None);
+        };
+        let (writer, journal) = open_journal(config, &directory)?;
+        match start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await {
+            // An earlier start has stored nothing but an id that the cluster does not have.
+            Err(StartError::Boot(BootError::BootstrapChanged { .. }))
+                if config.cluster.members_file.is_some() =>
+            {
+                directory.set_aside()?;
+                Ok(None)
+            }
+            started => Ok(Some(Started { member: started?, journal, directory })),
+        }
     }
 }
 

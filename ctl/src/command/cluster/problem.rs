@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration;
-use holdfast_api::server_info::{NOT_SERVING, WAITS_FOR};
+use holdfast_api::server_info::{BEING_REPLACED, NOT_SERVING, WAITS_FOR};
 use holdfast_core::status::Status as Refusal;
 
 use super::overview::{MemberView, Overview, Report, is_unstarted};
@@ -103,6 +103,13 @@ fn no_reply(overview: &Overview, view: &MemberView) -> Option<Problem> {
              `member remove {member_id:x}`."
         );
         return Some(Problem { kind: "unstarted", member_id, text });
+    }
+    if why.contains(BEING_REPLACED) {
+        let text = format!(
+            "{} does not serve: {BEING_REPLACED}. Its log names the file.",
+            overview.name_of(member_id)
+        );
+        return Some(Problem { kind: "damage", member_id, text });
     }
     let text = format!("{} does not respond. {why}.", overview.name_of(member_id));
     Some(Problem { kind: "no_reply", member_id, text })

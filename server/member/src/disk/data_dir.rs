@@ -9,6 +9,7 @@
 mod owner;
 mod refusal;
 mod removed;
+pub(crate) mod repairs;
 mod shared_files;
 mod survey;
 #[cfg(test)]
@@ -76,9 +77,26 @@ impl DataDir {
     /// Finds the log, and locks what exists. Nothing is changed.
     /// Errors: those of `Survey::of`, or another process uses the directory.
     pub fn inspect(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, Refusal> {
+        DataDir::lock_and_survey(dir, || Survey::of(dir, wal_dir))
+    }
+
+    /// Like `inspect`, for data that is to be set aside. Its log, or everything else, may be missing.
+    pub(crate) fn inspect_remains(dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, Refusal> {
+        DataDir::lock_and_survey(dir, || match Survey::of(dir, wal_dir) {
+            Err(Refusal::MissingLog { log, .. } | Refusal::MissingData { log, .. }) => {
+                Ok(Survey { log, newest_segment: None })
+            }
+            survey => survey,
+        })
+    }
+
+    fn lock_and_survey(
+        dir: &Path,
+        survey: impl FnOnce() -> Result<Survey, Refusal>,
+    ) -> Result<DataDir, Refusal> {
         let member = dir.join(MEMBER);
         let member_lock = lock(dir, &member.join(LOCK), OpenOptions::new().write(true))?;
-        let Survey { log: wal, newest_segment } = Survey::of(dir, wal_dir)?;
+        let Survey { log: wal, newest_segment } = survey()?;
         let log_lock = lock(&wal, &wal, OpenOptions::new().read(true))?;
         let dir = dir.to_owned();
         Ok(DataDir { member, wal, newest_segment, dir, member_lock, log_lock, is_prepared: false })

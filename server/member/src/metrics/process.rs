@@ -7,6 +7,7 @@ use prometheus::{Counter, Gauge, proto::MetricFamily};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
+use super::{Metrics, Registrar};
 use crate::host::system::OPEN_FILES;
 
 /// Reads the values at each scrape. Those of processor time, memory and the network need the `/proc` of Linux.
@@ -23,6 +24,16 @@ pub struct ProcessStats {
     os_fd_limit: Gauge,
     received_bytes: Counter,
     sent_bytes: Counter,
+}
+
+impl Metrics {
+    /// Adds the number of replacements, which the data directory records beyond the end of a process.
+    #[doc(hidden)]
+    pub fn register_replacements(&self, count: u64) {
+        let help =
+            "The number of members in this data directory that were replaced automatically after damage.";
+        Registrar(&self.registry).counter("holdfast_disk_replacements_total", help).inc_by(count);
+    }
 }
 
 impl ProcessStats {

@@ -3,6 +3,7 @@
 //! A host without data says so on its peer port, and waits. The leader asks all hosts once a second, and makes at most
 //! one change. Neither stores anything between two rounds, so each may crash at any point. `rules` has the decisions.
 
+pub mod damaged;
 mod list;
 mod rules;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::SYSCALL_LOG;
+use super::repair::Obstacle;
 use crate::disk::data_dir::Refusal;
 use crate::disk::from_etcd::NotConverted;
 use crate::host::open_files::TooFewFiles;
@@ -45,6 +46,8 @@ pub enum ServeError {
     /// The data in these directories is refused.
     #[error("{}", error.explain(data_dir, log))]
     Data { error: Box<StartError>, data_dir: PathBuf, log: PathBuf },
+    #[error("{refusal}; the member is not replaced automatically, because {obstacle}")]
+    NotReplaced { refusal: Box<ServeError>, obstacle: Obstacle },
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(transparent)]

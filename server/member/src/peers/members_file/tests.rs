@@ -2,8 +2,10 @@ use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::Start;
 use holdfast_core::request::Member;
+use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
 
+use super::damaged::{ForeignData, Standing, standing};
 use super::list::{Host, read};
 use super::rules::{Seen, Wait, check_unused_voter, first_start, is_before_founding, next_change};
 use crate::config::{ReadContext, StartAction, parse};
@@ -25,7 +27,7 @@ fn members(letters: &str) -> Vec<Member> {
     (0..).zip(letters.chars()).filter(|(_, letter)| *letter != '-').map(member).collect()
 }
 
-/// A word for each host: `empty`, `outdated`, `lost-3` or `lost-9` with an id, `silent`, or the members that it reports.
+/// A word for each host: `empty`, `outdated`, `lost-ID`, `silent`, or the members that it reports.
 fn seen(words: &str) -> Vec<Seen> {
     let presence = |word| match word {
         "empty" => Presence::Empty,
@@ -149,6 +151,21 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
             Err(wait) => wait.to_string(),
         };
         assert!(decision.starts_with(expected), "{cluster} with {hosts}: {decision}");
+    }
+}
+
+#[test]
+fn damaged_host_asks_only_for_the_removal_of_its_own_member() {
+    for (cluster, member, hosts, expected) in [
+        (7, 3, "VVV VVV silent", Ok(Standing::AtThisHost)),
+        (7, 3, "VVV VV- silent", Ok(Standing::Removed)),
+        (7, 3, "empty lost-9 silent", Ok(Standing::Unknown)),
+        (7, 9, "VVV VVV silent", Ok(Standing::Unknown)),
+        (7, 2, "VVV silent silent", Err(ForeignData::Member("http://m1:2380".to_owned()))),
+        (8, 3, "VV- VV- silent", Err(ForeignData::Cluster(ClusterId(8)))),
+    ] {
+        let own = Identity { cluster_id: ClusterId(cluster), member_id: MemberId(member) };
+        assert_eq!(standing("m2", own, &seen(hosts)), expected, "{own:?} with {hosts}");
     }
 }
 

@@ -1,0 +1,84 @@
+//! A host with damaged data has its member removed. It changes no file before that: the removal commits on a majority
+//! without this member, which proves that the others have every committed entry.
+
+use std::path::Path;
+
+use holdfast_core::base::ClusterId;
+use holdfast_core::wal::Identity;
+use holdfast_net::peer::WaitingHost;
+use thiserror::Error;
+use tokio::time::sleep;
+
+use super::rules::{Seen, lists};
+use super::{PAUSE, ask_all, read};
+use crate::config::ClusterSettings;
+use crate::peers::listener::PeerListener;
+
+/// What the other hosts report about the member whose files this host has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    Unknown,
+    AtThisHost,
+    Removed,
+}
+
+/// Why the files are not those of this host. A wrong volume may have been mounted.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum ForeignData {
+    #[error("its files belong to the member at {0}")]
+    Member(String),
+    #[error("its files belong to cluster {0:x}, which is not that of the other hosts")]
+    Cluster(ClusterId),
+}
+
+/// Waits until the cluster has removed the member `own`.
+pub async fn wait_for_removal(
+    file: &Path,
+    settings: &ClusterSettings,
+    own: Identity,
+    port: &PeerListener,
+) -> Result<(), ForeignData> {
+    let mut known = Standing::Unknown;
+    loop {
+        // A leader of an earlier release would remove the member at this host, whichever id the request has.
+        let host = match known {
+            Standing::Unknown => WaitingHost::damaged(&settings.name),
+            Standing::AtThisHost => WaitingHost::lost(&settings.name, own.member_id),
+            Standing::Removed => return Ok(()),
+        };
+
+        let news = async move {
+            loop {
+                let seen =
+                    ask_all(read(file, settings).unwrap_or_default(), &settings.name, &port.transport).await;
+                match standing(&settings.name, own, &seen) {
+                    Ok(found) if found == known || found == Standing::Unknown => sleep(PAUSE).await,
+                    news => return news,
+                }
+            }
+        };
+        known = tokio::select! {
+            biased;
+            news = news => news?,
+            never = port.serve_waiting_host(host) => match never {},
+        };
+    }
+}
+
+/// `seen`: all hosts of the file, including this one, which has the name `name`.
+pub(super) fn standing(name: &str, own: Identity, seen: &[Seen]) -> Result<Standing, ForeignData> {
+    let of_cluster = || lists(seen).filter(|list| list.cluster_id == own.cluster_id);
+    if of_cluster().next().is_none() && lists(seen).next().is_some() {
+        return Err(ForeignData::Cluster(own.cluster_id));
+    }
+    if of_cluster().any(|list| list.removed.contains(&own.member_id)) {
+        return Ok(Standing::Removed);
+    }
+
+    let is_here = |member| seen.iter().any(|seen| seen.host.name == name && seen.host.runs(member));
+    match of_cluster().flat_map(|list| &list.members).find(|member| member.id == own.member_id) {
+        Some(member) if is_here(member) => Ok(Standing::AtThisHost),
+        Some(member) => Err(ForeignData::Member(member.peer_urls.join(","))),
+        None => Ok(Standing::Unknown),
+    }
+}
