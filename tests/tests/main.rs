@@ -36,6 +36,7 @@ mod kill9;
 mod kubernetes;
 mod lab;
 mod limits;
+mod member_replace;
 mod members_file;
 mod memory_limit;
 mod metrics;

@@ -1,5 +1,7 @@
 //! `member`: lists and changes the members of the cluster.
 
+mod replace;
+
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::Client;
@@ -14,7 +16,7 @@ use crate::output::{Format, MemberChange, MemberChanged, print};
 pub static SPEC: Spec = Spec::holder(
     "member <subcommand>",
     "Manages the members of the cluster",
-    &[&ADD, &REMOVE, &UPDATE, &LIST, &PROMOTE],
+    &[&ADD, &REMOVE, &UPDATE, &LIST, &PROMOTE, &replace::SPEC],
 )
 .group(Group::ClusterMaintenance);
 

@@ -22,6 +22,9 @@ pub mod http_client;
 #[doc(hidden)]
 pub mod private_file;
 pub mod proto;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod replacement;
 pub mod request_message;
 pub mod server_info;
 #[cfg(not(madsim))]

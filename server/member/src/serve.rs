@@ -5,6 +5,7 @@ mod fit;
 mod from_etcd;
 mod majority;
 mod repair;
+mod replacement;
 mod waiting;
 
 use std::io::{self, Write};
@@ -120,6 +121,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     signals.exit_immediately(true);
     DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
+    let config = &*replacement::prepare(config)?;
     let start = Start { config, ports: &ports, connection_limits: &connection_limits, tokens, progress };
     let started = start.run(&mut secured, peer_ports).await?;
     signals.exit_immediately(false);
@@ -490,6 +492,7 @@ impl ServeContext<'_> {
                 ended = &mut member.core.ended => return exit_result(ended).map(ControlFlow::Break),
                 // If the sender is dropped, the core loop is ending and its result contains the reason.
                 Ok(()) = &mut member.published, if !member.published.is_terminated() => {
+                    replacement::complete(self.config);
                     member.core_handle.set_starting(false);
                 }
                 () = waiting::until_overdue(&member.metrics, self.config.raft.election_timeout), if !are_open => {

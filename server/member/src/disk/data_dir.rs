@@ -20,6 +20,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
+use holdfast_api::replacement;
 use holdfast_core::checkpoint;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, watermark};
@@ -217,7 +218,7 @@ fn is_own_path(path: &Path) -> bool {
         return true;
     }
     let Some(path) = path.strip_prefix("member/") else {
-        return matches!(&*path, MEMBER | REMOVED | "fixtures");
+        return matches!(&*path, MEMBER | REMOVED | replacement::FILE | "fixtures");
     };
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
     let replaced = [

@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::SYSCALL_LOG;
 use super::repair::Obstacle;
+use super::replacement::Mismatch;
 use crate::disk::data_dir::Refusal;
 use crate::disk::from_etcd::NotConverted;
 use crate::host::open_files::TooFewFiles;
@@ -48,6 +49,8 @@ pub enum ServeError {
     Data { error: Box<StartError>, data_dir: PathBuf, log: PathBuf },
     #[error("{refusal}; the member is not replaced automatically, because {obstacle}")]
     NotReplaced { refusal: Box<ServeError>, obstacle: Obstacle },
+    #[error("`member replace` was run for {}, but {mismatch}; nothing is changed", data_dir.display())]
+    Replacement { data_dir: PathBuf, mismatch: Mismatch },
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(transparent)]
