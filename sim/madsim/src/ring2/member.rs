@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::BootError;
-use holdfast_core::wal::LayoutConfig;
+use holdfast_core::wal::{LayoutConfig, watermark};
 use holdfast_member::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
 use holdfast_member::host::Progress;
 use holdfast_member::journal::JournalWriter;
 use holdfast_member::member::boot::{self, StartError};
 use holdfast_member::member::clock::HostClock;
 use holdfast_member::member::core_loop::ExitReason;
+use holdfast_member::member::damage;
 use holdfast_member::member::run::{Host, Member, start, start_from};
 use holdfast_member::metrics::Metrics;
 use holdfast_member::peers::join::JOIN_TIMEOUT;
@@ -21,6 +22,7 @@ use holdfast_member::peers::listener::PeerListener;
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::listen::listen_madsim;
 use holdfast_net::peer::{Block, PeerTransport};
+use holdfast_scenarios::Damage;
 use madsim::runtime::Handle;
 
 use super::disk::SharedDisk;
@@ -188,6 +190,22 @@ impl SimMember {
         self.is_wiped.store(!self.has_members_file(), Ordering::Relaxed);
     }
 
+    /// Cuts the power, flips a bit in the header of the last segment, and starts the process. A second call undoes the
+    /// damage. Returns false if nothing was flipped, because no watermark would prove whose the files are.
+    pub fn flip_header_bit(&self) -> bool {
+        const SEGMENT_NUMBER_OFFSET: u64 = 32;
+        self.kill(true);
+
+        let mut disk = self.disk.lock();
+        let segment = disk.names().filter(|name| name.ends_with(".wal")).max().map(str::to_owned);
+        let is_flipped = disk.length(watermark::FILE).is_some()
+            && segment.is_some_and(|segment| disk.damage(&segment, SEGMENT_NUMBER_OFFSET, Damage::Bit(0)));
+        drop(disk);
+
+        self.start();
+        is_flipped
+    }
+
     fn has_members_file(&self) -> bool {
         self.config.cluster.members_file.is_some()
     }
@@ -291,10 +309,21 @@ impl SimMember {
         }
     }
 
-    /// With a members file, a removed member starts again without its data, as the program does.
+    /// With a members file, a removed or damaged member starts again without its data, as the program does.
     async fn start_member(&self, host: Host<SharedDisk>) -> Result<Member, StartError> {
         let stored = match boot::read(&self.config, &host, &self.limits, None) {
             Err(StartError::Boot(BootError::Removed { .. })) if self.has_members_file() => None,
+            Err(error) if damage::is_damage(&error, &host.disk, &self.limits) => {
+                let settings = &self.config.cluster;
+                let (Some(file), Some(own)) = (&settings.members_file, damage::proven_owner(&host.disk))
+                else {
+                    return Err(error);
+                };
+                damage::wait_for_removal(file, settings, own, &host.peer_listener)
+                    .await
+                    .map_err(|_| error)?;
+                None
+            }
             stored => stored?.unless_removed(&self.config.cluster, &self.transport).await,
         };
         if let Some(stored) = stored {

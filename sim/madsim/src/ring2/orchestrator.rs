@@ -1,8 +1,8 @@
 //! An orchestrator such as Kubernetes, for hosts with `--members-file`. It scales between three and five hosts, loses
-//! volumes, and updates each host's copy of the file late. It never destroys a majority.
+//! or damages volumes, and updates each host's copy of the file late. It never destroys a majority.
 //!
 //! Checks: in the end, exactly the wanted hosts are voters. No member is removed that has its data and is in every
-//! file.
+//! file. A damaged majority changes no file.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::SimCluster;
-use super::member::{Start, named_urls};
+use super::member::{SimMember, Start, named_urls};
 use super::random_run::{lock, servers_and_clients};
 use crate::clients::client::Shared;
 
@@ -32,6 +32,13 @@ const SHARE: f64 = 0.1;
 /// Time limit for the members to match the file after the faults have ended.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The share of the losses in which a volume is damaged instead of emptied.
+const DAMAGE_SHARE: f64 = 0.4;
+
+/// The share of the orchestrators that damage a majority in the end, and how long that lasts.
+const MAJORITY_SHARE: f64 = 0.3;
+const MAJORITY_DAMAGED: Duration = Duration::from_secs(10);
+
 pub struct Orchestrator {
     rng: Rng,
     /// A real directory with the file of each host.
@@ -40,7 +47,7 @@ pub struct Orchestrator {
     size: usize,
     /// What the cluster may not have repaired yet. A further loss could cost its majority.
     loss: Option<Loss>,
-    /// The hosts that have ever lost their volume.
+    /// The hosts that have ever had their volume lost or damaged.
     wiped: BTreeSet<usize>,
     has_scaled_down: bool,
 }
@@ -111,8 +118,12 @@ impl Orchestrator {
                 Some(Loss::Volume(host)) => host,
                 Some(Loss::LateHost | Loss::LastHosts) => return None,
             };
+            let is_damage = is_settled && self.rng.chance(DAMAGE_SHARE);
             self.loss = Some(Loss::Volume(host));
             self.wiped.insert(host);
+            if is_damage && cluster.members[host].flip_header_bit() {
+                return Some("volumes_damaged");
+            }
             cluster.members[host].wipe();
             cluster.members[host].start();
             Some("volumes_lost")
@@ -139,6 +150,37 @@ impl Orchestrator {
             self.size = HOSTS;
             self.set_wanted_hosts(&lock(cluster));
             self.wait_for_members(cluster).await?;
+        }
+        if self.rng.chance(MAJORITY_SHARE) {
+            self.damage_majority(cluster).await?;
+            self.wait_for_members(cluster).await?;
+        }
+        Ok(())
+    }
+
+    /// Damages a majority of the hosts for a while, and then puts their files right. Errors: a host has changed them.
+    async fn damage_majority(&mut self, cluster: &Mutex<SimCluster>) -> Result<(), String> {
+        let count = self.size - self.rng.below(self.size.div_ceil(2) as u64) as usize;
+        let mut members = lock(cluster).members[..count].to_vec();
+        members.retain(|member| member.flip_header_bit());
+        // A removal that the leader proposes now may be committed afterwards.
+        self.wiped.extend(0..count);
+
+        let changes =
+            |member: &SimMember| (member.disk.digest(), member.data_set_aside.load(Ordering::Relaxed));
+        let before: Vec<_> = members.iter().map(|member| changes(member)).collect();
+        if members.len() > self.size / 2 {
+            sleep(MAJORITY_DAMAGED).await;
+        }
+
+        for (member, before) in members.iter().zip(before) {
+            if changes(member) != before {
+                return Err(format!(
+                    "safety/damaged  m{} has changed its files without a majority",
+                    member.number
+                ));
+            }
+            member.flip_header_bit();
         }
         Ok(())
     }
