@@ -41,8 +41,8 @@ pub struct Introduction {
     pub(crate) doubt: Option<Cause>,
     /// It needs no further evidence of a loss, because it has stored a doubt or has caught up.
     pub(crate) is_warned: bool,
-    /// This run has forced a new cluster, which has neither writes nor other members yet.
-    pub(crate) is_newly_forced: bool,
+    /// This run has forced or restored a cluster, which has neither writes nor other members yet.
+    pub(crate) is_unused_founder: bool,
     pub(crate) of_receiver: Recollection,
 }
 
@@ -180,7 +180,7 @@ impl fmt::Display for Objection {
             Objection::OtherHistory => write!(
                 f,
                 "their data has different histories: one was restored or started with --force-new-cluster without the \
-                 other, or they were restored from different backups"
+                 other, or they were restored from different backups or by different releases"
             ),
             Objection::Diverged => write!(
                 f,

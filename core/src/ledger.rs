@@ -1,4 +1,4 @@
-//! The ledger: a small file in which a member records how far it has seen the others, and whether it doubts its own log.
+//! The ledger: a file in which a member records how far it has seen the others, and whether it doubts its own log.
 //!
 //! The file is replaced as a whole. An older version of it is still true, and only knows less.
 //!
@@ -51,6 +51,8 @@ pub(crate) enum Cause {
     /// Another member has seen it with a longer log.
     OlderLog,
     DamagedAppend,
+    /// Its cluster has gone on with another directory of this member.
+    Outdated,
 }
 
 /// How far a member has written its log. The default stands for a member that was never seen.
@@ -126,6 +128,13 @@ impl Ledger {
     }
 }
 
+impl Doubt {
+    /// False if the others refuse the member whatever its operator accepts.
+    pub fn may_be_accepted(&self) -> bool {
+        self.cause != Cause::Outdated
+    }
+}
+
 impl Cause {
     pub fn text(self) -> &'static str {
         match self {
@@ -133,6 +142,7 @@ impl Cause {
             Cause::DamagedLedger => "its file member/ledger is damaged",
             Cause::OlderLog => "its data is older than another member has seen it",
             Cause::DamagedAppend => "the last write of its log is damaged",
+            Cause::Outdated => "its cluster has refused this data directory",
         }
     }
 
@@ -147,7 +157,8 @@ impl Cause {
             1 => Some(Cause::TornAppend),
             2 => Some(Cause::DamagedLedger),
             3 => Some(Cause::OlderLog),
-            _ => Some(Cause::DamagedAppend),
+            4 => Some(Cause::DamagedAppend),
+            _ => Some(Cause::Outdated),
         })
     }
 }

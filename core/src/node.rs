@@ -261,7 +261,7 @@ impl Node {
 
     /// Runs the timers of all parts, once in each heartbeat interval.
     fn on_tick(&mut self, turn: &mut Turn<'_>) {
-        self.trust.tick(self.consensus.leader().is_some());
+        self.trust.tick(self.consensus.hears_leader());
         self.review_trust(turn);
         if turn.is_halted {
             return;

@@ -443,7 +443,7 @@ pub enum FlushFault {
 named_enum! {
     /// A part of a member's directory.
     pub enum Part {
-        /// The log without its last append, since damage there cannot be distinguished from a torn write.
+        /// The log without its last append.
         Log = "log",
         /// The end of the log, also without its last append.
         LogEnd = "log_end",

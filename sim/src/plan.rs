@@ -149,8 +149,8 @@ pub struct ClusterSettings {
     pub election_ticks: u32,
     /// Whether members elect as the server does: in order, and at once if a killed process refuses connections.
     pub orders_elections: bool,
-    /// Whether a member with a torn append first waits for the other voters, as the server does.
-    pub doubts_torn_appends: bool,
+    /// Whether a member that starts prefers the newest log, and waits after a torn append, as the server does.
+    pub cautious_starts: bool,
     pub watch_progress_ns: u64,
     /// Time between two checkpoints of the remaining lease TTLs; `None`: there are none.
     pub lease_checkpoint_ns: Option<u64>,
@@ -176,7 +176,7 @@ impl ClusterSettings {
             integrity: draw_integrity(&mut Rng::named(seed, "integrity")),
             auth_token_ttl_ns: Rng::named(seed, "token ttl").log_between(2 * SECOND, 300 * SECOND),
             orders_elections: false,
-            doubts_torn_appends: false,
+            cautious_starts: false,
             begins_with_etcd: false,
             differs_from_etcd: 0.0,
             watch_progress_ns: rng.log_between(100 * MS, 20 * SECOND),

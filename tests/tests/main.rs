@@ -5,6 +5,7 @@
 
 mod access;
 mod archives;
+mod bad_member;
 mod clients;
 mod cluster;
 mod commands;

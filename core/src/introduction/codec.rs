@@ -26,7 +26,7 @@ impl Introduction {
         encode_position(e, self.committed);
         encode_numbers(e, self.voters.iter().map(|voter| voter.0));
         Cause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
-        e.bool(self.is_warned).bool(self.is_newly_forced);
+        e.bool(self.is_warned).bool(self.is_unused_founder);
 
         let Recollection { published, sighting, acknowledged, is_removed } = self.of_receiver;
         sighting.encode(e.u64(published));
@@ -58,7 +58,7 @@ impl Introduction {
             has_leader: d.bool()?,
             doubt: Cause::decode(d)?,
             is_warned: d.bool()?,
-            is_newly_forced: d.bool()?,
+            is_unused_founder: d.bool()?,
             of_receiver: Recollection {
                 published: d.u64()?,
                 sighting: Sighting::decode(d)?,

@@ -23,6 +23,8 @@ pub(super) struct Origin {
     pub members: Members,
     /// If this run forces a new cluster: the members of the old one.
     pub former_members: Vec<Member>,
+    /// Whether nothing has been written since a restore.
+    pub is_restored: bool,
     /// The newest run of each member that has begun in the log.
     logged_runs: BTreeMap<MemberId, u64>,
 }
@@ -46,6 +48,9 @@ impl Origin {
     pub fn read_log(&mut self, state: &State, entries: &[Entry]) {
         self.last_index = entries.last().map_or(state.applied, |entry| entry.index);
         self.members = members_after(state, entries);
+        self.is_restored = state.seen.epoch(HistoryId::FOUNDER) > 0
+            && entries.is_empty()
+            && state.members.iter().all(|member| state.seen.epoch(member.id) == 0);
 
         let commands = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
         for Command { header, action } in commands.filter_map(|entry| Command::decode_beginning(&entry.data))

@@ -42,6 +42,8 @@ pub(super) struct Trust {
     origin: Origin,
     /// Whether the program stores the ledger and exchanges introductions.
     is_enabled: bool,
+    /// Whether this member omits the waits that a timer ends.
+    is_impatient: bool,
     /// Whether anything has happened since the last review.
     has_news: bool,
     ticks: u64,
@@ -62,7 +64,8 @@ pub(super) struct Trust {
 /// A member that was accepted.
 struct Peer {
     latest: Introduction,
-    /// Its term and the end of its log when this member first met its current run.
+    /// When this member first met its current run, and its term and the end of its log then.
+    first_tick: u64,
     first_term: Term,
     first_last: Position,
     /// Whether one of the two had no history yet when they were last compared.
@@ -87,9 +90,10 @@ impl Trust {
         self.has_news = true;
     }
 
-    /// Whether the log must not be written yet. A new frame would hide the damage from the next start.
+    /// Whether the log must not be written yet. New entries would hide the damage from the next start.
     pub fn holds_log(&self) -> bool {
-        self.ledger.has_unstored(Cause::DamagedAppend) || self.verdict.is_some()
+        let is_serious = self.ledger.current.cause() >= Some(Cause::DamagedAppend);
+        (is_serious && self.ledger.has_unstored_doubt()) || self.verdict.is_some()
     }
 }
 
@@ -138,10 +142,10 @@ impl Node {
             committed: consensus.position_of(consensus.committed()).unwrap_or_default(),
             voters: state.members.voters().map(|voter| voter.id).collect(),
             applied: state.applied,
-            has_leader: consensus.leader().is_some(),
+            has_leader: consensus.hears_leader(),
             doubt: trust.ledger.current.cause(),
             is_warned: trust.ledger.has_stored(Cause::OlderLog) || self.has_caught_up(),
-            is_newly_forced: self.is_newly_forced(),
+            is_unused_founder: self.is_unused_founder(),
             of_receiver,
         }
     }
@@ -209,18 +213,16 @@ impl Node {
         }
         let has_others = self.trust.origin.members.voters().any(|voter| voter.id != self.id());
         match self.trust.origin.tail {
-            Tail::Torn if has_others => self.begin_doubt(Cause::TornAppend),
+            Tail::Torn if has_others && !self.trust.is_impatient => self.begin_doubt(Cause::TornAppend),
             Tail::Damaged => self.begin_doubt(Cause::DamagedAppend),
             Tail::Torn | Tail::Clean => {}
         }
     }
 
-    /// Makes this node continue at once after a torn append, for scenarios. Call it before the ledger is passed.
+    /// Makes this node wait only if it has evidence of a loss, for scenarios. Call it before the ledger is passed.
     #[doc(hidden)]
-    pub fn trust_torn_append(&mut self) {
-        if self.trust.origin.tail == Tail::Torn {
-            self.trust.origin.tail = Tail::Clean;
-        }
+    pub fn omit_cautious_start(&mut self) {
+        self.trust.is_impatient = true;
     }
 
     pub(super) fn on_introduced(&mut self, other: Introduction) {
@@ -251,10 +253,13 @@ impl Node {
 
         let same_run =
             self.trust.peers.get(&from).filter(|peer| peer.latest.runs.current() == other.runs.current());
+        let first_tick = same_run.map_or(self.trust.ticks, |peer| peer.first_tick);
         let first_term = same_run.map_or(other.term, |peer| peer.first_term);
         let first_last = same_run.map_or(other.last, |peer| peer.first_last);
         let is_provisional = own.history.and(other.history).is_none();
-        self.trust.peers.insert(from, Peer { latest: other, first_term, first_last, is_provisional });
+        self.trust
+            .peers
+            .insert(from, Peer { latest: other, first_tick, first_term, first_last, is_provisional });
     }
 
     /// Evidence that the other member has lost something is kept until that one is warned.
@@ -297,7 +302,7 @@ impl Node {
         let trust = &mut self.trust;
         let running_ns = trust.ticks.saturating_mul(self.config.heartbeat_ns);
         self.outputs.extend(trust.ledger.take_due(running_ns).map(FurtherOutput::StoreLedger));
-        if let Some(verdict) = trust.verdict.take_if(|_| !trust.ledger.has_unstored(Cause::OlderLog)) {
+        if let Some(verdict) = trust.verdict.take_if(|_| !trust.ledger.has_unstored_doubt()) {
             turn.halt(verdict);
         }
     }

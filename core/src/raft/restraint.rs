@@ -25,8 +25,8 @@ pub(crate) struct Restraint {
     pub is_absent: bool,
     /// It may have acknowledged entries up to here, so it votes as if it still had them.
     pub promised: Position,
-    /// Another member knows that this entry is committed, so no candidate without it may win.
-    pub committed: Position,
+    /// Another member has a log up to here, so it supports no candidate with an older one.
+    pub preferred: Position,
 }
 
 impl Consensus {
@@ -78,7 +78,7 @@ impl Consensus {
             checked => checked?,
         }
 
-        let required = self.restraint.promised.max(self.restraint.committed);
+        let required = self.restraint.promised.max(self.restraint.preferred);
         let is_dropped = match message.get_msg_type() {
             _ if self.is_absent() => true,
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote => {

@@ -233,6 +233,11 @@ impl Consensus {
             .filter(|_| self.config.pre_vote && !self.may_lose && may_campaign() && !self.is_sole_voter())
     }
 
+    /// Whether this member leads, or has recently heard its leader. A learner never gives up a silent one.
+    pub(crate) fn hears_leader(&self) -> bool {
+        self.is_leader() || (self.leader().is_some() && !self.is_leader_silent())
+    }
+
     fn is_leader_silent(&self) -> bool {
         self.raw.raft.election_elapsed >= self.config.election_ticks as usize
     }

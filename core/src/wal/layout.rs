@@ -62,6 +62,8 @@ pub struct Resume {
     pub(super) temporaries: Vec<String>,
     pub(crate) runs: Runs,
     pub(super) tail: Tail,
+    /// Whether an earlier segment ends with a damaged append, and no entry has followed.
+    pub(super) follows_damage: bool,
     /// Whether the last run has sealed its appends. The spare files of other runs may contain old frames.
     pub(super) is_sealing: bool,
     /// Whether the last segment has anything but zeros after `offset`.

@@ -140,9 +140,9 @@ pub struct Replayed {
 }
 
 impl Replayed {
-    /// What follows the last whole frame.
+    /// What follows the last whole frame. Damage counts until entries have been written after it.
     pub fn tail(&self) -> Tail {
-        self.resume.tail
+        if self.resume.follows_damage { Tail::Damaged } else { self.resume.tail }
     }
 
     /// Whether the log, of which some segments were skipped, has everything that is needed after a checkpoint at
@@ -199,6 +199,8 @@ pub struct Replay {
     /// The last segment so far.
     scan: Option<SegmentScan>,
     runs: Runs,
+    /// Whether an earlier segment ends with a damaged append, and no entry has followed.
+    follows_damage: bool,
 }
 
 impl Replay {
@@ -247,7 +249,10 @@ impl Replay {
         }
         self.segments.push_back(Segment { seq: header.seq, len: header.len, last: writer.last() });
         let mut scan = SegmentScan::new(file, len);
-        scan.is_sealing = self.scan.as_ref().is_some_and(|previous| previous.is_sealing);
+        if let Some(previous) = &self.scan {
+            scan.is_sealing = previous.is_sealing;
+            self.follows_damage |= previous.tail(*writer) == Tail::Damaged;
+        }
         self.scan = Some(scan);
         Ok(())
     }
@@ -347,6 +352,7 @@ impl Replay {
             self.hard_at = raw.lsn;
         }
         if let Some(last) = frame.entries.last() {
+            self.follows_damage = false;
             let lsn = raw.lsn;
             let last = last.index;
             let bytes = raw.encoded_len() as u64;
@@ -405,7 +411,7 @@ impl Replay {
             return Err(Damage { file, offset, why });
         }
         let dropped = (is_torn || tail == Tail::Damaged).then_some(Dropped { file, offset, lsn: lost });
-        let Replay { segments, hard, hard_at, frames, entries, base, runs, .. } = self;
+        let Replay { segments, hard, hard_at, frames, entries, base, runs, follows_damage, .. } = self;
         let resume = Resume {
             segments,
             offset: resume,
@@ -414,6 +420,7 @@ impl Replay {
             temporaries,
             runs,
             tail,
+            follows_damage,
             is_sealing,
             has_remains,
         };

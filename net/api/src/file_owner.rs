@@ -1,7 +1,5 @@
 //! Finds the member that has written a file, even if the rest of its data directory is damaged.
 
-use bytes::Buf;
-use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::checkpoint::{self, Fault};
 use holdfast_core::disk::BLOCK_LEN;
 use holdfast_core::recover::EarlierRuns;
@@ -9,9 +7,6 @@ use holdfast_core::wal::{HeaderError, Identity, SegmentHeader};
 
 /// How many bytes at the beginning of a file `FileOwner::of` needs.
 pub const HEAD_LEN: u64 = BLOCK_LEN;
-
-/// Where the ids of the cluster and the member are in a watermark.
-const WATERMARK_IDS_OFFSET: usize = 8;
 
 /// What a header with a correct checksum proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,10 +42,6 @@ fn of_checkpoint(head: &[u8]) -> Option<FileOwner> {
 }
 
 fn of_watermark(head: &[u8]) -> Option<FileOwner> {
-    EarlierRuns::new(Some(head), None).valid_watermark()?;
-
-    let mut ids = &head[WATERMARK_IDS_OFFSET..];
-    let cluster_id = ClusterId(ids.get_u64_le());
-    let member_id = MemberId(ids.get_u64_le());
-    Some(FileOwner::Member(Identity { cluster_id, member_id }))
+    let watermark = EarlierRuns::new(Some(head), None).valid_watermark()?;
+    Some(FileOwner::Member(watermark.identity()))
 }

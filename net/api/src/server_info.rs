@@ -25,6 +25,11 @@ pub const NOT_SERVING: &str =
 pub const BEING_REPLACED: &str =
     "its data directory is damaged, and it waits for a majority of the members to replace it";
 
+/// The same error if the host has no data, or data that the others have refused.
+#[doc(hidden)]
+pub const NOT_ADMITTED: &str =
+    "it has no usable data, and waits for the other hosts of --members-file to admit a new member";
+
 /// Ids and settings that do not change while a member runs.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerInfo {

@@ -60,8 +60,8 @@ pub trait Disk: Clone + Send + 'static {
 /// What to do if the missing files of the data directory `dir` cannot be put back.
 pub(crate) fn remedy_for_lost_data(dir: &Path) -> String {
     format!(
-        "if the files are lost, keep the rest; while a majority runs without this member, replace it with a new one in \
-         other directories; otherwise use a backup, or `holdfastutl snapshot restore {} --skip-hash-check`, which \
+        "if the files are lost, keep the rest; while a majority runs without this member, replace it with `holdfastctl \
+         member replace`; otherwise use a backup, or `holdfastutl snapshot restore {} --skip-hash-check`, which \
          saves what is left",
         dir.display()
     )

@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::server_info::NOT_ADMITTED;
 use holdfast_api::tls::Acceptor;
 use holdfast_core::request::Request;
 use holdfast_net::backup::Snapshots;
@@ -31,7 +32,7 @@ use tracing::{error, info, warn};
 use self::error::ServeError;
 use self::start::{Start, Started};
 use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
-use crate::disk::data_dir::DataDir;
+use crate::disk::data_dir::{DataDir, MEMBER};
 use crate::event::Event;
 use crate::host::Progress;
 use crate::host::memory;
@@ -111,11 +112,15 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
     let config = &*replacement::prepare(config)?;
+    let has_served = crate::journal::read_size(&config.storage.data_dir.join(MEMBER)).is_some();
     let start = Start { config, ports: &ports, connection_limits: &connection_limits, tokens, progress };
     let started = start.run(&mut secured, peer_ports).await?;
     signals.exit_immediately(false);
     let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
 
+    if !has_served {
+        waiting::hear_objections(&config.cluster).await;
+    }
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     let context =
@@ -277,6 +282,9 @@ impl ServeContext<'_> {
                     replacement::complete(self.config);
                     member.core_handle.set_starting(false);
                 }
+                () = member.core_handle.stopped(), if self.config.cluster.members_file.is_some() => {
+                    return self.await_removal(member, ports, secured, signals).await.map(ControlFlow::Break);
+                }
                 () = waiting::until_overdue(&member.metrics, self.config.raft.election_timeout), if !are_open => {
                     if member.core_handle.is_stopped() {
                         continue;
@@ -301,6 +309,26 @@ impl ServeContext<'_> {
             }
         }
         Ok(ControlFlow::Continue(serving))
+    }
+
+    /// Responds in place of a node that has stopped with outdated data, until the cluster has removed its member.
+    async fn await_removal(
+        &self,
+        member: &mut Member,
+        ports: &Ports,
+        secured: &Secured,
+        signals: &mut Signals,
+    ) -> Result<Ending, ServeError> {
+        self.stop.send_replace(true);
+        tokio::select! {
+            biased;
+            ending = signals.next() => Ok(ending),
+            ended = &mut member.core.ended => exit_result(ended),
+            failed = repair::stand_in(NOT_ADMITTED, ports, secured, &self.connection_limits) => {
+                let Err(error) = failed;
+                Err(ServeError::Thread(error))
+            }
+        }
     }
 
     /// Starts to serve ports of the same kind.

@@ -16,7 +16,7 @@ impl Plan {
     pub(super) fn order_elections(&mut self) {
         let rng = &mut Rng::named(self.seed, "ordered elections");
         self.settings.orders_elections = rng.chance(0.75);
-        self.settings.doubts_torn_appends = true;
+        self.settings.cautious_starts = true;
         if self.crashes.max > 0 && !self.properties().is_undisturbed {
             self.network.missed_evidence = *rng.pick(&[0.0, 0.0, 0.4]);
             self.network.false_evidence = *rng.pick(&[0.0, 0.0, 0.02]);

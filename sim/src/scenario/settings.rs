@@ -169,7 +169,7 @@ fn timing(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.set("heartbeat", TIME, &mut plan.settings.heartbeat_ns)?;
     f.set("election_ticks", Number(2, 1000), &mut plan.settings.election_ticks)?;
     f.field("ordered_elections", FLAG, &mut plan.settings.orders_elections)?;
-    f.field("doubts_torn_appends", FLAG, &mut plan.settings.doubts_torn_appends)?;
+    f.field("cautious_starts", FLAG, &mut plan.settings.cautious_starts)?;
     f.set("lease_checkpoint", TIME_OR_OFF, &mut plan.settings.lease_checkpoint_ns)?;
     f.set("watch_progress", TIME, &mut plan.settings.watch_progress_ns)?;
     (plan.settings.heartbeat_ns, plan.settings.watch_progress_ns) =

@@ -19,8 +19,8 @@ const LEDGER_NS_MAX: u64 = 20 * MS;
 
 impl World {
     pub(super) fn pass_ledger(&self, m: usize, node: &mut Node) {
-        if !self.env.plan.settings.doubts_torn_appends {
-            node.trust_torn_append();
+        if !self.env.plan.settings.cautious_starts {
+            node.omit_cautious_start();
         }
         if !self.env.plan.member(m).runs_etcd {
             node.pass(FurtherInput::Ledger(self.machines[m].directory.ledger.clone()));

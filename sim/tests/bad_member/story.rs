@@ -42,7 +42,14 @@ pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
 
     let returning: Vec<usize> =
         shuffled(world).into_iter().filter(|m| mishaps.get(m) != Some(&Mishap::Gone)).collect();
-    start_in_disorder(world, &returning);
+    if is_blackout && mishaps.len() == 1 && !lagging.is_empty() && Rng::named(seed, "together").chance(0.4) {
+        lagging.iter().for_each(|m| world.lose_power(*m));
+        world.holders.extend(writing);
+        world.cut_off.clear();
+        returning.iter().for_each(|m| world.start(*m));
+    } else {
+        start_in_disorder(world, &returning);
+    }
     check_intact_members(world);
     check_bad_members(world, &mishaps);
     mishaps.into_values().collect()

@@ -36,6 +36,8 @@ pub struct World {
     /// The machines that have lost frames without a trace, each with its last frame. Until one has met a witness of
     /// that loss, no protocol could notice it, so it meets nobody else.
     pub unaware: BTreeMap<usize, Lsn>,
+    /// The machines that count as witnesses because they have the last writes, and stay reachable.
+    pub holders: BTreeSet<usize>,
     step: u64,
     is_verbose: bool,
     /// The messages on their way. Both directions are open, or neither.
@@ -54,6 +56,7 @@ impl World {
             cut_off: BTreeSet::new(),
             bad: BTreeSet::new(),
             unaware: BTreeMap::new(),
+            holders: BTreeSet::new(),
             step: 0,
             is_verbose,
             connections: BTreeMap::new(),
@@ -221,6 +224,6 @@ impl World {
     fn may_meet(&self, m: usize, other: usize) -> bool {
         let Some(last_frame) = self.unaware.get(&m) else { return true };
         let seen = self.sightings.get(&(m, other)).and_then(|seen| seen.values().max());
-        !self.bad.contains(&other) && seen > Some(last_frame)
+        !self.bad.contains(&other) && (seen > Some(last_frame) || self.holders.contains(&other))
     }
 }

@@ -1,17 +1,24 @@
 //! `why` after a forced start or a restore, which the simulator does not have.
 
 use holdfast_tests::cluster::{ProcessCluster, status};
-use holdfast_tests::process::{Program, Server, built};
+use holdfast_tests::process::{Program, Server, Signal, built};
 use holdfast_tests::wait::{block_until, until};
 
 use super::{ctl, hold, path_in, run};
 
-/// Members that reach it would learn that they were removed, and stop.
-fn force(member: &mut Server) {
-    member.terminate();
+/// Creates a second cluster, which is possible only while the member and the others do not reach each other.
+pub fn force(cluster: &mut ProcessCluster, forced: usize) {
+    let signal_all = |cluster: &ProcessCluster, signal| {
+        cluster.members.iter().filter(|member| member.is_running()).for_each(|member| member.signal(signal));
+    };
+    cluster.members[forced].terminate();
+    signal_all(cluster, Signal::STOP);
+
+    let member = &mut cluster.members[forced];
     member.set_flags(&["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"]);
     member.spawn();
     member.wait_ready();
+    signal_all(cluster, Signal::CONT);
 }
 
 /// The answer to a question, once the timelines have the forced start.
@@ -30,7 +37,7 @@ async fn forced_copy_is_not_mistaken_for_the_cluster_that_it_has_left() {
     let leader = cluster.leader().await;
     let copy = (leader + 1) % 3;
     let lease = hold(&cluster.members[copy], "lock", "600");
-    force(&mut cluster.members[copy]);
+    force(&mut cluster, copy);
     let (leader, copy) = (&cluster.members[leader], &cluster.members[copy]);
     ctl(copy, &["lease", "revoke", &lease]);
     ctl(leader, &["put", "later", "v"]);

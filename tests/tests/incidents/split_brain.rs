@@ -65,13 +65,8 @@ fn members_that_have_each_formed_a_cluster_are_found() {
 #[test]
 fn member_that_was_forced_into_a_new_cluster_is_found() {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
-    let forced = &mut cluster.members[2];
-    forced.terminate();
-    // Members that reach it learn that they were removed, and stop. The split lasts only while they cannot.
-    forced.set_flags(&["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"]);
-    forced.spawn();
-    forced.wait_ready();
-    ctl(forced, &["put", "k", "of the minority"]);
+    super::breaks::force(&mut cluster, 2);
+    ctl(&cluster.members[2], &["put", "k", "of the minority"]);
     cluster.members[0].wait_ready();
     ctl(&cluster.members[0], &["put", "k", "of the majority"]);
     check_split(cluster.endpoints(), 2);
@@ -86,9 +81,14 @@ fn majority_that_a_forced_member_has_stopped_returns_with_its_data() {
     forced.terminate();
     first.wait_ready();
     ctl(first, &["put", "k", "only on the majority"]);
+    first.kill();
+    second.kill();
     forced.set_flags(&["--force-new-cluster"]);
     forced.spawn();
+    forced.wait_ready();
+    ctl(forced, &["put", "k", "of the forced member"]);
     for member in [&mut *first, &mut *second] {
+        member.spawn();
         member.wait_end();
         assert!(member.log().contains("permanently removed from the cluster"), "{}", member.log_tail());
     }

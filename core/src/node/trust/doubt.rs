@@ -12,16 +12,16 @@ use std::collections::BTreeSet;
 
 use super::Peer;
 use crate::base::MemberId;
-use crate::boundary::FurtherOutput;
+use crate::boundary::{FurtherOutput, OUTDATED_DATA};
 use crate::ledger::{Cause, Doubt};
 use crate::node::{Node, Phase};
-use crate::raft::Restraint;
+use crate::raft::{Position, Restraint};
 
 /// Election timeouts for which a torn append is doubted. A power failure must not need an operator.
 const TORN_ELECTIONS: u64 = 10;
 
-/// Election timeouts in which the best of the remaining logs can win, after an operator has given up the others.
-const ACCEPTED_ELECTIONS: u64 = 3;
+/// Election timeouts in which the voter with the newest log can win, before any other may.
+const HEAD_START_ELECTIONS: u64 = 3;
 
 /// How far this run has come with its doubt.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -45,7 +45,8 @@ impl Node {
     }
 
     pub(in crate::node) fn on_loss_accepted(&mut self, id: u64) {
-        let is_meant = self.trust.ledger.current.doubt().is_some_and(|doubt| doubt.id == id);
+        let is_meant =
+            self.trust.ledger.current.doubt().is_some_and(|doubt| doubt.id == id && doubt.may_be_accepted());
         if is_meant && !matches!(self.trust.recovery, Recovery::Excused(_)) {
             self.trust.recovery = Recovery::Excused(self.trust.ticks);
             self.trust.has_news = true;
@@ -70,19 +71,33 @@ impl Node {
             None => Restraint::default(),
         };
 
-        // This protects a member whose loss has left no other trace.
         if !self.has_caught_up() {
-            let committed = self.trust.peers.values().map(|peer| peer.latest.committed);
-            restraint.committed = committed.max().unwrap_or_default();
+            restraint.preferred = self.preferred_log();
         }
         self.consensus.restrain(restraint);
+    }
+
+    /// The least that a member demands of a candidate at any start, since a loss may have left no trace: what another
+    /// member knows to be committed, and for a while all that another voter has.
+    fn preferred_log(&self) -> Position {
+        let patience = HEAD_START_ELECTIONS * u64::from(self.config.election_ticks);
+        let demanded_for = |Peer { latest, first_last, first_tick, .. }: &Peer| {
+            let is_new = self.trust.ticks < first_tick + patience && !self.trust.is_impatient;
+            let has_head_start = is_new && !self.is_known_learner(latest.from);
+            if has_head_start { latest.committed.max(*first_last) } else { latest.committed }
+        };
+        self.trust.peers.values().map(demanded_for).max().unwrap_or_default()
+    }
+
+    fn is_known_learner(&self, member: MemberId) -> bool {
+        self.trust.origin.members.get(member).is_some_and(|member| member.is_learner)
     }
 
     fn recover(&mut self, cause: Cause) -> Restraint {
         let voters = self.other_voters();
         let election_ticks = u64::from(self.config.election_ticks);
         let ends_at_tick = match self.trust.recovery {
-            Recovery::Excused(tick) => Some(tick + ACCEPTED_ELECTIONS * election_ticks),
+            Recovery::Excused(tick) => Some(tick + HEAD_START_ELECTIONS * election_ticks),
             _ => (cause == Cause::TornAppend).then_some(TORN_ELECTIONS * election_ticks),
         };
         if ends_at_tick.is_some_and(|tick| self.trust.ticks >= tick) {
@@ -161,13 +176,18 @@ impl Node {
     /// Nobody can help the only voter, so it fails in a way that its supervisor notices.
     fn stop_if_alone(&mut self, cause: Cause, voters: &[MemberId]) {
         let is_replayed = self.state().applied >= self.consensus.committed();
-        if voters.is_empty() && is_replayed && self.trust.origin.members.get(self.id()).is_some() {
-            self.trust.verdict = Some(format!(
-                "this member may have lost acknowledged writes, because {}, and there is no other voter; restore a \
-                 backup, or run `holdfastutl accept-loss` to continue with what is left",
-                cause.text()
-            ));
+        if !voters.is_empty() || !is_replayed || self.trust.origin.members.get(self.id()).is_none() {
+            return;
         }
+
+        self.trust.verdict = Some(match cause {
+            Cause::Outdated => format!("{}: {OUTDATED_DATA}", cause.text()),
+            _ => format!(
+                "this member may have lost acknowledged writes, because {}, and there is no other voter; unless a \
+                 learner or a backup has them, run `holdfastutl accept-loss` to continue with what is left",
+                cause.text()
+            ),
+        });
     }
 
     fn explain_doubt(&mut self, awaited: &str) {

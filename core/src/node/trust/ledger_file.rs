@@ -31,9 +31,9 @@ impl LedgerFile {
         self.stored.cause() >= Some(cause)
     }
 
-    /// Whether there is such a doubt that a crash would make the member forget.
-    pub fn has_unstored(&self, cause: Cause) -> bool {
-        self.current.cause() >= Some(cause) && !self.has_stored(cause)
+    /// Whether there is a doubt that a crash would make the member forget.
+    pub fn has_unstored_doubt(&self) -> bool {
+        self.current.cause() > self.stored.cause()
     }
 
     /// The next contents of the file, if a write is due. `running_ns`: the time since the start.

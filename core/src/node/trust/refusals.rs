@@ -36,7 +36,7 @@ impl Node {
         let is_behind = self.verdict_of_witness().or_else(|| self.verdict_of_former_cluster());
         if let Some(why) = &is_behind {
             // The next run may meet only members that know less.
-            self.begin_doubt(Cause::OlderLog);
+            self.begin_doubt(Cause::Outdated);
             self.trust.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation.clone_from(why));
         }
         self.trust.verdict =
@@ -53,17 +53,17 @@ impl Node {
         Some(format!("{witness} knows of a later run of this member: {OUTDATED_DATA}"))
     }
 
-    /// A forced cluster gives way to the old one as long as that loses nothing.
+    /// A member that believes to be alone gives way to a working cluster that still lists it. If an operator has begun
+    /// its history, it does so only as long as that loses nothing.
     fn verdict_of_former_cluster(&self) -> Option<String> {
-        let still_works = |Refusal { objection, introduction, .. }: &Refusal| {
-            *objection == Objection::OtherHistory
-                && introduction.has_leader
-                && !introduction.of_receiver.is_removed
-        };
-        let former = self.refusal_by(still_works).filter(|_| self.is_newly_forced())?;
-        Some(format!(
-            "this member has forced a new cluster, but {former} has a leader in the old one: {OUTDATED_DATA}"
-        ))
+        let is_alone =
+            self.state().members.iter().count() == 1 && self.trust.origin.members.iter().count() == 1;
+        let mut refusals = self.trust.refusals.values();
+        refusals.find_map(|Refusal { objection, introduction, .. }| {
+            let gives_way = self.is_unused_founder() || (is_alone && *objection == Objection::Diverged);
+            let is_listed = introduction.voters.contains(&self.id());
+            self.verdict_of(&introduction.voters).filter(|_| gives_way && is_listed)
+        })
     }
 
     /// Members that return after a forced start must not form a second cluster beside one that is in use.
@@ -78,7 +78,7 @@ impl Node {
         }
 
         let forced = self.refusal_by(|Refusal { objection, introduction, .. }| {
-            let is_in_use = introduction.has_leader && !introduction.is_newly_forced;
+            let is_in_use = introduction.has_leader && !introduction.is_unused_founder;
             *objection == Objection::OtherHistory && introduction.of_receiver.is_removed && is_in_use
         })?;
         Some(format!(
@@ -89,11 +89,16 @@ impl Node {
     /// Until the others have a leader, they may be the next to be restored.
     fn verdict_of_majority(&self) -> Option<String> {
         let voters: Vec<MemberId> = self.state().members.voters().map(|voter| voter.id).collect();
+        self.verdict_of(&voters).filter(|_| !self.consensus.hears_leader())
+    }
+
+    /// `None` unless a majority of these voters has another history, and a leader.
+    fn verdict_of(&self, voters: &[MemberId]) -> Option<String> {
         let foreign =
             |voter: &MemberId| self.trust.refusals.get(voter).filter(|refusal| refusal.is_foreign());
         let working: Vec<&Refusal> =
             voters.iter().filter_map(foreign).filter(|other| other.introduction.has_leader).collect();
-        if 2 * working.len() <= voters.len() || self.consensus.leader().is_some() {
+        if 2 * working.len() <= voters.len() {
             return None;
         }
 
@@ -102,21 +107,25 @@ impl Node {
         Some(format!("{} work without this member, and {objection}: {OUTDATED_DATA}", self.names(&others)))
     }
 
-    pub(super) fn is_newly_forced(&self) -> bool {
+    /// Whether this run has begun a cluster of one, by force or after a restore, and nobody has used it yet.
+    pub(super) fn is_unused_founder(&self) -> bool {
+        let origin = &self.trust.origin;
+        let is_founder =
+            !origin.former_members.is_empty() || (origin.is_restored && origin.members.iter().count() == 1);
+
         let state = self.state();
         let is_untouched = |first| state.kv.revision() == first && state.members.iter().count() == 1;
-        !self.former_members().is_empty() && self.trust.first_revision.is_none_or(is_untouched)
+        is_founder && self.trust.first_revision.is_none_or(is_untouched)
     }
 
     /// An error in its status makes a member look unhealthy, so one with a leader only reports a second cluster.
     pub(super) fn explain_refusals(&self) -> impl Iterator<Item = String> {
-        let matters =
-            |refusal: &&Refusal| self.consensus.leader().is_none() || refusal.introduction.has_leader;
+        let matters = |refusal: &&Refusal| !self.consensus.hears_leader() || refusal.introduction.has_leader;
         self.trust.refusals.values().filter(matters).map(|refusal| {
             let remedy = if refusal.is_foreign() {
-                "restore all members from one backup, or replace the one that is wrong"
+                "keep both data directories until you know which one is right"
             } else {
-                "put its data back, or replace it"
+                "it needs its own data, or `holdfastctl member replace`"
             };
             format!(
                 "this member refuses {}, because {}; {remedy}",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration;
-use holdfast_api::server_info::{BEING_REPLACED, NOT_SERVING, WAITS_FOR};
+use holdfast_api::server_info::{BEING_REPLACED, NOT_ADMITTED, NOT_SERVING, WAITS_FOR};
 use holdfast_core::status::Status as Refusal;
 
 use super::overview::{MemberView, Overview, Report, is_unstarted};
@@ -20,6 +20,9 @@ const CERTIFICATE_DAYS_MIN: i64 = 30;
 const LAG_MAX: u64 = 5000;
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/probing_status.go, which logs a larger difference between members.
 const CLOCKS_APART_MAX_MS: i64 = 1000;
+
+/// How the sentence of a member ends that doubts its log.
+const MAY_LACK_WRITES: &str = "so it may lack acknowledged writes";
 
 /// The kinds of problems that a member describes itself, each with the beginning of its sentences in a status.
 const DESCRIBED: [(&str, &str); 3] = [
@@ -73,11 +76,19 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
     let count = voters().count();
     let running = voters().filter(|view| view.report.is_ok()).count();
     let majority = count / 2 + 1;
+    let is_reason =
+        |error: &String| error.ends_with(MAY_LACK_WRITES) || described_kind(error) == Some("history");
+    let has_own_reason =
+        |view: &MemberView| view.report.as_ref().is_ok_and(|it| it.status.errors.iter().any(is_reason));
     let advice = if running < majority {
         format!(
             "{running} of {count} voting members respond, and {majority} must. Start the others, with their data \
              directories."
         )
+    } else if voters().any(has_own_reason) {
+        "Enough members respond, but not all of them count, for the reasons below. If one waits for a member that is \
+         gone for good, see `holdfastutl accept-loss`."
+            .to_owned()
     } else {
         "Enough members respond, so an election is in progress, or the connections between them fail or are too slow: \
          their logs name the URLs that fail."
@@ -103,6 +114,10 @@ fn no_reply(overview: &Overview, view: &MemberView) -> Option<Problem> {
              `member remove {member_id:x}`."
         );
         return Some(Problem { kind: "unstarted", member_id, text });
+    }
+    if why.contains(NOT_ADMITTED) {
+        let text = format!("{} does not serve: {NOT_ADMITTED}.", overview.name_of(member_id));
+        return Some(Problem { kind: "waiting", member_id, text });
     }
     if why.contains(BEING_REPLACED) {
         let text = format!(

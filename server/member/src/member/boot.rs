@@ -311,7 +311,12 @@ fn log_recovery(found: &Found) {
     if let Some(dropped) = found.dropped() {
         let Dropped { file: path, offset, lsn } = dropped;
         if found.log.tail() == Tail::Damaged {
-            error!(path, offset, frame = lsn.0, "the last write of the log is damaged; check the disk");
+            error!(
+                path,
+                offset,
+                frame = lsn.0,
+                "dropped a damaged write at the end of the log; it may have been acknowledged; check the disk"
+            );
         } else {
             warn!(path, offset, frame = lsn.0, "dropped an incomplete write at the end of the log");
         }

@@ -32,7 +32,8 @@ impl ExitReason {
 /// What to consider before the remedy in the reason for a halt. The others may be the ones that have lost their data.
 fn caution(why: &str) -> &'static str {
     if why.ends_with(OUTDATED_DATA) {
-        ", but check the data of the cluster first, and keep this directory"
+        ", but check the data of the cluster first, and keep this directory; while a majority runs, \
+         `holdfastctl member replace` does that"
     } else {
         ""
     }

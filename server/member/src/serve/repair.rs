@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::server_info::BEING_REPLACED;
 use holdfast_core::boundary::Limits;
 use holdfast_core::wal::Identity;
 use holdfast_net::listen::{Options, StandIn};
@@ -29,6 +28,9 @@ use crate::member::damage::{self, ForeignData};
 use crate::peers::listener::PeerListener;
 use crate::peers::members_file;
 use crate::tls::ports::Secured;
+
+/// An ordinary start is over by then, and a liveness probe waits longer.
+const METRICS_PORTS_DELAY: Duration = Duration::from_millis(500);
 
 /// A replacement usually has its new member within this time. Until then, clients wait as during any start.
 const CLIENT_PORTS_DELAY: Duration = Duration::from_secs(5);
@@ -117,17 +119,23 @@ fn not_replaced(refusal: ServeError, obstacle: Obstacle) -> ServeError {
 }
 
 /// Responds in place of the member until the future is dropped, so that no liveness probe ends the process.
-pub async fn stand_in(ports: &Ports, secured: &Secured, limits: &ConnectionLimits) -> io::Result<Infallible> {
+pub async fn stand_in(
+    reason: &'static str,
+    ports: &Ports,
+    secured: &Secured,
+    limits: &ConnectionLimits,
+) -> io::Result<Infallible> {
     let (_close, closed) = watch::channel(false);
     let service = StandIn {
-        reason: BEING_REPLACED,
-        plain: Arc::new(|request| Box::pin(ready(response(respond(request.uri().path()))))),
+        reason,
+        plain: Arc::new(move |request| Box::pin(ready(response(respond(request.uri().path(), reason))))),
     };
     let serve = |ports: &[Port], acceptor, connection_limit| {
         let options = Options { connection_limit, ..Options::default() };
         serve_all(ports, || service.clone(), &PortOptions { options, acceptor, threads: 1 }, &closed)
     };
 
+    tokio::time::sleep(METRICS_PORTS_DELAY).await;
     serve(&ports.metrics, secured.metrics.clone(), limits.metrics.clone())?;
     tokio::time::sleep(CLIENT_PORTS_DELAY).await;
     serve(&ports.clients, secured.clients.clone(), limits.clients.clone())?;
@@ -135,10 +143,10 @@ pub async fn stand_in(ports: &Ports, secured: &Secured, limits: &ConnectionLimit
     pending().await
 }
 
-fn respond(path: &str) -> HttpResponse {
+fn respond(path: &str, reason: &str) -> HttpResponse {
     match path {
         "/livez" => HttpResponse::ok(TEXT, "ok\n"),
-        "/health" => HttpResponse::error(503, &health_body(Some(BEING_REPLACED))),
-        _ => HttpResponse::error(503, BEING_REPLACED),
+        "/health" => HttpResponse::error(503, &health_body(Some(reason))),
+        _ => HttpResponse::error(503, reason),
     }
 }

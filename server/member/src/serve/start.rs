@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_api::server_info::{BEING_REPLACED, NOT_ADMITTED};
 use holdfast_core::boundary::Limits;
 use holdfast_core::node::BootError;
 use holdfast_core::wal::LayoutConfig;
@@ -76,12 +77,19 @@ impl Start<'_> {
 
         secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
         let peer_listener = new_peer_listener(config, peer_ports, secured);
-        let repair = match accepted {
-            Ok(accepted) => return self.start_member(accepted, peer_listener).await,
-            Err(repair) => repair,
+        let reason = match accepted {
+            Ok(accepted) if config.cluster.members_file.is_none() => {
+                return self.start_member(accepted, peer_listener).await;
+            }
+            Ok(_) => NOT_ADMITTED,
+            Err(_) => BEING_REPLACED,
         };
 
-        let replacement = async {
+        let start = async {
+            let repair = match accepted {
+                Ok(accepted) => return self.start_member(accepted, peer_listener).await,
+                Err(repair) => repair,
+            };
             let empty = repair.remove_member(&peer_listener).await?;
             // A directory without a log is refused before its start is watched.
             resident::measure();
@@ -89,8 +97,8 @@ impl Start<'_> {
         };
         tokio::select! {
             biased;
-            started = replacement => started,
-            failed = repair::stand_in(self.ports, secured, self.connection_limits) => {
+            started = start => started,
+            failed = repair::stand_in(reason, self.ports, secured, self.connection_limits) => {
                 let Err(error) = failed;
                 Err(ServeError::Thread(error))
             }
@@ -231,7 +239,7 @@ fn open_disk(config: &ServerConfig, directory: &mut DataDir) -> Result<RealDisk,
 }
 
 /// Sizes of log segments, and limits. If system calls are recorded, the sizes are small, so that a short test covers
-/// new segments, reused ones and checkpoints.
+/// new segments, reclaimed ones and checkpoints.
 fn sizes(disk: &RealDisk) -> (LayoutConfig, Limits) {
     if !disk.has_syscall_log() {
         return (LayoutConfig::default(), Limits::default());

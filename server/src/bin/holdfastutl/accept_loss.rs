@@ -34,8 +34,9 @@ the wait. The member may be running.",
 .flags(&[DATA_DIR.spec, YES.spec]);
 
 const RISK: &str = "\
-If it continues, a write is lost if this member has acknowledged and forgotten it, and no running member has it.
+If it continues, a write is lost if this member has acknowledged and forgotten it, and no running voter has it.
 Its revision may then be used again. Start all other members that still have their data first.
+A learner does not count: if it has the write, save its data with `snapshot save` instead.
 A member that is given up must not return: remove it when the cluster has a leader.";
 
 /// Root may run the command for a member of another user. The directory keeps all others out.
@@ -49,10 +50,16 @@ fn accept_loss(parsed: &ParsedArgs) -> CommandResult {
 
     let member = data_dir.join("member");
     let Some(doubt) = read_doubt(&member)? else {
-        return print(
-            b"At its last start, this member had no doubt about its log, so there is nothing to accept.\n",
-        );
+        return print(b"This member has recorded no doubt about its log, so there is nothing to accept.\n");
     };
+    if !doubt.may_be_accepted() {
+        return Err(Exit::error(
+            "the cluster has refused this data directory, so the member cannot continue with it; while a majority \
+             runs, use `holdfastctl member replace`; otherwise the member with the newest data needs \
+             --force-new-cluster",
+        ));
+    }
+
     print(format!("The member reports: {}.\n{RISK}\n", doubt.explanation).as_bytes())?;
     if !parsed.get(YES) {
         return Err(Exit::error("nothing was changed; add --yes to accept this"));

@@ -123,7 +123,7 @@ fn status_of(before: &Before<'_>) -> StatusResponse {
 /// Whether an error of Status is a sentence about a wait, a refusal or damage for which the member may have a reason.
 fn may_explain_trouble(after: &After<'_>, error: &str) -> bool {
     let may_wait =
-        !after.before.has_leader || after.env.plan.settings.doubts_torn_appends || after.has_damaged_files;
+        !after.before.has_leader || after.env.plan.settings.cautious_starts || after.has_damaged_files;
     (error.starts_with("this member waits for ") && may_wait)
         || (error.starts_with("this member refuses ") && after.env.counts.wipes + after.env.counts.flips > 0)
         || (error.starts_with("the log of this member is damaged") && after.has_damaged_files)
