@@ -89,7 +89,9 @@ impl Node {
     /// Until the others have a leader, they may be the next to be restored.
     fn verdict_of_majority(&self) -> Option<String> {
         let voters: Vec<MemberId> = self.state().members.voters().map(|voter| voter.id).collect();
-        self.verdict_of(&voters).filter(|_| !self.consensus.hears_leader())
+        // During a replay, the voters are those of an earlier time.
+        let is_replayed = self.state().applied >= self.consensus.committed();
+        self.verdict_of(&voters).filter(|_| is_replayed && !self.consensus.hears_leader())
     }
 
     /// `None` unless a majority of these voters has another history, and a leader.
