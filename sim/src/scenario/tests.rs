@@ -113,7 +113,7 @@ const INVALID: &[(&str, &str)] = &[
     ),
     (
         "about = \"x\"\nstep = [\n  { start = 0 },\n  { flip = { member = 0, part = \"tail\" } },\n]\n",
-        "scenario.toml:4: `part` must be one of log, log_end, checkpoint",
+        "scenario.toml:4: `part` must be one of log, log_end, last_append, checkpoint",
     ),
     (
         "about = \"x\"\ndisk = { loses = [\"tail\", \"all\"] }\n",
