@@ -2,7 +2,7 @@
 
 Two of three members acknowledge a write while the third is down. All are killed, and the directory of one of the two
 goes bad. That member starts first, then the one that lacks the write, and much later the one that has it. In the cases
-"while the others run", only the bad member stops.
+"while the others run" and those of a grown cluster, only the bad member stops.
 
 Prints the table for docs/start/comparison.md. Exit code: 0 if Holdfast does what that page says, 2 for a wrong command
 line, and 1 otherwise.
@@ -77,6 +77,20 @@ def copy_earlier_cluster(cluster: Cluster) -> None:
     for member in cluster.members:
         shutil.rmtree(cluster.directory(member))
     cluster.start_all()
+
+
+def copy_and_grow(cluster: Cluster) -> None:
+    """Founds the cluster again with its first member alone, as kubeadm does."""
+    cluster.kill(*cluster.members)
+    for member in cluster.members:
+        shutil.rmtree(cluster.directory(member))
+
+    cluster.grows = True
+    cluster.start(BAD)
+    cluster.put(BAD, b"started")
+    copy(cluster)
+    cluster.add(INTACT)
+    cluster.add(LAGGING)
 
 
 def put_copy_back(cluster: Cluster) -> None:
@@ -170,6 +184,8 @@ CASES = [
     Case("it is restored from a backup", after_power_failure, restore, save_backup),
     Case("it is restored while the others run", while_others_run, restore, save_backup),
     Case("the member is forced while the others run", while_others_run, force),
+    Case("the first member of a grown cluster is empty", while_others_run, wipe, copy_and_grow),
+    Case("it is a copy from before the others joined", while_others_run, put_copy_back, copy_and_grow),
 ]
 
 

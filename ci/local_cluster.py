@@ -14,6 +14,8 @@ from typing import Any
 # Below the ports that the kernel gives to outgoing connections.
 PORTS = iter(range(24000, 27000))
 START_S = 40
+# Members refuse an addition until they have been connected for five seconds.
+HEALTHY_S = 7
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,7 @@ class Cluster:
         self.peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in self.members]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.extra_flags: dict[int, list[str]] = {}
+        self.grows = False
 
     def directory(self, member: int) -> Path:
         return self.folder / f"m{member}"
@@ -63,7 +66,8 @@ class Cluster:
         return f"http://127.0.0.1:{self.client_ports[member]}"
 
     def identity_flags(self, member: int) -> list[str]:
-        initial = ",".join(f"m{other}={url}" for other, url in enumerate(self.peer_urls))
+        known_urls = self.peer_urls[: member + 1] if self.grows else self.peer_urls
+        initial = ",".join(f"m{other}={url}" for other, url in enumerate(known_urls))
         return [
             f"--name=m{member}",
             f"--data-dir={self.directory(member)}",
@@ -93,6 +97,16 @@ class Cluster:
             self.put(member, b"started")
         # The members finish their own writes, and learn of each other's.
         time.sleep(2)
+
+    def add(self, member: int) -> None:
+        """Lets the next member join a cluster that grows."""
+        time.sleep(HEALTHY_S)
+        peer_urls = f"--peer-urls={self.peer_urls[member]}"
+        self.run_tool("ctl", "--endpoints", self.url(0), "member", "add", f"m{member}", peer_urls)
+
+        self.extra_flags[member] = ["--initial-cluster-state=existing"]
+        self.start(member)
+        self.put(member, b"joined")
 
     def kill(self, *members: int) -> None:
         processes = [self.processes.pop(member) for member in members if member in self.processes]

@@ -192,6 +192,12 @@ pub enum FurtherInput {
     /// The log up to this frame is damaged, and later frames go to other files. The next turns write a checkpoint and
     /// reclaim it. [`LogScrub`](crate::wal::scrub::LogScrub) finds such damage.
     DamagedLog(Lsn),
+    /// Once, after [`Ledger`](FurtherInput::Ledger): the time within which running members connect to one that has
+    /// started. If its data has no other voter, the member waits this long before it leads.
+    AwaitObjections { wait_ns: u64 },
+    /// A member of this cluster has expected another one at this address, and has introduced itself to that one. A turn
+    /// should follow.
+    MistakenForAnother(Box<Introduction>),
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.

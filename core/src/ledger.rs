@@ -37,7 +37,7 @@ pub struct Doubt {
     pub(crate) cause: Cause,
     /// Identifies the doubt in [`FurtherInput::LossAccepted`](crate::FurtherInput::LossAccepted).
     pub id: u64,
-    /// For whom the member waits and why, in a sentence for the operator.
+    /// What the member waits for and why, in a sentence for the operator.
     pub explanation: String,
 }
 

@@ -70,6 +70,7 @@ pub use integrity::IntegrityChecks;
 pub use open::{Boot, BootError, Config, Start};
 #[doc(hidden)]
 pub use transfer::transfer_id;
+pub use trust::MajorityRuns;
 
 #[cfg(test)]
 mod tests;

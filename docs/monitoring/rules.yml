@@ -75,6 +75,21 @@ groups:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has found a damaged checkpoint on its disk since it started.'
           runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
 
+      - alert: HoldfastLogDamaged
+        expr: holdfast_disk_damaged_logs_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Member {{ $labels.instance }} of {{ $labels.job }} has found damage in its log since it started.'
+          runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
+
+      - alert: HoldfastMemberInDoubt
+        expr: holdfast_disk_in_doubt > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Member {{ $labels.instance }} of {{ $labels.job }} may have lost writes, and does not count in the cluster.'
+          runbook: docs/operate/troubleshooting.md#a-member-waits-for-another
+
       - alert: etcdHighFsyncDurations
         expr: instance:etcd_disk_wal_fsync_duration_seconds:p99 > 0.5
         for: 10m

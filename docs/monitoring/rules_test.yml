@@ -16,6 +16,8 @@ tests:
       - { series: 'etcd_server_proposals_failed_total{job="etcd", instance="a:2379"}', values: '0+0x20 5+0x40' }
       - { series: 'holdfast_disk_stalled{job="etcd", instance="a:2379"}', values: '0+0x20 1 0+0x40' }
       - { series: 'holdfast_disk_damaged_checkpoints_total{job="etcd", instance="a:2379"}', values: '0+0x60' }
+      - { series: 'holdfast_disk_in_doubt{job="etcd", instance="a:2379"}', values: '0+0x60' }
+      - { series: 'holdfast_disk_damaged_logs_total{job="etcd", instance="a:2379"}', values: '0+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="0.256"}', values: '0+60x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
       - { series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a:2379"}', values: '790+0x60' }
@@ -68,6 +70,8 @@ tests:
       - { series: 'etcd_server_proposals_failed_total{job="etcd", instance="a:2379"}', values: '0+2x60' }
       - { series: 'holdfast_disk_stalled{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'holdfast_disk_damaged_checkpoints_total{job="etcd", instance="a:2379"}', values: '1+0x60' }
+      - { series: 'holdfast_disk_in_doubt{job="etcd", instance="a:2379"}', values: '1+0x60' }
+      - { series: 'holdfast_disk_damaged_logs_total{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="1"}', values: '0+0x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="2"}', values: '0+60x60' }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
@@ -131,6 +135,20 @@ tests:
             exp_annotations:
               summary: 'The disk of a:2379 of etcd does not return a write. It is full, broken, or hangs.'
               runbook: docs/operate/troubleshooting.md#no-space
+      - alertname: HoldfastLogDamaged
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'Member a:2379 of etcd has found damage in its log since it started.'
+              runbook: docs/operate/troubleshooting.md#a-checkpoint-is-damaged
+      - alertname: HoldfastMemberInDoubt
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'Member a:2379 of etcd may have lost writes, and does not count in the cluster.'
+              runbook: docs/operate/troubleshooting.md#a-member-waits-for-another
       - alertname: HoldfastCheckpointDamaged
         eval_time: 1m
         exp_alerts:

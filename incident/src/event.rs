@@ -150,6 +150,16 @@ pub enum Event {
     DiskRecovered {
         ms: i64,
     },
+    /// This member may have lost writes, and does not count in the cluster.
+    Doubting {
+        why: String,
+    },
+    /// `is_proved`: the others have shown that nothing is lost. Otherwise a timer or an operator has ended the wait.
+    DoubtEnded {
+        is_proved: bool,
+    },
+    /// This member has replaced its damaged log from memory.
+    LogRepaired,
     /// The process did not run.
     Paused {
         ms: i64,

@@ -309,12 +309,17 @@ impl Observer {
 
     /// Call it for each further output of a turn, after `after_turn`.
     pub fn on_output(&mut self, output: &FurtherOutput) {
-        if let FurtherOutput::LeaderEnded(leader) = output {
-            self.on_leader_ended(leader.0);
-        } else if let FurtherOutput::LeaseEnded(lease) = output {
-            self.is_due |= lease.has_expired;
-            let now_ms = self.now_ms;
-            self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
+        match output {
+            FurtherOutput::LeaderEnded(leader) => self.on_leader_ended(leader.0),
+            FurtherOutput::LeaseEnded(lease) => {
+                self.is_due |= lease.has_expired;
+                let now_ms = self.now_ms;
+                self.events.extend(self.holders.on_end(lease, now_ms).map(|event| (now_ms, event)));
+            }
+            FurtherOutput::Doubting(why) => self.record(Event::Doubting { why: why.clone() }),
+            &FurtherOutput::DoubtEnded { is_proved, .. } => self.record(Event::DoubtEnded { is_proved }),
+            FurtherOutput::LogRepaired => self.record(Event::LogRepaired),
+            _ => {}
         }
     }
 

@@ -34,9 +34,9 @@ impl Incident {
                 Event::Members { members } => {
                     members.iter_mut().for_each(|peer| aliases.replace("member", &mut peer.name));
                 }
-                Event::Stopped { failure: Some(why) } | Event::Disconnected { why, .. } => {
-                    MESSAGE.clone_into(why)
-                }
+                Event::Stopped { failure: Some(why) }
+                | Event::Disconnected { why, .. }
+                | Event::Doubting { why } => MESSAGE.clone_into(why),
                 Event::Renewals(renewals) => {
                     aliases.replace("address", &mut renewals.address);
                     aliases.replace("user", &mut renewals.user);
@@ -57,6 +57,8 @@ impl Incident {
                 | Event::SlowLinkEnded { .. }
                 | Event::DiskStalled { .. }
                 | Event::DiskRecovered { .. }
+                | Event::DoubtEnded { .. }
+                | Event::LogRepaired
                 | Event::Paused { .. }
                 | Event::Busy { .. }
                 | Event::ClockStepped { .. }

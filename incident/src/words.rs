@@ -110,6 +110,10 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         }
         Event::DiskStalled { ms } => format!("has waited for its disk for {}", duration(*ms)),
         Event::DiskRecovered { ms } => format!("completes a write to its disk after {}", duration(*ms)),
+        Event::Doubting { why } => format!("does not count in the cluster: {why}"),
+        Event::DoubtEnded { is_proved: true } => "has all that it may have acknowledged".to_owned(),
+        Event::DoubtEnded { is_proved: false } => "stops waiting, and continues with its log".to_owned(),
+        Event::LogRepaired => "has repaired its damaged log".to_owned(),
         Event::Paused { ms } => format!("runs again after a pause of {}", duration(*ms)),
         Event::Busy { ms } => format!("ends {} of work without a break", duration(*ms)),
         Event::ClockStepped { ms: ms @ 0.. } => format!("finds its clock set forward by {}", duration(*ms)),

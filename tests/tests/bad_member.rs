@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use holdfast_tests::client::Client;
@@ -151,9 +152,18 @@ async fn single_member_with_a_damaged_last_write_needs_consent() {
     assert!(!has_value(member).await);
 }
 
-#[tokio::test]
-async fn first_member_of_a_grown_cluster_does_not_found_it_again() {
+/// A cluster that has grown from one member to three, and a copy of the first one's directory from before that.
+async fn grow_cluster() -> (ProcessCluster, PathBuf) {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 1, STEADY);
+    let first = &mut cluster.members[0];
+    first.terminate();
+    let copy = first.directory().with_extension("copy");
+    assert!(
+        Command::new("cp").arg("-a").args([first.directory(), &copy]).status().expect("it runs").success()
+    );
+    first.spawn();
+    first.wait_ready();
+
     for _ in 0..2 {
         let mut joining = cluster.new_member();
         cluster.add(&joining, false).await;
@@ -163,14 +173,28 @@ async fn first_member_of_a_grown_cluster_does_not_found_it_again() {
         joining.wait_ready();
         cluster.members.push(joining);
     }
+    (cluster, copy)
+}
 
+/// The member stops at each start, and no operator can overrule that.
+fn assert_refused(member: &mut Server) {
+    for _ in 0..2 {
+        member.spawn();
+        assert!(!member.wait_end().success());
+        assert!(member.log_tail().contains("holdfastctl member replace"), "{}", member.log_tail());
+        assert!(!accept_loss(member, &["--yes"]).status.success());
+    }
+}
+
+#[tokio::test]
+async fn first_member_of_a_grown_cluster_does_not_found_it_again() {
+    let (mut cluster, copy) = grow_cluster().await;
     let first = &mut cluster.members[0];
     first.terminate();
     fs::remove_dir_all(first.directory()).expect("the directory exists");
-    for _ in 0..2 {
-        first.spawn();
-        assert!(!first.wait_end().success());
-        assert!(first.log_tail().contains("holdfastctl member replace"), "{}", first.log_tail());
-        assert!(!accept_loss(first, &["--yes"]).status.success());
-    }
+    assert_refused(first);
+
+    fs::remove_dir_all(first.directory()).expect("the directory exists");
+    fs::rename(copy, first.directory()).expect("the copy exists");
+    assert_refused(first);
 }

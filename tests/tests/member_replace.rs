@@ -52,6 +52,11 @@ fn damaged_or_empty_member_returns_with_its_usual_flags_even_after_interruptions
     assert_three_voters(&cluster);
     fs::remove_dir_all(&dir).expect("scratch is writable");
     assert_fails(replace(&cluster, &dir, &[ROOT]), "is no directory");
+    cluster.members[2].spawn();
+    assert!(!cluster.members[2].wait_end().success());
+    assert!(cluster.members[2].log_tail().contains("has already been bootstrapped"));
+
+    fs::remove_dir_all(&dir).expect("scratch is writable");
     fs::create_dir(&dir).expect("scratch is writable");
     assert_fails(replace(&cluster, &dir, &[ROOT, "--wait=0s"]), "run this command again");
     cluster.members[2].spawn();

@@ -3,11 +3,13 @@
 //! - Members with different histories refuse each other, and the odd one stops (`refusals`).
 //! - A member whose directory lacks a run that the cluster has logged stops too. It needs a new id.
 //! - A member that may have lost only the end of its log recovers it from the others (`doubt`).
+//! - A member that knows no other voter first waits for objections (`lone_start`).
 //!
-//! The word of one other member never stops a member that serves clients, because that other one may be the bad one.
+//! A single other member never stops a member that serves clients, because that other one may be the bad one.
 
 mod doubt;
 mod ledger_file;
+mod lone_start;
 mod refusals;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ use crate::wal::frame::boot_record_of;
 use crate::wal::seal::Tail;
 use doubt::Recovery;
 use ledger_file::LedgerFile;
+pub use lone_start::MajorityRuns;
 use refusals::Refusal;
 
 /// Limit for the members whose introductions are kept although the state does not contain them.
@@ -47,6 +50,8 @@ pub(super) struct Trust {
     /// Whether anything has happened since the last review.
     has_news: bool,
     ticks: u64,
+    /// For so many ticks, this member only waits for objections to its start.
+    objection_ticks: u64,
     /// The last tick at which this member had a leader.
     led_at_tick: u64,
     ledger: LedgerFile,
@@ -112,11 +117,6 @@ impl Node {
             return Err(Loss::OtherOwner { owner: self.id(), name: self.config.name.clone() });
         }
         Ok(())
-    }
-
-    /// If this run forces a new cluster and thereby removes others: all members of the old one.
-    pub fn former_members(&self) -> &[Member] {
-        &self.trust.origin.former_members
     }
 
     /// What this member tells the member `to` about both of them.
@@ -203,7 +203,7 @@ impl Node {
         self.trust.is_enabled = true;
         self.trust.has_news = true;
 
-        // Whoever forces a new cluster has chosen this data, whatever it lacks.
+        // An operator who forces a new cluster has chosen this data, whatever it lacks.
         if !self.former_members().is_empty() {
             self.trust.ledger.current.doubt = None;
             return;
@@ -244,7 +244,8 @@ impl Node {
         self.trust.refusals.remove(&from);
 
         let own = self.introduction(from);
-        if own.is_behind_recollection_of(&other) && !self.has_caught_up() {
+        let is_behind = own.is_behind_recollection_of(&other) || self.is_overtaken_by(&other);
+        if is_behind && !self.has_caught_up() {
             self.begin_doubt(Cause::OlderLog);
         }
         if is_member {
@@ -307,7 +308,7 @@ impl Node {
         }
     }
 
-    /// The errors that Status reports: for whom this member waits, and whom it refuses.
+    /// The errors that Status reports: the members that this one waits for or refuses.
     pub(super) fn trust_problems(&self, turn: &Turn<'_>) -> Vec<String> {
         let doubt = self.trust.ledger.current.doubt().map(|doubt| doubt.explanation.clone());
         let doubt = doubt.filter(|explanation| !explanation.is_empty());

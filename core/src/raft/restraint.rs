@@ -8,7 +8,7 @@ use raft::{INVALID_ID, ProgressState, StateRole};
 use super::{BOOTSTRAP_TERM, Consensus, MessageError, check};
 use crate::base::{LogIndex, MemberId, Term};
 
-/// The vote of a member that may have voted in its term, but does not know for whom.
+/// The vote of a member that may have voted in its term, but does not know for which candidate.
 pub(super) const UNKNOWN_VOTE: u64 = u64::MAX;
 
 /// An entry of a log. Of two logs, the one with the greater last position is more up to date (Raft thesis §3.6.1).

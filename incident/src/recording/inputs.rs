@@ -163,6 +163,8 @@ impl Codec for FurtherInput {
             FurtherInput::Introduced(introduction) => introduction.encode().put(e.u8(19)),
             FurtherInput::LossAccepted(id) => id.put(e.u8(20)),
             FurtherInput::DamagedLog(through) => through.put(e.u8(21)),
+            FurtherInput::AwaitObjections { wait_ns } => wait_ns.put(e.u8(22)),
+            FurtherInput::MistakenForAnother(introduction) => introduction.encode().put(e.u8(23)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -197,6 +199,8 @@ impl Codec for FurtherInput {
             19 => Ok(FurtherInput::Introduced(Box::new(Introduction::decode(Codec::get(d)?)?))),
             20 => Codec::get(d).map(FurtherInput::LossAccepted),
             21 => Codec::get(d).map(FurtherInput::DamagedLog),
+            22 => Ok(FurtherInput::AwaitObjections { wait_ns: Codec::get(d)? }),
+            23 => Ok(FurtherInput::MistakenForAnother(Box::new(Introduction::decode(Codec::get(d)?)?))),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

@@ -57,6 +57,9 @@ impl PeerService {
         };
         let hello = Hello::decode(first.hello).map_err(|error| refuse(MemberId(0), error))?;
         let checked = hello.check(identity.cluster_id, identity.member_id, None);
+        if let (Err(HelloError::Member { .. }), Some(introduction)) = (&checked, first.messages.first()) {
+            self.shared.introductions.report_misdirected(introduction.clone());
+        }
         checked.map_err(|error| refuse(hello.from, error))?;
         Ok(hello)
     }

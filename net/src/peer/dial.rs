@@ -36,11 +36,13 @@ use crate::from_etcd::{EtcdPeers, RequestError, is_etcd};
 /// Time limit for opening a connection and exchanging hellos. Begins when the member's addresses are known.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause after a failed attempt, doubled up to one second.
+/// Pause after a failed attempt. It is doubled each time, up to one of the limits below.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Pause after the other member refused the hello, which only an operator can correct.
-const PAUSE_REFUSED: Duration = Duration::from_secs(5);
+/// A member that starts with wrong data must be reached while it still waits for objections.
+const PAUSE_CLOSED_MAX: Duration = Duration::from_millis(100);
+const PAUSE_BROKEN_MAX: Duration = Duration::from_millis(500);
+/// Only an operator can correct a refusal. The first pauses are short, because the other member may end and start again.
+const PAUSE_REFUSED_MAX: Duration = Duration::from_secs(5);
 
 /// Interval between two probes.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -84,6 +86,7 @@ async fn keep_connected(mut dial: Dial) {
     let mut url_number = 0;
     let mut report_at = Instant::now();
     let mut next_pause = PAUSE_MIN;
+    let mut is_refused = false;
     loop {
         if dial.kind == ConnectionKind::Snapshots {
             dial.outbox.needs_connection().await;
@@ -106,26 +109,32 @@ async fn keep_connected(mut dial: Dial) {
             // The next attempt shows whether the process has ended. It may close its port a moment later.
             next_pause = if began_at.elapsed() < PAUSE_MIN { PAUSE_MIN } else { Duration::ZERO };
         }
-        let (pause, why) = match ended {
+        let was_refused = std::mem::replace(&mut is_refused, matches!(ended, Ended::Refused(_)));
+        let why = match ended {
             Ended::Closed => return,
             Ended::Idle => {
                 failures = 0;
                 continue;
             }
             Ended::Refused(why) => {
-                dial.on_refused(url.clone(), why.clone());
-                (PAUSE_REFUSED, why)
+                next_pause = next_pause.max(PAUSE_MIN);
+                if !was_refused || next_pause >= PAUSE_REFUSED_MAX || why == REMOVED {
+                    dial.on_refused(url.clone(), why.clone());
+                }
+                why
             }
             Ended::Broken(why) => {
                 // Not every failure is logged: the intervals grow.
                 if failures.is_power_of_two() {
                     dial.on_lost(url.clone(), why.clone(), failures == 1, next_pause >= PAUSE_MIN).await;
                 }
-                let longer = (next_pause * 2).clamp(Duration::from_millis(1), PAUSE_MAX);
-                (std::mem::replace(&mut next_pause, longer), why)
+                why
             }
         };
+
         let failure = Failure { url, why };
+        let pause = next_pause.min(pause_max(&failure, is_refused));
+        next_pause = (pause * 2).max(Duration::from_millis(1));
         if failures == 1 {
             report_at = Instant::now() + REPORT_AFTER;
         } else if Instant::now() >= report_at {
@@ -141,6 +150,16 @@ async fn keep_connected(mut dial: Dial) {
             () = sleep(pause) => {}
         }
         dial.outbox.begin_attempt();
+    }
+}
+
+fn pause_max(failure: &Failure, is_refused: bool) -> Duration {
+    if is_refused {
+        PAUSE_REFUSED_MAX
+    } else if failure.is_port_closed() {
+        PAUSE_CLOSED_MAX
+    } else {
+        PAUSE_BROKEN_MAX
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Meeting {
     pub member: MemberId,
     /// `None`: that member has not introduced itself yet.
     pub introduction: Option<Introduction>,
+    /// Whether that member has expected another one at this address.
+    pub is_misdirected: bool,
     pub reply: oneshot::Sender<Greeting>,
 }
 
@@ -72,10 +74,22 @@ impl Introductions {
         // If the core loop has ended, the receiver fails.
         let (reply, greeting) = oneshot::channel();
         match &self.meetings {
-            Some(meetings) => meetings.send(Meeting { member, introduction, reply }).ok(),
+            Some(meetings) => {
+                meetings.send(Meeting { member, introduction, is_misdirected: false, reply }).ok()
+            }
             None => reply.send(Greeting::default()).ok(),
         };
         Ok(greeting)
+    }
+
+    /// Passes on an introduction that was meant for another member. Its connection is refused in any case.
+    pub(super) fn report_misdirected(&self, received: Bytes) {
+        let (Some(meetings), Ok(introduction)) = (&self.meetings, Introduction::decode(received)) else {
+            return;
+        };
+        let member = introduction.sender();
+        let (reply, _) = oneshot::channel();
+        meetings.send(Meeting { member, introduction: Some(introduction), is_misdirected: true, reply }).ok();
     }
 
     /// Returns when the node has taken the introduction, so that no message can overtake it.

@@ -32,7 +32,7 @@ use tracing::{error, info, warn};
 use self::error::ServeError;
 use self::start::{Start, Started};
 use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
-use crate::disk::data_dir::{DataDir, MEMBER};
+use crate::disk::data_dir::DataDir;
 use crate::event::Event;
 use crate::host::Progress;
 use crate::host::memory;
@@ -112,15 +112,11 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
     let config = &*replacement::prepare(config)?;
-    let has_served = crate::journal::read_size(&config.storage.data_dir.join(MEMBER)).is_some();
     let start = Start { config, ports: &ports, connection_limits: &connection_limits, tokens, progress };
     let started = start.run(&mut secured, peer_ports).await?;
     signals.exit_immediately(false);
     let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
 
-    if !has_served {
-        waiting::hear_objections(&config.cluster).await;
-    }
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     let context =
@@ -294,18 +290,11 @@ impl ServeContext<'_> {
             }
 
             if !std::mem::replace(&mut are_open, true) {
-                serving.extend(self.serve(
-                    member,
-                    &ports.clients,
-                    Surface::Client,
-                    secured.clients.clone(),
-                )?);
-                serving.extend(self.serve(
-                    member,
-                    &ports.http,
-                    Surface::ClientHttp,
-                    secured.clients.clone(),
-                )?);
+                for (ports, surface) in
+                    [(&ports.clients, Surface::Client), (&ports.http, Surface::ClientHttp)]
+                {
+                    serving.extend(self.serve(member, ports, surface, secured.clients.clone())?);
+                }
             }
         }
         Ok(ControlFlow::Continue(serving))

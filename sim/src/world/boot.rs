@@ -158,7 +158,7 @@ impl World {
         {
             return self.refuse(m, loss.to_string());
         }
-        if found.is_some_and(|found| !self.notices_lost_append(m, found)) {
+        if found.is_some_and(|found| !self.may_start_without_last_append(m, found)) {
             return self
                 .refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
         }
@@ -207,16 +207,18 @@ impl World {
         }
     }
 
-    /// False if the disk has lost a flushed append in a way that looks like a power failure. Whether the cluster then
-    /// notices it depends on what the others have seen, which the worlds of `tests/bad_member` follow.
-    fn notices_lost_append(&mut self, m: usize, found: &Found) -> bool {
+    /// False if the disk has lost a flushed append in a way that looks like a power failure, and the cluster depends on
+    /// it. Whether that is noticed depends on the order in which members meet, which the worlds of `bad_member` choose.
+    fn may_start_without_last_append(&mut self, m: usize, found: &Found) -> bool {
         if !self.machines[m].directory.has_damaged_end
             || found.log.writer.last().0 >= self.checks.logs[m].durable
         {
             return true;
         }
+
+        let is_needed = self.checks.needs_lost_append(m, found);
         self.checks.on_append_lost(m, found);
-        found.log.tail() == Tail::Damaged
+        found.log.tail() == Tail::Damaged || !is_needed
     }
 
     fn open(&mut self, m: usize, recovered: Recovered) {

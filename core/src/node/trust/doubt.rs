@@ -66,7 +66,9 @@ impl Node {
     /// Advances the recovery, and tells Raft what this member must not do.
     pub(super) fn review_doubt(&mut self) {
         let mut restraint = match self.trust.ledger.current.cause() {
-            _ if self.trust.verdict.is_some() => Restraint { is_absent: true, ..Restraint::default() },
+            _ if self.trust.verdict.is_some() || self.awaits_objections() => {
+                Restraint { is_absent: true, ..Restraint::default() }
+            }
             Some(cause) => self.recover(cause),
             None => Restraint::default(),
         };
@@ -149,7 +151,7 @@ impl Node {
         voters.into_iter().collect()
     }
 
-    /// For whom the member has to wait before it takes part in Raft, if for anyone.
+    /// What the member has to wait for before it takes part in Raft.
     fn awaited(&self, cause: Cause, voters: &[MemberId]) -> Option<String> {
         let peer = |voter: &MemberId| self.trust.peers.get(voter);
         let missing: Vec<MemberId> = voters.iter().copied().filter(|voter| peer(voter).is_none()).collect();
@@ -173,7 +175,7 @@ impl Node {
             .then(|| "an operator, since a majority is damaged".to_owned())
     }
 
-    /// Nobody can help the only voter, so it fails in a way that its supervisor notices.
+    /// No other member can help the only voter, so it fails in a way that its supervisor notices.
     fn stop_if_alone(&mut self, cause: Cause, voters: &[MemberId]) {
         let is_replayed = self.state().applied >= self.consensus.committed();
         if !voters.is_empty() || !is_replayed || self.trust.origin.members.get(self.id()).is_none() {

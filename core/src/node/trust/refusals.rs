@@ -109,7 +109,7 @@ impl Node {
         Some(format!("{} work without this member, and {objection}: {OUTDATED_DATA}", self.names(&others)))
     }
 
-    /// Whether this run has begun a cluster of one, by force or after a restore, and nobody has used it yet.
+    /// Whether this run has begun a cluster of one, by force or after a restore, and that cluster is still unused.
     pub(super) fn is_unused_founder(&self) -> bool {
         let origin = &self.trust.origin;
         let is_founder =

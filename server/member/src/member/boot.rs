@@ -203,7 +203,8 @@ pub async fn open<D: Disk, C>(
     let recovered = match stored {
         Stored::Member(opened) => {
             let former = opened.node.former_members().to_vec();
-            forced::check_majority_stopped(&config.cluster, opened.identity, &former, transport).await?;
+            let running = forced::running_members(&config.cluster, opened.identity, &former, transport).await;
+            opened.node.check_forced_start(&running).map_err(join::Refusal::MajorityRuns)?;
             return Ok(*opened);
         }
         Stored::Nothing(recovered) => *recovered,

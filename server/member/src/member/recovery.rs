@@ -1,6 +1,9 @@
 //! What the core loop does so that a member with bad data harms no other: it passes on introductions, the ledger and
 //! the findings of the scrubber.
 
+use std::net::IpAddr;
+use std::time::Duration;
+
 use bytes::Bytes;
 use holdfast_core::{FurtherInput, FurtherOutput};
 use holdfast_net::peer::{Greeting, Introductions, Meeting};
@@ -8,7 +11,13 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::observed_node::ObservedNode;
+use crate::config::Url;
 use crate::metrics::DiskMetrics;
+
+/// The time within which a running member connects to one that has started, on the same machine and on another one. It
+/// tries a closed port ten times a second, and a machine that it cannot reach twice.
+const LOCAL_CONNECTION_TIME: Duration = Duration::from_millis(300);
+const REMOTE_CONNECTION_TIME: Duration = Duration::from_secs(1);
 
 /// The core loop's end of these queues.
 pub struct RecoveryQueues {
@@ -70,7 +79,27 @@ impl RecoveryQueues {
     }
 }
 
-fn meet(node: &mut ObservedNode, Meeting { member, introduction, reply }: Meeting) {
+/// How long a member that listens on these peer URLs, and knows no other voter, waits for objections to its start.
+pub fn objection_time(listen_urls: &[Url]) -> Duration {
+    let connection_time = |url: &Url| {
+        let is_loopback =
+            url.host == "localhost" || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        match url.port {
+            _ if url.scheme.is_socket_file() => LOCAL_CONNECTION_TIME,
+            // No other member can know the port that the system chooses.
+            0 => Duration::ZERO,
+            _ if is_loopback => LOCAL_CONNECTION_TIME,
+            _ => REMOTE_CONNECTION_TIME,
+        }
+    };
+    listen_urls.iter().map(connection_time).max().unwrap_or_default()
+}
+
+fn meet(node: &mut ObservedNode, Meeting { member, introduction, is_misdirected, reply }: Meeting) {
+    if is_misdirected && let Some(other) = introduction {
+        return node.pass(FurtherInput::MistakenForAnother(Box::new(other)));
+    }
+
     let objection = introduction.as_ref().and_then(|other| node.judge(other).err());
     let own = node.introduction(member).encode();
     if let Some(other) = introduction {

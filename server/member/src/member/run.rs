@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
 use super::memory::MemoryKeeper;
-use super::recovery::RecoveryQueues;
+use super::recovery::{RecoveryQueues, objection_time};
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
@@ -236,7 +236,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         events: events.clone(),
         metrics: metrics.disk.clone(),
     };
-    let (guards, recovery) = new_guards(&mut node, &disk, &metrics);
+    let (guards, recovery) = new_guards(config, &mut node, &disk, &metrics);
     let spares = Spares { disk, requests, log: work.downgrade() };
     let (peers, links, peer_events) =
         new_peer_links(config, &node, identity, known, &metrics, peer_listener, &recovery);
@@ -266,10 +266,17 @@ async fn assemble<D: Disk, C: MemberClock>(
 }
 
 /// Passes the ledger to a node before its first turn. Also returns the core loop's end of the workers.
-fn new_guards<D: Disk>(node: &mut ObservedNode, disk: &D, metrics: &Metrics) -> (Guards<D>, RecoveryQueues) {
+fn new_guards<D: Disk>(
+    config: &ServerConfig,
+    node: &mut ObservedNode,
+    disk: &D,
+    metrics: &Metrics,
+) -> (Guards<D>, RecoveryQueues) {
     let (inputs, input_queue) = mpsc::unbounded_channel();
     let (ledger, contents) = LedgerWriter::open(disk.clone(), inputs.clone());
     ledger.first_inputs().for_each(|input| node.pass(input));
+    let wait_ns = objection_time(&config.listen.peer_urls).as_nanos() as u64;
+    node.pass(FurtherInput::AwaitObjections { wait_ns });
 
     let (requests, scrub_requests) = mpsc::unbounded_channel();
     let metrics = metrics.disk.clone();

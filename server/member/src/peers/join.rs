@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt, stream};
 use holdfast_core::base::MemberId;
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::Start;
+use holdfast_core::node::{MajorityRuns, Start};
 use holdfast_core::request::Member;
 use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, PeerTransport, request_members};
@@ -88,11 +88,8 @@ pub enum Refusal {
          --initial-cluster-state=existing"
     )]
     Etcd,
-    #[error(
-        "--force-new-cluster would create a second cluster, because a majority of this one runs ({0}); start without \
-         the flag, or stop these members first"
-    )]
-    MajorityRuns(String),
+    #[error(transparent)]
+    MajorityRuns(MajorityRuns),
 }
 
 /// Requests the member list from the other members of `--initial-cluster` until one matches that flag, member by
@@ -226,6 +223,13 @@ pub async fn check_not_bootstrapped(
     let responses = join_all(urls.iter().map(|url| request_members(transport, url, OBJECTION_TIMEOUT))).await;
     if responses.iter().flatten().any(|list| has_started(list, member_id)) {
         return Err(Refusal::AlreadyStarted(member_id));
+    }
+    // After `member replace`, the flags still yield the id of the removed member.
+    let replaced = responses.iter().flatten().filter(|list| list.removed.contains(&member_id));
+    if let Some(successor) =
+        replaced.flat_map(|list| &list.members).find(|member| member.name == settings.name)
+    {
+        return Err(Refusal::AlreadyStarted(successor.id));
     }
     // The two programs do not begin their logs with the same entries.
     if follows_etcd && responses.iter().flatten().any(|list| list.has_etcd) {

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use crate::config::{ClusterSettings, ClusterState};
 use crate::metrics::Metrics;
 
 /// An ordinary start has found a leader within this many election timeouts, and within `LEADERLESS_MIN`.
@@ -24,22 +23,5 @@ pub async fn until_overdue(metrics: &Metrics, election_timeout: Duration) {
         if raft.has_leader.get() == 0 && raft.applied.get() >= raft.committed.get() {
             left = left.saturating_sub(PAUSE);
         }
-    }
-}
-
-/// Members try to reach a lost one at least once a second.
-const OBJECTION_TIME: Duration = Duration::from_millis(1500);
-
-/// Before the first clients of an empty or restored directory: gives a cluster that lists this member the time to
-/// connect. Its first member would otherwise found it again after the loss of its disk, since its flags name no other.
-/// A server that no other machine can reach starts at once.
-pub async fn hear_objections(settings: &ClusterSettings) {
-    let is_local = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
-    let is_reachable =
-        settings.initial_advertise_peer_urls.iter().any(|url| url.port > 0 && !is_local(&url.host));
-    let may_found = settings.initial_cluster_state == ClusterState::New && settings.members_file.is_none();
-
-    if is_reachable && may_found {
-        tokio::time::sleep(OBJECTION_TIME).await;
     }
 }

@@ -59,7 +59,7 @@ impl Checks {
         run.is_some_and(|run| *run < machines[m].directory.runs_before_wipe)
     }
 
-    /// Checks the result of an introduction of `from` to `to`: a witness refuses a wiped member, and nobody else is
+    /// Checks the result of an introduction of `from` to `to`: a witness refuses a wiped member, and no other one is
     /// refused.
     pub fn observe_meeting(
         &mut self,
@@ -82,6 +82,19 @@ impl Checks {
         if self.wiped_logs.contains_key(&from) {
             self.on_forgetful_follower(to, machines[from].id);
         }
+    }
+
+    /// Whether the log of `m` has had a term or a vote that `found` lacks, or an entry that another voter lacks too.
+    pub fn needs_lost_append(&self, m: usize, found: &Found) -> bool {
+        let log = &self.logs[m];
+        let had = log.durable_hard();
+        let has_vote = had.term == found.log.hard.term && had.vote == found.log.hard.vote;
+
+        let last = log.last_durable();
+        let has_last =
+            |voter: &usize| log.term_of(last).is_some_and(|term| self.logs[*voter].keeps(last, term));
+        let voters = self.configs.voters();
+        !(has_vote && voters.len() > 1 && voters.iter().all(has_last))
     }
 
     /// Records that a member starts without its last append, although that was flushed. What it had acknowledged still

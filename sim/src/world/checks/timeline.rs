@@ -199,10 +199,15 @@ impl Checks {
         let Some(witness) = &mut self.runs[m].witness else { return };
         turn.effects.iter().for_each(|effect| witness.on_effect(env, effect));
         for output in turn.outputs {
-            if let FurtherOutput::LeaseEnded(lease) = output {
-                witness.due.extend(end_of(lease));
-            } else if let FurtherOutput::LeaderEnded(leader) = output {
-                witness.on_leader_ended(leader.0);
+            match output {
+                FurtherOutput::LeaseEnded(lease) => witness.due.extend(end_of(lease)),
+                FurtherOutput::LeaderEnded(leader) => witness.on_leader_ended(leader.0),
+                FurtherOutput::Doubting(why) => witness.due.push_back(Event::Doubting { why: why.clone() }),
+                &FurtherOutput::DoubtEnded { is_proved, .. } => {
+                    witness.due.push_back(Event::DoubtEnded { is_proved })
+                }
+                FurtherOutput::LogRepaired => witness.due.push_back(Event::LogRepaired),
+                _ => {}
             }
         }
         for entry in turn.entries {

@@ -1,23 +1,12 @@
-//! Whatever happens to the disks of a minority, the cluster loses nothing: real nodes on simulated disks go through the
-//! table in docs/use/guarantees.md.
-//!
-//! These worlds have several histories and two processes with one id, which the checks of the other seeds cannot
-//! follow. So they judge only what clients and operators see.
-
-mod clients;
-mod machine;
-mod mishap;
-mod story;
-mod world;
+//! Runs the worlds in which the disks of a minority go bad.
 
 use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use holdfast_report::{Group, number, show};
+use holdfast_sim::bad_member::{self, Mishap};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::threads::{map, processor_count};
-
-use crate::mishap::Mishap;
 
 const SAMPLE_SEEDS: u64 = 500;
 const SEEDS: u64 = 3000;
@@ -26,13 +15,13 @@ const FAILURES_MAX: usize = 10;
 #[test]
 fn bad_minority_costs_no_acknowledged_write() {
     if let Ok(seed) = std::env::var("HOLDFAST_BAD_MEMBER_SEED") {
-        story::run(parse_seed(&seed).expect("it is a seed"), true);
+        bad_member::run(parse_seed(&seed).expect("it is a seed"), true);
         return;
     }
 
     let base = holdfast_sim::seeds::base();
     let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, SEEDS));
-    let run = |number| (number, catch_unwind(|| story::run(derive(base, number), false)));
+    let run = |number| (number, catch_unwind(|| bad_member::run(derive(base, number), false)));
 
     let mut mishaps = BTreeSet::new();
     let mut failed = Vec::new();
@@ -48,12 +37,13 @@ fn bad_minority_costs_no_acknowledged_write() {
         failed.is_empty(),
         "replay each of {failed:?} with HOLDFAST_BAD_MEMBER_SEED, in the test `bad_member`"
     );
-    assert!(count < SAMPLE_SEEDS || mishaps == Mishap::ALL.into(), "only these have happened: {mishaps:?}");
+    let all = Mishap::COMMON.into_iter().chain([Mishap::EarlyCopy]).collect();
+    assert!(count < SAMPLE_SEEDS || mishaps == all, "only these have happened: {mishaps:?}");
     show(&format!("bad members: {count} seeds have passed"));
 }
 
 #[test]
 fn seeds_that_have_found_bugs_pass() {
     // Intact members gave way to an unused forced cluster while one of them still doubted a torn append.
-    assert_eq!(story::run(18_087_643_757_699_804_347, false), [Mishap::Forced]);
+    assert_eq!(bad_member::run(18_087_643_757_699_804_347, false), [Mishap::Forced]);
 }

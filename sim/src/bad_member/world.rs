@@ -2,20 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use holdfast_core::base::Lsn;
+use holdfast_core::base::{Lsn, MemberId};
 use holdfast_core::boundary::Note;
 use holdfast_core::introduction::Introduction;
 use holdfast_core::{Effect, FurtherInput, Input, Instant, Node};
-use holdfast_sim::rng::Rng;
-use holdfast_sim::world::boot::bootstrap;
 
-use crate::clients::Clients;
-use crate::machine::Machine;
+use super::clients::Clients;
+use super::machine::{Machine, OBJECTION_NS};
+use crate::rng::Rng;
+use crate::world::boot::bootstrap;
 
 /// Time passes in steps, in each of which every process takes a turn.
 const STEP_NS: u64 = 50_000_000;
 const TICK: u64 = 2;
 pub const SECOND: u64 = 20;
+
+/// The time within which members that can work must do so.
+pub const RECOVERY_STEPS: u64 = 60 * SECOND;
 
 /// What a member has seen of another one is on its disk after this time.
 const LEDGER_STEPS: u64 = 11 * SECOND;
@@ -34,10 +37,13 @@ pub struct World {
     /// The machines whose directories have had a mishap. No other may be refused or stop.
     pub bad: BTreeSet<usize>,
     /// The machines that have lost frames without a trace, each with its last frame. Until one has met a witness of
-    /// that loss, no protocol could notice it, so it meets nobody else.
+    /// that loss, no protocol could notice it, so it meets no other member.
     pub unaware: BTreeMap<usize, Lsn>,
     /// The machines that count as witnesses because they have the last writes, and stay reachable.
     pub holders: BTreeSet<usize>,
+    /// The machines whose directories wrongly have no other voter. No protocol could tell one from a cluster of one
+    /// unless another member connects to it, so it starts only if an intact one can.
+    pub alone: BTreeSet<usize>,
     step: u64,
     is_verbose: bool,
     /// The messages on their way. Both directions are open, or neither.
@@ -57,6 +63,7 @@ impl World {
             bad: BTreeSet::new(),
             unaware: BTreeMap::new(),
             holders: BTreeSet::new(),
+            alone: BTreeSet::new(),
             step: 0,
             is_verbose,
             connections: BTreeMap::new(),
@@ -74,14 +81,35 @@ impl World {
         self.machines[m].process.as_ref().map(|process| &process.node)
     }
 
+    pub fn intact(&self) -> impl Iterator<Item = usize> {
+        (0..self.machines.len()).filter(|m| !self.bad.contains(m))
+    }
+
+    fn is_reachable(&self, one: usize, other: usize) -> bool {
+        self.cut_off.contains(&one) == self.cut_off.contains(&other)
+    }
+
     pub fn start(&mut self, m: usize) {
-        if self.node(m).is_none() {
-            let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS));
-            self.log(|| format!("m{m} starts: {started:?}"));
-            assert!(
-                started.is_ok() || self.bad.contains(&m),
-                "m{m} refuses an intact directory: {started:?}"
-            );
+        let responds = |other: &usize| self.node(*other).is_some() && self.is_reachable(m, *other);
+        let witnesses: Vec<usize> = self.intact().filter(responds).collect();
+        if self.node(m).is_some() || (self.alone.contains(&m) && witnesses.is_empty()) {
+            return;
+        }
+
+        let running: Vec<MemberId> = witnesses.iter().map(|other| self.machines[*other].listed_id).collect();
+        let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS), &running);
+        self.log(|| format!("m{m} starts: {started:?}"));
+        assert!(started.is_ok() || self.bad.contains(&m), "m{m} refuses an intact directory: {started:?}");
+
+        let is_forcing = self.node(m).is_some_and(|node| !node.former_members().is_empty());
+        assert!(!is_forcing || 2 * running.len() <= self.machines.len(), "m{m} is forced beside a majority");
+
+        if self.alone.contains(&m) {
+            let delay = self.rng.below(OBJECTION_NS / STEP_NS - TICK);
+            self.pass(delay);
+            self.alone.remove(&m);
+            let witness = *self.rng.pick(&witnesses);
+            self.introduce(m, witness);
         }
     }
 
@@ -139,7 +167,7 @@ impl World {
         }
     }
 
-    /// Whoever forces a new cluster gives up writes, so that one has no clients here.
+    /// An operator who forces a new cluster gives up writes, so that one has no clients here.
     fn call(&mut self, m: usize) {
         let machine = &mut self.machines[m];
         let Some(process) =
@@ -180,8 +208,8 @@ impl World {
     fn keep_connected(&mut self, one: usize, other: usize) {
         let was_open = self.connections.contains_key(&(one, other));
         let is_due = if was_open { self.step.is_multiple_of(SECOND) } else { self.rng.chance(0.2) };
-        let is_reachable = self.cut_off.contains(&one) == self.cut_off.contains(&other);
-        let is_open = is_reachable && if is_due { self.introduce(one, other) } else { was_open };
+        let is_open =
+            self.is_reachable(one, other) && if is_due { self.introduce(one, other) } else { was_open };
         if is_open == was_open {
             return;
         }
@@ -203,6 +231,13 @@ impl World {
             return false;
         }
 
+        let is_replaced = |node: &Node| self.machines.iter().all(|machine| machine.listed_id != node.id());
+        if is_replaced(first) || is_replaced(second) {
+            let (from, to) = if is_replaced(first) { (other, one) } else { (one, other) };
+            self.mistake_for_successor(from, to);
+            return false;
+        }
+
         let send = |from: &Node, to: &Node| {
             Introduction::decode(from.introduction(to.id()).encode()).expect("it is valid")
         };
@@ -221,7 +256,16 @@ impl World {
         is_accepted
     }
 
+    fn mistake_for_successor(&mut self, from: usize, to: usize) {
+        let introduction = self.node(from).expect("it is running").introduction(self.machines[to].listed_id);
+        let receiver = self.machines[to].process.as_mut().expect("it is running");
+        receiver.node.pass(FurtherInput::MistakenForAnother(Box::new(introduction)));
+    }
+
     fn may_meet(&self, m: usize, other: usize) -> bool {
+        if self.alone.contains(&m) {
+            return false;
+        }
         let Some(last_frame) = self.unaware.get(&m) else { return true };
         let seen = self.sightings.get(&(m, other)).and_then(|seen| seen.values().max());
         !self.bad.contains(&other) && (seen > Some(last_frame) || self.holders.contains(&other))

@@ -1,28 +1,30 @@
 //! The course of a run: a cluster works, some members fall behind, the disks of others go bad, and all start again in
-//! any order.
+//! any order. An operator replaces those that stop.
 
 use std::collections::BTreeMap;
 
 use holdfast_core::FurtherInput;
 use holdfast_core::ledger::{self, Ledger};
-use holdfast_sim::rng::Rng;
-use holdfast_sim::world::disasters::restored;
 
-use crate::mishap::{Copies, Mishap, damage_file};
-use crate::world::{SECOND, World};
-
-/// The time within which members that can work must do so.
-const RECOVERY_STEPS: u64 = 60 * SECOND;
+use super::machine::Machine;
+use super::mishap::{Copies, EarlyCopy, Mishap, damage_file};
+use super::operator;
+use super::world::{RECOVERY_STEPS, SECOND, World};
+use crate::rng::Rng;
+use crate::world::boot::bootstrap;
+use crate::world::disasters::restored;
 
 /// Returns the mishaps of the run. Panics if a check fails.
 pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
     let mut rng = Rng::new(seed);
     let size = *rng.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
-    let world = &mut found_cluster(size, rng, is_verbose);
+    let grows = size > 1 && Rng::named(seed, "growth").chance(0.3);
+    let world = &mut World::new(size, rng, is_verbose);
+    let early = found_cluster(world, grows);
     if size == 1 || world.rng.chance(0.2) {
         repair_from_memory(world);
     }
-    let copies = take_copies(world);
+    let copies = take_copies(world, early);
     live(world);
 
     // The last writes are only on a bare majority, to which the bad members belong.
@@ -33,7 +35,7 @@ pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
 
     let bad_count = minority.min(world.rng.between(1, 2) as usize);
     let mishaps: BTreeMap<usize, Mishap> =
-        writing[..bad_count].iter().map(|m| (*m, *world.rng.pick(&Mishap::ALL))).collect();
+        writing[..bad_count].iter().map(|m| (*m, draw_mishap(&mut world.rng, grows))).collect();
     let is_blackout = world.rng.chance(0.6);
     for m in writing.iter().filter(|m| is_blackout || mishaps.contains_key(m)) {
         world.lose_power(*m);
@@ -52,19 +54,60 @@ pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
     }
     check_intact_members(world);
     check_bad_members(world, &mishaps);
+    replace_stopped_members(world, &copies);
     mishaps.into_values().collect()
 }
 
-/// A new cluster in which all members have served clients for a while.
-pub fn found_cluster(size: usize, rng: Rng, is_verbose: bool) -> World {
-    let mut world = World::new(size, rng, is_verbose);
-    for m in shuffled(&mut world) {
-        world.start(m);
-        pause(&mut world, 3);
+fn draw_mishap(rng: &mut Rng, has_grown: bool) -> Mishap {
+    if has_grown && rng.chance(0.6) {
+        return *rng.pick(&[Mishap::Empty, Mishap::EarlyCopy, Mishap::EarlyCopy]);
     }
-    wait_for_all(&mut world);
-    live(&mut world);
-    world
+    *rng.pick(&Mishap::COMMON)
+}
+
+/// Starts a new cluster, until all members have served clients for a while.
+pub fn found_cluster(world: &mut World, grows: bool) -> Vec<EarlyCopy> {
+    let mut early = Vec::new();
+    if grows {
+        early = grow_cluster(world);
+    } else {
+        for m in shuffled(world) {
+            world.start(m);
+            pause(world, 3);
+        }
+    }
+
+    wait_for_all(world);
+    live(world);
+    early
+}
+
+/// One member founds the cluster, and the others join one by one, as under kubeadm.
+fn grow_cluster(world: &mut World) -> Vec<EarlyCopy> {
+    world.machines[0] = Machine::new(bootstrap(0, 1), &mut world.rng);
+    world.start(0);
+    world.pass(5 * SECOND);
+    let mut early = vec![copy_early(world, 0)];
+
+    for m in 1..world.machines.len() {
+        world.machines[m].config.identity.cluster_id = world.machines[0].identity().cluster_id;
+        operator::add_learner(world, m);
+        pause(world, 3);
+
+        early.push(copy_early(world, m));
+        if world.rng.chance(0.4) {
+            let earlier = world.rng.below(m as u64) as usize;
+            early[earlier] = copy_early(world, earlier);
+        }
+        operator::promote(world, m);
+    }
+    early
+}
+
+fn copy_early(world: &World, m: usize) -> EarlyCopy {
+    let node = world.node(m).expect("it is running");
+    let is_alone = node.state().members.voters().all(|voter| voter.id == node.id());
+    EarlyCopy { directory: world.machines[m].disk.clone(), is_alone }
 }
 
 fn wait_for_all(world: &mut World) {
@@ -98,11 +141,16 @@ fn repair_from_memory(world: &mut World) {
     wait_for_all(world);
 }
 
-fn take_copies(world: &mut World) -> Copies {
+fn take_copies(world: &mut World, early: Vec<EarlyCopy>) -> Copies {
     world.log(|| "the directories are copied".to_owned());
     let state = world.node(0).expect("all members run").state();
-    let backup = restored(state, world.machines[0].bootstrap.members());
-    Copies { directories: world.machines.iter().map(|machine| machine.disk.clone()).collect(), backup }
+    let members = if early.is_empty() {
+        world.machines[0].bootstrap.members()
+    } else {
+        state.members.iter().cloned().collect()
+    };
+    let backup = restored(state, members);
+    Copies { directories: world.machines.iter().map(|machine| machine.disk.clone()).collect(), backup, early }
 }
 
 fn leave_behind(world: &mut World, lagging: &[usize]) {
@@ -143,7 +191,7 @@ fn start_in_disorder(world: &mut World, returning: &[usize]) {
 /// The intact members work without an operator, and have every acknowledged write.
 fn check_intact_members(world: &mut World) {
     world.log(|| "the faults end".to_owned());
-    let intact: Vec<usize> = (0..world.machines.len()).filter(|m| !world.bad.contains(m)).collect();
+    let intact: Vec<usize> = world.intact().collect();
     let count = world.clients.acknowledged.len();
     let all_work =
         |world: &World| world.clients.acknowledged.len() > count && intact.iter().all(|m| follows(world, *m));
@@ -155,6 +203,7 @@ fn check_intact_members(world: &mut World) {
 /// Each bad member has stopped, or it recovers. It needs an operator only if another member is gone.
 fn check_bad_members(world: &mut World, mishaps: &BTreeMap<usize, Mishap>) {
     world.unaware.clear();
+    world.alone.clone().into_iter().for_each(|m| world.start(m));
     world.pass(3 * SECOND);
 
     for (&m, mishap) in mishaps {
@@ -172,6 +221,24 @@ fn check_bad_members(world: &mut World, mishaps: &BTreeMap<usize, Mishap>) {
         if !has_ended(world) {
             read_all(world, m);
         }
+    }
+}
+
+/// A new member on the same machine has all writes. If it is the first one's and loses its disk too, the flags of the
+/// machine would found the cluster again, under the id of the replaced member.
+fn replace_stopped_members(world: &mut World, copies: &Copies) {
+    let stopped: Vec<usize> = world.bad.iter().copied().filter(|m| world.node(*m).is_none()).collect();
+    for &m in &stopped {
+        operator::replace(world, m);
+        read_all(world, m);
+    }
+
+    if stopped.contains(&0) && copies.early.first().is_some_and(|copy| copy.is_alone) {
+        world.lose_power(0);
+        world.machines[0].joins = false;
+        world.rng.pick(&[Mishap::Empty, Mishap::EarlyCopy]).strike(world, 0, copies);
+        world.start(0);
+        assert!(world.pass_until(5 * SECOND, |world| world.node(0).is_none()), "the replaced m0 continues");
     }
 }
 

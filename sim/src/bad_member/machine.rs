@@ -1,26 +1,34 @@
 //! A machine with its data directory, and the program around its node.
 
 use bytes::Bytes;
-use holdfast_core::base::Lsn;
+use holdfast_core::base::{Lsn, MemberId};
 use holdfast_core::boundary::Note;
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::recover::{self, Found};
 use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::{Layout, LayoutConfig, Watermark, watermark};
+use holdfast_core::wal::{Identity, Layout, LayoutConfig, Watermark, watermark};
 use holdfast_core::{
     Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Start,
     ledger,
 };
-use holdfast_sim::disk::{DiskFaults, SimDisk};
-use holdfast_sim::rng::Rng;
-use holdfast_sim::world::boot::{check_not_older, recover_disk};
+
+use crate::disk::{DiskFaults, SimDisk};
+use crate::rng::Rng;
+use crate::world::boot::{check_not_older, recover_disk};
 
 pub const LAYOUT: LayoutConfig =
     LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 0 };
 
+/// How long a member without other voters waits for objections.
+pub const OBJECTION_NS: u64 = 1_000_000_000;
+
 pub struct Machine {
     pub bootstrap: Bootstrap,
+    /// The id that the other members expect at its address.
+    pub listed_id: MemberId,
+    /// Whether it joins under that id if its disk is empty, instead of using `bootstrap`.
+    pub joins: bool,
     pub config: Config,
     pub disk: SimDisk,
     pub process: Option<Process>,
@@ -60,7 +68,29 @@ impl Machine {
         config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 64 << 20]);
 
         let disk = SimDisk::new(rng.next(), DiskFaults::default());
-        Machine { bootstrap, config, disk, process: None, is_forced: false, last_append: None }
+        let listed_id = config.identity.member_id;
+        Machine {
+            bootstrap,
+            listed_id,
+            joins: false,
+            config,
+            disk,
+            process: None,
+            is_forced: false,
+            last_append: None,
+        }
+    }
+
+    pub fn join_as(&mut self, id: MemberId) {
+        self.listed_id = id;
+        self.joins = true;
+        self.is_forced = false;
+    }
+
+    /// The ids with which it begins on an empty disk.
+    pub fn identity(&self) -> Identity {
+        let founder = self.config.identity;
+        if self.joins { Identity { member_id: self.listed_id, ..founder } } else { founder }
     }
 
     /// What a start would find, unless it refuses the files.
@@ -68,16 +98,16 @@ impl Machine {
         recover_disk(&self.disk, STATE_VERSION).ok()?.found
     }
 
-    /// Errors: why the directory is refused.
-    pub fn start(&mut self, seed: u64, now: Instant) -> Result<(), String> {
+    /// `running`: the other members that respond to it. Errors: why the directory is refused.
+    pub fn start(&mut self, seed: u64, now: Instant, running: &[MemberId]) -> Result<(), String> {
         let recovered = recover_disk(&self.disk, STATE_VERSION).map_err(|error| error.to_string())?;
         let found = recovered.found;
         check_not_older(&self.disk, found.as_ref(), self.disk.read(watermark::FILE), None)
             .map_err(|loss| loss.to_string())?;
 
-        let identity = found.as_ref().map_or(self.config.identity, |found| found.identity);
+        let identity = found.as_ref().map_or(self.identity(), |found| found.identity);
         let mut layout = recover::layout(identity, LAYOUT, found.as_ref());
-        let start = Start::New(self.bootstrap.clone());
+        let start = if self.joins { Start::Join } else { Start::New(self.bootstrap.clone()) };
         let boot = match found {
             Some(found) if self.is_forced => Boot::ForceNewCluster(Box::new(found)),
             Some(found) => Boot::Existing(Box::new(found), start),
@@ -87,8 +117,10 @@ impl Machine {
         let config = Config { identity, ..self.config.clone() };
         let mut node = Node::open(config, boot, seed, now).map_err(|error| error.to_string())?;
         node.check_owner().map_err(|loss| loss.to_string())?;
+        node.check_forced_start(running).map_err(|refusal| refusal.to_string())?;
         node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
         node.pass(FurtherInput::Ledger(self.disk.read(ledger::FILE).map(Bytes::from)));
+        node.pass(FurtherInput::AwaitObjections { wait_ns: OBJECTION_NS });
 
         perform(&mut self.disk, layout.clean_up());
         self.process = Some(Process {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_core::request::{PutRequest, RangeRequest};
 use holdfast_core::{Credentials, Input, Request, Response, WaiterId};
-use holdfast_sim::rng::Rng;
+
+use crate::rng::Rng;
 
 #[derive(Default)]
 pub struct Clients {
@@ -21,6 +22,8 @@ enum Call {
     Put(Bytes),
     /// It must return the put of this revision.
     Read(i64),
+    /// A change of the members.
+    Change,
 }
 
 impl Clients {
@@ -40,6 +43,10 @@ impl Clients {
     pub fn read(&mut self, revision: i64) -> Input {
         let key = self.acknowledged[&revision].clone();
         self.call(Call::Read(revision), Request::Range(RangeRequest { key, ..RangeRequest::default() }))
+    }
+
+    pub fn change(&mut self, request: Request) -> Input {
+        self.call(Call::Change, request)
     }
 
     fn call(&mut self, call: Call, request: Request) -> Input {
@@ -66,6 +73,7 @@ impl Clients {
                 assert_eq!(found, Some(*revision), "m{m} lacks an acknowledged write");
                 self.read_count += 1;
             }
+            (Call::Change, _) => {}
             (_, response) => panic!("m{m} responds with {response:?}"),
         }
     }

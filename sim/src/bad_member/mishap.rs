@@ -6,11 +6,11 @@ use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
 use holdfast_core::wal::{Layout, Resume};
 use holdfast_scenarios::Damage;
-use holdfast_sim::disk::{DiskFaults, SimDisk};
-use holdfast_sim::rng::Rng;
 
-use crate::machine::{Append, LAYOUT, Machine, perform};
-use crate::world::World;
+use super::machine::{Append, LAYOUT, Machine, perform};
+use super::world::World;
+use crate::disk::{DiskFaults, SimDisk};
+use crate::rng::Rng;
 
 const SECTOR: u64 = 512;
 
@@ -26,6 +26,8 @@ pub enum Mishap {
     FileLost,
     Empty,
     OlderCopy,
+    /// A copy from the time when the cluster had fewer voters.
+    EarlyCopy,
     OtherMember,
     /// The directory of an earlier cluster with the same ids.
     OtherCluster,
@@ -38,10 +40,19 @@ pub struct Copies {
     /// By member.
     pub directories: Vec<SimDisk>,
     pub backup: State,
+    /// By member; none unless the cluster has grown.
+    pub early: Vec<EarlyCopy>,
+}
+
+pub struct EarlyCopy {
+    pub directory: SimDisk,
+    /// Whether its member was the only voter.
+    pub is_alone: bool,
 }
 
 impl Mishap {
-    pub const ALL: [Mishap; 12] = [
+    /// Those that can happen in every cluster.
+    pub const COMMON: [Mishap; 12] = [
         Mishap::Gone,
         Mishap::BitInLastAppend,
         Mishap::NoiseInLastAppend,
@@ -64,11 +75,11 @@ impl Mishap {
         )
     }
 
-    pub fn strike(self, world: &mut World, m: usize, copies: &Copies) {
+    pub(super) fn strike(self, world: &mut World, m: usize, copies: &Copies) {
         world.log(|| format!("m{m}: {self:?}"));
         world.bad.insert(m);
         let size = world.machines.len();
-        let World { rng, machines, .. } = world;
+        let World { rng, machines, alone, .. } = world;
         let machine = &mut machines[m];
         let append = machine.last_append.clone().expect("it has run");
 
@@ -89,14 +100,23 @@ impl Mishap {
                 damage_file(&mut machine.disk, "", self == Mishap::FileLost, rng);
                 may_leave_no_trace = true;
             }
-            Mishap::Empty => machine.disk = SimDisk::new(rng.next(), DiskFaults::default()),
+            Mishap::Empty => {
+                machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
+                alone.extend((!machine.joins && machine.bootstrap.members.len() == 1).then_some(m));
+            }
+            Mishap::EarlyCopy => {
+                machine.disk = copies.early[m].directory.clone();
+                alone.extend(copies.early[m].is_alone.then_some(m));
+                may_leave_no_trace = !copies.early[m].is_alone;
+            }
             Mishap::OlderCopy => {
                 machine.disk = copies.directories[m].clone();
                 may_leave_no_trace = true;
             }
             Mishap::OtherMember => machine.disk = copies.directories[(m + 1) % size].clone(),
             Mishap::OtherCluster => {
-                let mut other = crate::story::found_cluster(size, Rng::new(rng.next()), false);
+                let mut other = World::new(size, Rng::new(rng.next()), false);
+                super::story::found_cluster(&mut other, !copies.early.is_empty());
                 machine.disk = other.machines.swap_remove(m).disk;
             }
             Mishap::Restored => restore(machine, &copies.backup, rng),
@@ -142,7 +162,7 @@ pub fn damage_file(disk: &mut SimDisk, prefix: &str, removes: bool, rng: &mut Rn
 }
 
 pub fn restore(machine: &mut Machine, state: &State, rng: &mut Rng) {
-    let identity = machine.config.identity;
+    let identity = machine.identity();
     machine.disk = SimDisk::new(rng.next(), DiskFaults::default());
 
     let mut checkpoints = Checkpoints::default();
