@@ -1,13 +1,14 @@
 //! A member that restarts without a majority reports its state, and serves none of its data.
 
+use holdfast_ctl::client::Config;
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::proto::healthpb::HealthCheckRequest;
 use holdfast_net::proto::healthpb::health_check_response::ServingStatus;
 use holdfast_net::proto::healthpb::health_client::HealthClient;
 use holdfast_tests::client::{Client, requests};
-use holdfast_tests::cluster::{ProcessCluster, status};
+use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::http::send;
-use holdfast_tests::process::{Program, Server};
+use holdfast_tests::process::{Program, Server, Signal};
 use tonic::transport::Channel;
 
 /// With this text, etcd's clients try another member.
@@ -82,4 +83,21 @@ async fn lone_member_with_authentication_gives_unknown_callers_only_its_readines
     assert_eq!(refusal.message(), "etcdserver: user name is empty");
     let readiness = send(member.client_port, "GET", "/readyz", &[], "").await.text().await;
     assert!(readiness.contains("this member waits for "), "{readiness}");
+}
+
+#[tokio::test]
+async fn lease_is_renewed_elsewhere_if_its_member_stops_responding() {
+    let cluster = ProcessCluster::start(Program::holdfast(), 3, STEADY);
+    let leader = cluster.leader().await;
+    let silent = &cluster.members[(leader + 1) % 3];
+    let client =
+        holdfast_ctl::client::Client::new(Config::new(vec![silent.endpoint()])).await.expect("it runs");
+
+    let lease = client.lease_grant(pb::LeaseGrantRequest { ttl: 9, id: 0 }).await.expect("a majority runs");
+    let (mut renewals, _task) = client.keep_alive(lease.id);
+    assert!(renewals.recv().await.is_some());
+
+    client.set_endpoints(&cluster.endpoints()).expect("they are valid");
+    silent.signal(Signal::STOP);
+    assert!(renewals.recv().await.is_some(), "the client has given the lease up");
 }

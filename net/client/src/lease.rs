@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::select_ok;
 use futures_util::stream;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::etcdserverpb::lease_client::LeaseClient;
@@ -69,6 +70,24 @@ impl Client {
         response.ok_or_else(|| CallError::from(tonic::Status::unavailable("transport is closing")))
     }
 
+    /// Like `renew`, but also asks the next two endpoints after `delay`. A member that is starting leaves a call unanswered.
+    async fn renew_anywhere(
+        &self,
+        id: i64,
+        open: Option<Renewals>,
+        delay: Duration,
+    ) -> Result<(pb::LeaseKeepAliveResponse, Renewals), CallError> {
+        let elsewhere = async {
+            sleep(delay).await;
+            // Other calls may have moved the turn back to the silent endpoint.
+            select_ok([Box::pin(self.renew(id, None)), Box::pin(self.renew(id, None))]).await
+        };
+        tokio::select! {
+            renewed = self.renew(id, open) => renewed,
+            Ok((renewed, _)) = elsewhere, if self.pool.endpoint_count() > 1 => Ok(renewed),
+        }
+    }
+
     /// Renews a lease three times in each TTL. The channel ends when the lease does not exist any more, or when no
     /// endpoint could be reached for a whole TTL.
     pub fn keep_alive(&self, id: i64) -> (mpsc::Receiver<pb::LeaseKeepAliveResponse>, JoinHandle<()>) {
@@ -80,7 +99,7 @@ impl Client {
             let mut open = None;
             loop {
                 let left = ends_at.saturating_duration_since(Instant::now());
-                match timeout(left, client.renew(id, open.take())).await {
+                match timeout(left, client.renew_anywhere(id, open.take(), left / 3)).await {
                     Ok(Ok((response, stream))) if response.ttl > 0 => {
                         let ttl = Duration::from_secs(response.ttl.unsigned_abs());
                         ends_at = Instant::now() + ttl;
