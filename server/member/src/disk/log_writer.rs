@@ -88,6 +88,7 @@ impl<D: Disk> LogWriter<D> {
                 biased;
                 Some(request) = scrubber.recv() => request.respond(&mut self.layout),
                 work = self.work.recv() => return work,
+                () = self.watermarks.send_when_due() => {}
             }
         }
     }

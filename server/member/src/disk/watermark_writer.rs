@@ -56,6 +56,17 @@ impl Watermarks {
         }
     }
 
+    /// Waits until the delayed watermark is due, and sends it. An idle member would otherwise never record its last
+    /// appends. If the future is dropped, nothing is lost.
+    pub(super) async fn send_when_due(&mut self) {
+        let Some((delayed, due)) = self.delayed else { return std::future::pending().await };
+        tokio::time::sleep_until(due).await;
+
+        self.send(delayed);
+        self.delayed =
+            self.newest.filter(|newest| *newest != delayed).map(|newest| (newest, Instant::now() + DELAY));
+    }
+
     /// Records the end of the log, and lets the worker end.
     pub(super) fn finish(self) {
         if let Some(newest) = self.newest {
