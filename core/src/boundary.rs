@@ -194,7 +194,10 @@ pub enum FurtherInput {
     DamagedLog(Lsn),
     /// Once, after [`Ledger`](FurtherInput::Ledger): the time within which running members connect to one that has
     /// started. If its data has no other voter, the member waits this long before it leads.
-    AwaitObjections { wait_ns: u64 },
+    AwaitObjections {
+        /// It is rounded up to whole ticks.
+        wait_ns: u64,
+    },
     /// A member of this cluster has expected another one at this address, and has introduced itself to that one. A turn
     /// should follow.
     MistakenForAnother(Box<Introduction>),

@@ -19,7 +19,7 @@ use std::fmt;
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::ledger::{Cause, Sighting};
 use crate::raft::Position;
-use crate::seen::HistoryId;
+use crate::seen::{HistoryId, RequestId};
 use crate::wal::frame::boot_record_of;
 
 /// What a member tells another one.
@@ -44,6 +44,9 @@ pub struct Introduction {
     /// This run has forced or restored a cluster, which has neither writes nor other members yet.
     pub(crate) is_unused_founder: bool,
     pub(crate) of_receiver: Recollection,
+    /// The requests in some of its last entries. If a forgotten vote has given a term two leaders, equal positions have
+    /// different entries, and Raft does not notice that.
+    pub(crate) samples: Vec<(Position, RequestId)>,
 }
 
 /// The runs of a member, by their epochs.

@@ -4,6 +4,7 @@
 //! These worlds have several histories and two processes with one id, which the checks of the other seeds cannot
 //! follow. So they judge only what clients and operators see.
 
+mod beyond;
 mod clients;
 mod machine;
 mod mishap;
@@ -12,4 +13,14 @@ mod story;
 mod world;
 
 pub use mishap::Mishap;
-pub use story::run;
+
+use crate::rng::Rng;
+
+/// Returns the mishaps of the run. Panics if a check fails.
+pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
+    if Rng::named(seed, "beyond").chance(0.1) {
+        beyond::run(seed, is_verbose);
+        return Vec::new();
+    }
+    story::run(seed, is_verbose)
+}

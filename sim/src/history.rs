@@ -239,6 +239,8 @@ pub struct History {
     pub ids: Vec<MemberId>,
     /// When the faults stopped.
     pub recovery_since: Moment,
+    /// When a wait after a torn write has last timed out while no member was the leader.
+    pub waited_until: Moment,
     pub end: Moment,
 }
 
@@ -276,6 +278,7 @@ impl History {
             suspensions: Vec::new(),
             ids: Vec::new(),
             recovery_since: Moment::default(),
+            waited_until: Moment::default(),
             end: Moment::default(),
         }
     }

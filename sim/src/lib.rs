@@ -7,6 +7,7 @@
 //! This package has the code in which runs spend their time, and is optimised even for tests. The command line and its
 //! tools are in `sim/tools`, and ring 2 is in `sim/madsim`.
 
+#[cfg(not(madsim))]
 pub mod bad_member;
 pub mod blackbox;
 pub mod check;

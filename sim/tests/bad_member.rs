@@ -46,4 +46,7 @@ fn bad_minority_costs_no_acknowledged_write() {
 fn seeds_that_have_found_bugs_pass() {
     // Intact members gave way to an unused forced cluster while one of them still doubted a torn append.
     assert_eq!(bad_member::run(18_087_643_757_699_804_347, false), [Mishap::Forced]);
+
+    // A member served the entries of a forgotten leader, after the others had dropped those of its term from memory.
+    assert_eq!(bad_member::run(17_845_867_592_426_368_126, false), []);
 }

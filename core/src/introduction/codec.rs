@@ -8,7 +8,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ledger::{Cause, Sighting};
 use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
-use crate::seen::HistoryId;
+use crate::seen::{HistoryId, RequestId};
 
 impl Introduction {
     /// The bytes that a transport sends, and that `decode` reads.
@@ -32,6 +32,12 @@ impl Introduction {
         sighting.encode(e.u64(published));
         encode_position(e, acknowledged);
         e.bool(is_removed);
+
+        e.list_len(self.samples.len());
+        for (position, request) in &self.samples {
+            encode_position(e, *position);
+            e.u64(request.member.0).u64(request.epoch).u64(request.counter);
+        }
         buffer.freeze()
     }
 
@@ -65,6 +71,7 @@ impl Introduction {
                 acknowledged: decode_position(d)?,
                 is_removed: d.bool()?,
             },
+            samples: decode_samples(d)?,
         })
     }
 }
@@ -78,6 +85,16 @@ fn encode_numbers(e: &mut Encoder<'_>, numbers: impl ExactSizeIterator<Item = u6
 
 fn decode_numbers(d: &mut Decoder) -> Result<Vec<u64>, DecodeError> {
     (0..d.list_len()?).map(|_| d.u64()).collect()
+}
+
+/// An earlier release sends none.
+fn decode_samples(d: &mut Decoder) -> Result<Vec<(Position, RequestId)>, DecodeError> {
+    let count = if d.0.is_empty() { 0 } else { d.list_len()? };
+    let sample = |_| {
+        let position = decode_position(d)?;
+        Ok((position, RequestId { member: MemberId(d.u64()?), epoch: d.u64()?, counter: d.u64()? }))
+    };
+    (0..count).map(sample).collect()
 }
 
 fn encode_position(e: &mut Encoder<'_>, position: Position) {

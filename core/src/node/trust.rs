@@ -18,14 +18,14 @@ use bytes::Bytes;
 
 use super::origin::Origin;
 use super::{Node, Phase, Turn};
-use crate::base::{Lsn, MemberId, Term};
+use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::boundary::FurtherOutput;
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
 use crate::ledger::{Cause, Ledger};
 use crate::members::Member;
 use crate::raft::{BOOTSTRAP_TERM, Position};
 use crate::recover::Loss;
-use crate::seen::HistoryId;
+use crate::seen::{HistoryId, RequestId};
 use crate::wal::frame::boot_record_of;
 use crate::wal::seal::Tail;
 use doubt::Recovery;
@@ -62,6 +62,8 @@ pub(super) struct Trust {
     refusals: BTreeMap<MemberId, Refusal>,
     /// The revision at which this run began to serve clients.
     first_revision: Option<i64>,
+    /// Its samples at that time. If it has forgotten a term, this is where the logs begin to differ.
+    first_samples: Vec<(Position, RequestId)>,
     /// Why the member stops, as soon as its doubt is stored.
     verdict: Option<String>,
 }
@@ -147,7 +149,16 @@ impl Node {
             is_warned: trust.ledger.has_stored(Cause::OlderLog) || self.has_caught_up(),
             is_unused_founder: self.is_unused_founder(),
             of_receiver,
+            samples: [&trust.first_samples[..], &self.samples(consensus.last_index())].concat(),
         }
+    }
+
+    /// The entry `last`, and earlier ones at distances that double, since the log of the receiver may be shorter.
+    fn samples(&self, last: LogIndex) -> Vec<(Position, RequestId)> {
+        let end = last.0 + 1;
+        let indexes = (0..u64::BITS).map_while(|power| end.checked_sub(1 << power));
+        let positions = indexes.map_while(|index| self.consensus.position_of(LogIndex(index)));
+        positions.filter_map(|position| Some((position, self.consensus.request_at(position)?))).collect()
     }
 
     /// Decides whether this member may exchange messages with the sender of an introduction.
@@ -158,7 +169,10 @@ impl Node {
         let is_comparable =
             own.history.and(other.history).is_some() && other.committed.index <= own.committed.index;
         let own_entry = self.consensus.position_of(other.committed.index).filter(|_| is_comparable);
-        if own_entry.is_some_and(|entry| entry != other.committed) {
+        let differs = |(position, request): &(Position, RequestId)| {
+            self.consensus.request_at(*position).is_some_and(|own| own != *request)
+        };
+        if own_entry.is_some_and(|entry| entry != other.committed) || other.samples.iter().any(differs) {
             Err(Objection::Diverged)
         } else {
             Ok(())
@@ -287,6 +301,7 @@ impl Node {
     pub(super) fn review_trust(&mut self, turn: &mut Turn<'_>) {
         if self.phase == Phase::Serving && self.trust.first_revision.is_none() {
             self.trust.first_revision = Some(self.state().kv.revision());
+            self.trust.first_samples = self.samples(self.state().applied);
             self.trust.has_news = true;
         }
         if !self.trust.is_enabled || !std::mem::take(&mut self.trust.has_news) {
@@ -303,7 +318,7 @@ impl Node {
         let trust = &mut self.trust;
         let running_ns = trust.ticks.saturating_mul(self.config.heartbeat_ns);
         self.outputs.extend(trust.ledger.take_due(running_ns).map(FurtherOutput::StoreLedger));
-        if let Some(verdict) = trust.verdict.take_if(|_| !trust.ledger.has_unstored_doubt()) {
+        if let Some(verdict) = trust.verdict.take_if(|_| trust.ledger.has_stored_explanation()) {
             turn.halt(verdict);
         }
     }

@@ -111,6 +111,11 @@ impl RaftStorage {
         }
     }
 
+    /// `None`: the entry is not in memory.
+    pub fn get(&self, index: u64) -> Option<&Entry> {
+        self.entries.get(usize::try_from(index.checked_sub(self.truncated.0 + 1)?).ok()?)
+    }
+
     fn last(&self) -> u64 {
         self.truncated.0 + self.entries.len() as u64
     }

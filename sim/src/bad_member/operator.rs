@@ -34,10 +34,14 @@ pub fn promote(world: &mut World, m: usize) {
     assert!(world.pass_until(RECOVERY_STEPS, has_applied), "m{m} stays a learner");
 }
 
-/// The steps of `holdfastctl member replace`.
-pub fn replace(world: &mut World, m: usize) {
+pub fn remove(world: &mut World, m: usize) {
     let id = world.machines[m].listed_id;
     change(world, &Request::MemberRemove { id }, |members| members.is_removed(id));
+}
+
+/// The steps of `holdfastctl member replace`.
+pub fn replace(world: &mut World, m: usize) {
+    remove(world, m);
     add_learner(world, m);
     promote(world, m);
     world.bad.remove(&m);

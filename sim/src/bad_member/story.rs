@@ -18,7 +18,7 @@ use crate::world::disasters::restored;
 pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
     let mut rng = Rng::new(seed);
     let size = *rng.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
-    let grows = size > 1 && Rng::named(seed, "growth").chance(0.3);
+    let grows = size > 1 && !Rng::named(seed, "growth").chance(0.7);
     let world = &mut World::new(size, rng, is_verbose);
     let early = found_cluster(world, grows);
     if size == 1 || world.rng.chance(0.2) {
@@ -161,7 +161,13 @@ fn leave_behind(world: &mut World, lagging: &[usize]) {
         }
     }
 
-    let count = world.clients.acknowledged.len() + *world.rng.pick(&[1, 1, 1, 5]);
+    let count = *world.rng.pick(&[1, 1, 1, 5]);
+    write(world, count);
+}
+
+/// Lets time pass until so many further writes are acknowledged.
+pub fn write(world: &mut World, further: usize) {
+    let count = world.clients.acknowledged.len() + further;
     let has_written = |world: &World| world.clients.acknowledged.len() >= count;
     assert!(world.pass_until(5 * RECOVERY_STEPS, has_written), "a majority accepts no writes");
 }
@@ -252,7 +258,7 @@ fn accept_loss(world: &mut World, m: usize) {
     world.log(|| format!("the operator accepts the loss of m{m}: {}", doubt.explanation));
 }
 
-fn follows(world: &World, m: usize) -> bool {
+pub fn follows(world: &World, m: usize) -> bool {
     world.machines[m].is_serving()
         && world.node(m).is_some_and(|node| node.gauges().has_leader && !node.is_in_doubt())
 }

@@ -273,7 +273,8 @@ fn check_expired(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
             .map(|op| op.response.as_ref().map_or(op.call, |response| response.at))
             .max()
             .unwrap_or_default()
-            .max(history.recovery_since);
+            .max(history.recovery_since)
+            .max(history.waited_until);
         let slack_ns = history.bounds.expiry_slack_ns + history.bounds.backlog_ns;
         let limit = ttl as f64 * SECOND_NS / (1.0 - history.bounds.drift) + slack_ns as f64;
         let age_ns = history.end.at_ns.saturating_sub(last_renewal.at_ns) as f64;

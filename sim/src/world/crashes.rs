@@ -175,6 +175,11 @@ impl World {
         if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }
+        // The acknowledgement of a lost append may reach the leader after the introduction of the next run.
+        if self.checks.wiped_logs.contains_key(&m) && why.starts_with("the cluster relies on this member") {
+            self.switch_off(m, "because it has lost an append");
+            return self.refuse(m, why.to_owned());
+        }
         if why.contains("there is no other voter") && self.machines[m].disk.counts.damaged > 0 {
             self.switch_off(m, "because it doubts its log");
             return self.refuse(m, why.to_owned());

@@ -36,8 +36,9 @@ impl World {
                 FurtherOutput::Doubting(ref why) => {
                     self.env.log(Some(m), Class::Node, || format!("m{m}: {why}"))
                 }
-                FurtherOutput::DoubtEnded { is_proved, .. } => {
-                    self.env.marks.hit_if(Mark::DoubtResolved, is_proved)
+                FurtherOutput::DoubtEnded { is_proved: true, .. } => self.env.marks.hit(Mark::DoubtResolved),
+                FurtherOutput::DoubtEnded { .. } if self.checks.leader().is_none() => {
+                    self.env.history.waited_until = self.env.current_moment();
                 }
                 FurtherOutput::LogRepaired => self.env.marks.hit(Mark::DamagedLogRepaired),
                 _ => {}

@@ -36,6 +36,11 @@ impl LedgerFile {
         self.current.cause() > self.stored.cause()
     }
 
+    /// Whether the disk has the doubt, if there is one, with its current sentence for the operator.
+    pub fn has_stored_explanation(&self) -> bool {
+        self.current.doubt.is_none() || self.current.doubt == self.stored.doubt
+    }
+
     /// The next contents of the file, if a write is due. `running_ns`: the time since the start.
     pub fn take_due(&mut self, running_ns: u64) -> Option<Bytes> {
         if self.writing.is_some() || self.current == self.stored {

@@ -51,7 +51,9 @@ impl Node {
 
     /// Whether `other` has committed more than this member has, although no commit should be possible without it.
     pub(super) fn is_overtaken_by(&self, other: &Introduction) -> bool {
-        self.has_started_alone() && other.committed > self.consensus.last_position()
+        // Removed members may have formed a cluster of their own.
+        let is_removed = self.trust.origin.members.is_removed(other.from);
+        self.has_started_alone() && !is_removed && other.committed > self.consensus.last_position()
     }
 
     /// Usually, an address is just out of date. But the cluster may also have replaced this member by the other one.

@@ -33,6 +33,12 @@ impl Node {
             return;
         }
 
+        // A single other member does not prove which data is right, so the start only waits.
+        if self.awaits_objections() && self.trust.refusals.values().any(|refusal| self.is_claimed_by(refusal))
+        {
+            self.trust.objection_ticks = self.trust.ticks + u64::from(self.config.election_ticks);
+        }
+
         let is_behind = self.verdict_of_witness().or_else(|| self.verdict_of_former_cluster());
         if let Some(why) = &is_behind {
             // The next run may meet only members that know less.
@@ -56,14 +62,20 @@ impl Node {
     /// A member that believes to be alone gives way to a working cluster that still lists it. If an operator has begun
     /// its history, it does so only as long as that loses nothing.
     fn verdict_of_former_cluster(&self) -> Option<String> {
-        let is_alone =
-            self.state().members.iter().count() == 1 && self.trust.origin.members.iter().count() == 1;
-        let mut refusals = self.trust.refusals.values();
-        refusals.find_map(|Refusal { objection, introduction, .. }| {
-            let gives_way = self.is_unused_founder() || (is_alone && *objection == Objection::Diverged);
-            let is_listed = introduction.voters.contains(&self.id());
-            self.verdict_of(&introduction.voters).filter(|_| gives_way && is_listed)
+        self.trust.refusals.values().find_map(|refusal| {
+            let voters = &refusal.introduction.voters;
+            let gives_way =
+                (self.is_unused_founder() && voters.contains(&self.id())) || self.is_claimed_by(refusal);
+            self.verdict_of(voters).filter(|_| gives_way)
         })
+    }
+
+    /// Whether this member is alone, but one that it has never known counts it as a voter of the same history.
+    fn is_claimed_by(&self, Refusal { objection, introduction, .. }: &Refusal) -> bool {
+        let lists = [&self.state().members, &self.trust.origin.members];
+        let is_unknown =
+            lists.iter().all(|members| members.iter().count() == 1 && !members.is_removed(introduction.from));
+        is_unknown && *objection == Objection::Diverged && introduction.voters.contains(&self.id())
     }
 
     /// Members that return after a forced start must not form a second cluster beside one that is in use.
@@ -122,7 +134,9 @@ impl Node {
 
     /// An error in its status makes a member look unhealthy, so one with a leader only reports a second cluster.
     pub(super) fn explain_refusals(&self) -> impl Iterator<Item = String> {
-        let matters = |refusal: &&Refusal| !self.consensus.hears_leader() || refusal.introduction.has_leader;
+        let matters = |refusal: &&Refusal| {
+            !self.consensus.hears_leader() || refusal.introduction.has_leader || self.is_claimed_by(refusal)
+        };
         self.trust.refusals.values().filter(matters).map(|refusal| {
             let remedy = if refusal.is_foreign() {
                 "keep both data directories until you know which one is right"

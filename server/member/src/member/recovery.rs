@@ -11,13 +11,16 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::observed_node::ObservedNode;
-use crate::config::Url;
+use crate::config::{ServerConfig, Url};
 use crate::metrics::DiskMetrics;
 
 /// The time within which a running member connects to one that has started, on the same machine and on another one. It
 /// tries a closed port ten times a second, and a machine that it cannot reach twice.
 const LOCAL_CONNECTION_TIME: Duration = Duration::from_millis(300);
 const REMOTE_CONNECTION_TIME: Duration = Duration::from_secs(1);
+
+/// A member advertises it unless a flag names another, wherever it listens.
+const DEFAULT_PEER_PORT: u16 = 2380;
 
 /// The core loop's end of these queues.
 pub struct RecoveryQueues {
@@ -79,20 +82,29 @@ impl RecoveryQueues {
     }
 }
 
-/// How long a member that listens on these peer URLs, and knows no other voter, waits for objections to its start.
-pub fn objection_time(listen_urls: &[Url]) -> Duration {
-    let connection_time = |url: &Url| {
-        let is_loopback =
-            url.host == "localhost" || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        match url.port {
-            _ if url.scheme.is_socket_file() => LOCAL_CONNECTION_TIME,
-            // No other member can know the port that the system chooses.
-            0 => Duration::ZERO,
-            _ if is_loopback => LOCAL_CONNECTION_TIME,
-            _ => REMOTE_CONNECTION_TIME,
-        }
-    };
-    listen_urls.iter().map(connection_time).max().unwrap_or_default()
+/// How long a member that knows no other voter waits for objections to its start.
+pub fn objection_time(config: &ServerConfig) -> Duration {
+    let listened = &config.listen.peer_urls;
+    let advertised = &config.cluster.initial_advertise_peer_urls;
+
+    // No other member can know the port that the system chooses.
+    if listened.iter().all(|url| url.port == 0 && !url.scheme.is_socket_file()) {
+        return Duration::ZERO;
+    }
+
+    let is_proxy =
+        |url: &Url| url.port != DEFAULT_PEER_PORT && listened.iter().all(|own| own.port != url.port);
+    if listened.iter().chain(advertised).all(is_local) && !advertised.iter().any(is_proxy) {
+        LOCAL_CONNECTION_TIME
+    } else {
+        REMOTE_CONNECTION_TIME
+    }
+}
+
+fn is_local(url: &Url) -> bool {
+    url.scheme.is_socket_file()
+        || url.host == "localhost"
+        || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn meet(node: &mut ObservedNode, Meeting { member, introduction, is_misdirected, reply }: Meeting) {

@@ -275,7 +275,7 @@ fn new_guards<D: Disk>(
     let (inputs, input_queue) = mpsc::unbounded_channel();
     let (ledger, contents) = LedgerWriter::open(disk.clone(), inputs.clone());
     ledger.first_inputs().for_each(|input| node.pass(input));
-    let wait_ns = objection_time(&config.listen.peer_urls).as_nanos() as u64;
+    let wait_ns = objection_time(config).as_nanos() as u64;
     node.pass(FurtherInput::AwaitObjections { wait_ns });
 
     let (requests, scrub_requests) = mpsc::unbounded_channel();

@@ -55,8 +55,8 @@ fn accept_loss(parsed: &ParsedArgs) -> CommandResult {
     if !doubt.may_be_accepted() {
         return Err(Exit::error(
             "the cluster has refused this data directory, so the member cannot continue with it; while a majority \
-             runs, use `holdfastctl member replace`; otherwise the member with the newest data needs \
-             --force-new-cluster",
+             runs, use `holdfastctl member replace`; otherwise run `holdfastutl snapshot restore` on the \
+             directory with the newest data",
         ));
     }
 
