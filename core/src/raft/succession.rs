@@ -233,7 +233,7 @@ impl Consensus {
             .filter(|_| self.config.pre_vote && !self.may_lose && may_campaign() && !self.is_sole_voter())
     }
 
-    /// Whether this member leads, or has recently heard its leader. A learner never gives up a silent one.
+    /// Whether this member leads, or has a recent message of its leader. A learner never gives up a silent one.
     pub(crate) fn hears_leader(&self) -> bool {
         self.is_leader() || (self.leader().is_some() && !self.is_leader_silent())
     }

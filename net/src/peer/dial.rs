@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use holdfast_api::proto::holdfast::peer_client::PeerClient;
 use holdfast_api::proto::holdfast::{PeerFrame, Unreachable};
 use holdfast_core::base::MemberId;
@@ -36,13 +36,13 @@ use crate::from_etcd::{EtcdPeers, RequestError, is_etcd};
 /// Time limit for opening a connection and exchanging hellos. Begins when the member's addresses are known.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause after a failed attempt. It is doubled each time, up to one of the limits below.
+/// Pause after a failed attempt, doubled up to a limit. A member that starts with wrong data must be reached while it
+/// still waits for objections.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// A member that starts with wrong data must be reached while it still waits for objections.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 const PAUSE_CLOSED_MAX: Duration = Duration::from_millis(100);
-const PAUSE_BROKEN_MAX: Duration = Duration::from_millis(500);
-/// Only an operator can correct a refusal. The first pauses are short, because the other member may end and start again.
-const PAUSE_REFUSED_MAX: Duration = Duration::from_secs(5);
+/// Pause after the other member refused the hello, which only an operator can correct. It ends with that process.
+const PAUSE_REFUSED: Duration = Duration::from_secs(5);
 
 /// Interval between two probes.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -86,7 +86,6 @@ async fn keep_connected(mut dial: Dial) {
     let mut url_number = 0;
     let mut report_at = Instant::now();
     let mut next_pause = PAUSE_MIN;
-    let mut is_refused = false;
     loop {
         if dial.kind == ConnectionKind::Snapshots {
             dial.outbox.needs_connection().await;
@@ -109,32 +108,28 @@ async fn keep_connected(mut dial: Dial) {
             // The next attempt shows whether the process has ended. It may close its port a moment later.
             next_pause = if began_at.elapsed() < PAUSE_MIN { PAUSE_MIN } else { Duration::ZERO };
         }
-        let was_refused = std::mem::replace(&mut is_refused, matches!(ended, Ended::Refused(_)));
-        let why = match ended {
+        let refused_at = matches!(ended, Ended::Refused(_)).then(|| url.clone());
+        let (pause, why) = match ended {
             Ended::Closed => return,
             Ended::Idle => {
                 failures = 0;
                 continue;
             }
             Ended::Refused(why) => {
-                next_pause = next_pause.max(PAUSE_MIN);
-                if !was_refused || next_pause >= PAUSE_REFUSED_MAX || why == REMOVED {
-                    dial.on_refused(url.clone(), why.clone());
-                }
-                why
+                dial.on_refused(url.clone(), why.clone());
+                (PAUSE_REFUSED, why)
             }
             Ended::Broken(why) => {
                 // Not every failure is logged: the intervals grow.
                 if failures.is_power_of_two() {
                     dial.on_lost(url.clone(), why.clone(), failures == 1, next_pause >= PAUSE_MIN).await;
                 }
-                why
+                let longer = (next_pause * 2).clamp(Duration::from_millis(1), PAUSE_MAX);
+                (std::mem::replace(&mut next_pause, longer), why)
             }
         };
-
         let failure = Failure { url, why };
-        let pause = next_pause.min(pause_max(&failure, is_refused));
-        next_pause = (pause * 2).max(Duration::from_millis(1));
+        let pause = if failure.is_port_closed() { pause.min(PAUSE_CLOSED_MAX) } else { pause };
         if failures == 1 {
             report_at = Instant::now() + REPORT_AFTER;
         } else if Instant::now() >= report_at {
@@ -142,28 +137,28 @@ async fn keep_connected(mut dial: Dial) {
             dial.report_unreachable(&failure);
         }
         dial.fail(failure, is_connected);
-        tokio::select! {
-            biased;
-            () = dial.outbox.woken() => {}
-            // If the sender of the URLs is gone, the outbox is closed too.
-            _ = dial.urls.changed() => {}
-            () = sleep(pause) => {}
-        }
+        dial.pause(pause, refused_at).await;
         dial.outbox.begin_attempt();
     }
 }
 
-fn pause_max(failure: &Failure, is_refused: bool) -> Duration {
-    if is_refused {
-        PAUSE_REFUSED_MAX
-    } else if failure.is_port_closed() {
-        PAUSE_CLOSED_MAX
-    } else {
-        PAUSE_BROKEN_MAX
-    }
-}
-
 impl Dial {
+    /// Waits for this time, or for a reason to try earlier. `refused_at`: the URL at which the hello was refused.
+    async fn pause(&mut self, pause: Duration, refused_at: Option<String>) {
+        let process_ends = async {
+            let Some(url) = refused_at else { return pending().await };
+            join(self.shared.transport.hold_connection(&url), sleep(PAUSE_CLOSED_MAX)).await
+        };
+        tokio::select! {
+            biased;
+            () = self.outbox.woken() => {}
+            // If the sender of the URLs is gone, the outbox is closed too.
+            _ = self.urls.changed() => {}
+            () = sleep(pause) => {}
+            _ = process_ends => {}
+        }
+    }
+
     /// The URL for the next attempt. Failed attempts use the URLs in turn, and the one that worked last comes first.
     fn url(&mut self, number: usize) -> Option<String> {
         let urls = self.urls.borrow_and_update();

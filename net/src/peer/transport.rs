@@ -131,6 +131,15 @@ mod real {
             self.connect(&self.look_up(url).await?).await
         }
 
+        /// Returns when an idle connection to `url` has ended, or cannot be opened.
+        pub(crate) async fn hold_connection(&self, url: &str) {
+            if let Ok(target) = self.look_up(url).await
+                && let Ok(mut stream) = self.stream(&target, &[b"h2"]).await
+            {
+                tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
+            }
+        }
+
         #[cfg(test)]
         async fn connect_http1(&self, url: &str) -> io::Result<Stream> {
             self.stream(&self.look_up(url).await.map_err(io::Error::other)?, &[]).await
@@ -217,6 +226,21 @@ mod real {
         }
 
         #[tokio::test]
+        async fn held_connection_ends_when_the_other_side_closes_it() {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+            let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
+            let transport = PeerTransport::default();
+            let mut held = std::pin::pin!(transport.hold_connection(&url));
+
+            tokio::select! {
+                biased;
+                () = &mut held => panic!("the connection is still open"),
+                accepted = listener.accept() => drop(accepted),
+            }
+            held.await;
+        }
+
+        #[tokio::test]
         async fn authority_omits_the_zone_of_an_ipv6_address() {
             for (url, authority) in [
                 ("http://[fe80::1%25lo]:1", "[fe80::1]:1"),
@@ -290,6 +314,11 @@ mod simulated {
             let (sender, receiver) = oneshot::channel();
             self.accepted.lock().expect("no thread panics while it holds the lock").push(sender);
             receiver
+        }
+
+        /// The simulated network has no idle connections whose end could be noticed.
+        pub(crate) async fn hold_connection(&self, _url: &str) {
+            pending().await
         }
 
         fn firewall(&self) -> MutexGuard<'_, BTreeMap<String, Block>> {

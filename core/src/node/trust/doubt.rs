@@ -17,7 +17,7 @@ use crate::ledger::{Cause, Doubt};
 use crate::node::{Node, Phase};
 use crate::raft::{Position, Restraint};
 
-/// Election timeouts for which a torn append is doubted. A power failure must not need an operator.
+/// Election timeouts for which a member waits after a torn append. A power failure must not need an operator.
 const TORN_ELECTIONS: u64 = 10;
 
 /// Election timeouts in which the voter with the newest log can win, before any other may.
