@@ -2,6 +2,7 @@
 //!
 //! Each check uses new connections and is not repeated, so that an endpoint that is down is reported at once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_api::server_info::{MEMORY_KEY, VERSION_KEY};
+use holdfast_api::server_info::{CERTIFICATE_KEY, MEMORY_KEY, VERSION_KEY};
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
 use holdfast_client::{CallError, ChannelError, Client, tls};
@@ -34,6 +35,8 @@ pub struct Probe {
     pub memory_shortage: Option<String>,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
     pub certificate_end_s: Option<i64>,
+    /// When the certificates in each file of a member expire, by the flag of the file.
+    pub file_ends_s: BTreeMap<String, i64>,
     /// `None`: the server does not send its time.
     pub clock: Option<ClockOffset>,
 }
@@ -104,6 +107,7 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
     let memory_shortage = header(MEMORY_KEY).map(str::to_owned);
     Probe {
         endpoint,
+        file_ends_s: status.as_ref().map(file_ends_s).unwrap_or_default(),
         status: status.map(Response::into_inner),
         is_holdfast,
         equality,
@@ -111,6 +115,12 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
         certificate_end_s,
         clock,
     }
+}
+
+fn file_ends_s(response: &Response<StatusResponse>) -> BTreeMap<String, i64> {
+    let values = response.metadata().get_all(CERTIFICATE_KEY);
+    let pairs = values.iter().filter_map(|value| value.to_str().ok()?.split_once(' '));
+    pairs.filter_map(|(end_s, flag)| Some((flag.to_owned(), end_s.parse().ok()?))).collect()
 }
 
 async fn status(

@@ -12,7 +12,7 @@ mod starting;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -121,6 +121,7 @@ struct Shared {
     readers: Readers,
     /// What the memory is used for, while it is short.
     memory_shortage: Mutex<Option<String>>,
+    certificate_ends: OnceLock<fn() -> Vec<String>>,
 }
 
 impl CoreHandle {
@@ -150,6 +151,7 @@ impl CoreHandle {
             connection_memory: ConnectionMemory::default(),
             readers: Readers::default(),
             memory_shortage: Mutex::default(),
+            certificate_ends: OnceLock::new(),
         };
         (
             CoreHandle {
@@ -211,6 +213,16 @@ impl CoreHandle {
     /// Records a text about the use of the memory for responses to Status. `None`: the memory is not short.
     pub fn set_memory_shortage(&self, text: Option<String>) {
         *self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock") = text;
+    }
+
+    /// Sets the source of the values for `CERTIFICATE_KEY`, once.
+    #[doc(hidden)]
+    pub fn report_certificates(&self, ends: fn() -> Vec<String>) {
+        self.shared.certificate_ends.get_or_init(|| ends);
+    }
+
+    pub(crate) fn certificate_ends(&self) -> Vec<String> {
+        self.shared.certificate_ends.get().map(|ends| ends()).unwrap_or_default()
     }
 
     pub(crate) fn memory_shortage(&self) -> Option<String> {

@@ -11,6 +11,11 @@ pub const VERSION_KEY: &str = "holdfast-version";
 /// Key in the metadata of a status response while the memory of the member is short, with a text about its use.
 pub const MEMORY_KEY: &str = "holdfast-memory";
 
+/// Key in the metadata of a status response, once for each file with certificates that the member uses. The value is
+/// when the first of them expires, in seconds since 1970, a space, and the flag for such a file.
+#[doc(hidden)]
+pub const CERTIFICATE_KEY: &str = "holdfast-certificate";
+
 /// How the errors in a status begin that name what the member waits for.
 #[doc(hidden)]
 pub const WAITS_FOR: &str = "this member waits for ";

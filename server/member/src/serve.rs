@@ -47,7 +47,7 @@ use crate::logs::announce;
 use crate::member::core_loop::ExitReason;
 use crate::member::run::Member;
 use crate::tls::jwt::Jwt;
-use crate::tls::ports::Secured;
+use crate::tls::ports::{Secured, expiry};
 
 /// Limit for the time that calls in flight have to complete after a signal. Then the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -117,6 +117,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     signals.exit_immediately(false);
     let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
 
+    member.core_handle.report_certificates(expiry::ends);
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     let context =

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use holdfast_api::equality::Equality;
 use holdfast_api::proto::etcdserverpb as pb;
 
-use super::problem::{Problem, memory_shortages, problems};
+use super::problem::{Problem, expiring_files, memory_shortages, problems};
 use crate::output::screen::plain;
 use crate::probe::{ClockOffset, Probe};
 
-const DAY_SECONDS: i64 = 24 * 60 * 60;
+pub(super) const DAY_SECONDS: i64 = 24 * 60 * 60;
 
 #[derive(Clone, Debug)]
 pub struct Overview {
@@ -83,7 +83,9 @@ impl Overview {
             alarms: statuses().flat_map(|status| &status.errors).filter_map(|error| alarm(error)).collect(),
             problems: Vec::new(),
         };
-        overview.problems = [problems(&overview), memory_shortages(&overview, probes)].concat();
+        overview.problems =
+            [problems(&overview), memory_shortages(&overview, probes), expiring_files(&overview, probes)]
+                .concat();
         overview
     }
 

@@ -6,7 +6,7 @@ use holdfast_api::go::duration;
 use holdfast_api::server_info::{BEING_REPLACED, NOT_ADMITTED, NOT_SERVING, WAITS_FOR};
 use holdfast_core::status::Status as Refusal;
 
-use super::overview::{MemberView, Overview, Report, is_unstarted};
+use super::overview::{DAY_SECONDS, MemberView, Overview, Report, is_unstarted};
 use crate::go::humanize;
 use crate::output::screen::plain;
 use crate::probe::{ClockOffset, Probe};
@@ -231,12 +231,42 @@ fn lag(report: &Report) -> Option<String> {
 
 fn certificate(report: &Report) -> Option<String> {
     let days = report.certificate_days.filter(|days| *days < CERTIFICATE_DAYS_MIN)?;
-    Some(match days {
-        ..0 => "has a certificate that has expired. Clients refuse it until it is renewed.".to_owned(),
-        0 => "has a certificate that expires within a day. Renew it.".to_owned(),
-        1 => "has a certificate that expires in 1 day. Renew it.".to_owned(),
-        _ => format!("has a certificate that expires in {days} days. Renew it."),
-    })
+    Some(format!("has a certificate that {}", expiry(days, "Clients")))
+}
+
+/// The certificates that a connection to the client port does not show, such as those of peers and of authorities.
+pub(super) fn expiring_files(overview: &Overview, probes: &[Probe]) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for view in &overview.members {
+        let is_own =
+            |probe: &&Probe| view.report.as_ref().is_ok_and(|report| report.endpoint == probe.endpoint);
+        let Some(probe) = probes.iter().find(is_own) else { continue };
+
+        for (flag, end_s) in &probe.file_ends_s {
+            let days = end_s.saturating_sub(overview.at_unix_ms / 1000).div_euclid(DAY_SECONDS);
+            let is_shown = flag == "--cert-file" && probe.certificate_end_s == Some(*end_s);
+            if days < CERTIFICATE_DAYS_MIN && !is_shown {
+                let name = overview.name_of(view.member.id);
+                let flag = plain(flag.as_bytes());
+                let text = format!(
+                    "{name} has a certificate in {flag} that {}",
+                    expiry(days, "Members and clients")
+                );
+                all.push(Problem { kind: "certificate", member_id: view.member.id, text });
+            }
+        }
+    }
+    all
+}
+
+/// The end of a sentence about a certificate, and the remedy. `users`: the programs that check it.
+fn expiry(days: i64, users: &str) -> String {
+    match days {
+        ..0 => format!("has expired. {users} refuse it until it is renewed."),
+        0 => "expires within a day. Renew it.".to_owned(),
+        1 => "expires in 1 day. Renew it.".to_owned(),
+        _ => format!("expires in {days} days. Renew it."),
+    }
 }
 
 /// The two clocks that differ most.

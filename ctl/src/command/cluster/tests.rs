@@ -46,6 +46,7 @@ fn witness(text: &str) -> Witness {
         is_holdfast: true,
         equality: None,
         memory_shortage: None,
+        file_ends_s: [].into(),
         certificate_end_s: None,
         clock: None,
     };

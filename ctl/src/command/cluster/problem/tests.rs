@@ -45,6 +45,7 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
         is_holdfast: false,
         equality: None,
         memory_shortage: None,
+        file_ends_s: [].into(),
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
         clock,
     }
@@ -255,4 +256,16 @@ fn a_problem_that_a_member_describes_is_shown_once_with_its_sentence() {
             [super::Problem { kind, member_id: 2, text: format!("m2 reports: {sentence}.") }]
         );
     }
+}
+
+#[test]
+fn each_file_with_a_certificate_that_expires_soon_is_reported_once() {
+    let days = [("--cert-file", 5), ("--peer-cert-file", -1), ("--trusted-ca-file", 90)];
+    let file_ends_s = days.map(|(flag, days)| (flag.to_owned(), NOW_S + days * DAY_S)).into();
+    let found = Probe { file_ends_s, certificate_end_s: Some(NOW_S + 5 * DAY_S), ..probe(1, Ok(status(1))) };
+
+    let problems = look(vec![member(1, "m1")], &[found]).problems;
+    let [client, peer] = &problems[..] else { panic!("{problems:?}") };
+    assert_eq!(client.text, "m1 has a certificate that expires in 5 days. Renew it.");
+    assert!(peer.text.starts_with("m1 has a certificate in --peer-cert-file that has expired."));
 }

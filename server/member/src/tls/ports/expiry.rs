@@ -1,10 +1,10 @@
-//! Reports when the certificates of this member expire: as warnings in the log, and as a metric.
+//! Reports when the certificates of this member expire: in the log, as a metric, and with its status.
 //!
 //! The files are read every minute, so that a new certificate is noticed soon. etcd has no such report; its users
 //! notice an expired certificate when members and clients are refused.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_api::tls::Settings;
@@ -16,6 +16,9 @@ use tracing::warn;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
+
+/// The flag of the file with trusted authorities.
+const BUNDLE: &str = "trusted-ca-file";
 
 /// Global, because a process runs one member.
 static EXPIRY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
@@ -29,11 +32,21 @@ pub fn metric() -> prometheus::Result<IntGaugeVec> {
     Ok(EXPIRY.clone())
 }
 
+/// The times of the metric, by the flags of the files.
+static ENDS: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+
+/// The values for `CERTIFICATE_KEY`.
+pub(crate) fn ends() -> Vec<String> {
+    let ends = ENDS.lock().expect("no holder panics");
+    ends.iter().map(|(flag, end)| format!("{end} {flag}")).collect()
+}
+
 /// A file with certificates, and the kind of port that uses it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Source {
     port: &'static str,
     file: String,
+    flag: String,
     /// Whether the file contains trusted authorities instead of the member's own certificate.
     is_bundle: bool,
 }
@@ -56,9 +69,11 @@ impl ExpiryWatch {
     /// Adds the files in the `settings` of client or peer ports.
     pub fn add(&mut self, port: &'static str, settings: &Settings) {
         let Settings { cert_file, client_cert_file, trusted_ca_file, .. } = settings;
-        let files = [(cert_file, false), (client_cert_file, false), (trusted_ca_file, true)];
-        for (file, is_bundle) in files.into_iter().filter(|(file, _)| !file.is_empty()) {
-            self.sources.push(Source { port, file: file.clone(), is_bundle });
+        let files =
+            [("cert-file", cert_file), ("client-cert-file", client_cert_file), (BUNDLE, trusted_ca_file)];
+        for (name, file) in files.into_iter().filter(|(_, file)| !file.is_empty()) {
+            let flag = if port == "peer" { format!("--peer-{name}") } else { format!("--{name}") };
+            self.sources.push(Source { port, file: file.clone(), flag, is_bundle: name == BUNDLE });
         }
     }
 
@@ -83,6 +98,7 @@ impl ExpiryWatch {
             let first_end = certificates.iter().map(end_seconds).min();
             if let Some(end) = first_end {
                 EXPIRY.with_label_values(&[source.port, &source.file]).set(end);
+                ENDS.lock().expect("no holder panics").insert(source.flag.clone(), end);
             }
             for certificate in
                 certificates.iter().filter(|certificate| self.is_due(&source, certificate, now))
@@ -167,8 +183,12 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let (cert_file, _) = self_signed::create(directory.path(), &["localhost".to_owned()], 1)
             .expect("a certificate is created");
-        let source =
-            Source { port: "client", file: cert_file.to_string_lossy().into_owned(), is_bundle: false };
+        let source = Source {
+            port: "client",
+            file: cert_file.to_string_lossy().into_owned(),
+            flag: String::new(),
+            is_bundle: false,
+        };
         let [certificate] = &read(&source.file)[..] else { panic!("the file contains one certificate") };
         let end = end_seconds(certificate);
         let mut watch = ExpiryWatch::default();
@@ -199,5 +219,6 @@ mod tests {
         watch.check(0);
         let end = end_seconds(&read(&cert_file)[0]);
         assert_eq!(EXPIRY.with_label_values(&["peer", &cert_file]).get(), end);
+        assert!(ends().iter().any(|end| end.ends_with(" --peer-cert-file")));
     }
 }
