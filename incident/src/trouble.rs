@@ -100,6 +100,8 @@ pub struct Trouble {
     pub round_trip_ms: i64,
     /// False if no member has seen when a process ended. `from_ms` is then an estimate.
     pub is_start_known: bool,
+    /// Whether another member has seen the process of an unreachable one end.
+    pub is_end_seen: bool,
 }
 
 impl Trouble {
@@ -113,6 +115,7 @@ impl Trouble {
             failure: None,
             round_trip_ms: 0,
             is_start_known: true,
+            is_end_seen: false,
         }
     }
 
@@ -321,6 +324,12 @@ fn unreachable(incident: &Incident, silences: &[Trouble]) -> Vec<Trouble> {
             None => found.push(Trouble::new(Cause::Unreachable, member, from_ms, until_ms)),
         }
     }
+
+    for trouble in &mut found {
+        let end = Event::LeaderEnded { member: trouble.member };
+        trouble.is_end_seen =
+            incident.entries().any(|(_, it)| it.event == end && trouble.overlaps(it.at_ms, it.at_ms));
+    }
     found
 }
 
@@ -502,6 +511,11 @@ fn describe_group(names: &Names, subject: Id, group: &[&Trouble]) -> String {
             format!("{name} stopped with an error ({why}), and was down {span}")
         }
         Cause::Shutdown => format!("{name} was shut down, and was down {span}"),
+        _ if first.is_end_seen => {
+            format!(
+                "{name} was silent {span}, and its port was closed; only its timeline can show why it ended"
+            )
+        }
         _ => format!(
             "{name} was silent {span}; without its timeline, it is unknown whether it was down or cut off"
         ),

@@ -1,6 +1,7 @@
 //! Why a lease has ended.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use super::gaps::{gaps, unknown_voters};
 use super::leader::leaderships;
@@ -250,17 +251,33 @@ impl Expiry<'_> {
                 time(tried_ms)
             ));
         }
-        let Obstacles { blamed, are_possible } = self.obstacles(holder, in_time);
+        let Obstacles { mut blamed, are_possible } = self.obstacles(holder, in_time);
+        let outage = self.outage(holder);
+        if let Some(outage) = &outage {
+            answer.sentences.push(format!(
+                "The cluster had no leader from {} to {}, and clients give a lease up after one TTL without a renewal.",
+                time(outage.start),
+                time(outage.end)
+            ));
+            let middle_ms = outage.start.midpoint(outage.end);
+            let is_new_cause = |it: &&Trouble| it.overlaps(outage.start, middle_ms) && !blamed.contains(it);
+            blamed.extend(self.troubles.iter().filter(is_new_cause).cloned().collect::<Vec<_>>());
+        }
         answer.blame(self.incident, holder.member, &blamed);
         if let Some(cause) = answer.causes.first().copied() {
             answer.remedy = remedy(self.incident, cause, &blamed);
             answer.report_restart_loops(self.incident, downed(&blamed), self.ended_ms);
-            if cause != Cause::Forced && self.incident.members_at(self.ended_ms).len() > 1 {
+            if cause != Cause::Forced && outage.is_none() && self.incident.members_at(self.ended_ms).len() > 1
+            {
                 answer.advise(
                     "Give the holder the endpoints of all members, so that it can switch to another one.",
                 );
             }
-        } else if in_time.is_some() || !holder.is_exact || unknown.contains(&holder.member) {
+        } else if outage.is_some()
+            || in_time.is_some()
+            || !holder.is_exact
+            || unknown.contains(&holder.member)
+        {
             answer.admit_no_cause(self.incident, unknown);
         } else if !unknown.is_empty() {
             answer.sentences.push(format!(
@@ -280,6 +297,33 @@ impl Expiry<'_> {
             self.blame_holder(holder.tried_ms.map(|late_ms| (holder.renewed_ms, late_ms)), answer);
         }
         blamed
+    }
+
+    /// The time without a leader that has left the holder no chance to renew within its TTL, if there was one.
+    fn outage(&self, holder: &Holder) -> Option<Range<i64>> {
+        // A leader notices within two election timeouts that it has lost its majority.
+        let notice_ms = 2 * self.election_ms;
+        let leaves_no_chance = |gap: &Range<i64>| {
+            let renewed_ms =
+                if holder.is_exact { holder.renewed_ms } else { holder.renewed_ms.max(gap.start) };
+            let last_turn_ms = renewed_ms + self.ms(LONGEST_INTERVAL) + notice_ms;
+            let is_long = gap.end - gap.start > notice_ms;
+            is_long
+                && gap.start <= last_turn_ms
+                && (renewed_ms + self.ttl_ms..=self.ended_ms).contains(&gap.end)
+        };
+
+        // A lease that has outlived the TTL of the next leader was renewed after the outage.
+        let is_last = |gap: &Range<i64>| {
+            holder.is_exact
+                || self.ended_ms <= gap.end + self.ttl_ms + EXPIRY_DELAY_ELECTIONS * self.election_ms
+        };
+        let leaders = leaderships(self.incident);
+        leaders
+            .windows(2)
+            .map(|pair| pair[0].until_ms..pair[1].from_ms)
+            .filter(is_last)
+            .find(leaves_no_chance)
     }
 
     /// The troubles that have kept the holder's renewals from a leader. `tried_ms`: one has arrived in time, and
