@@ -81,6 +81,8 @@ fn agrees(expected: &ExpectedResponse, response: &Response) -> bool {
         Response::AlarmList { alarms, .. } => count.is_none_or(|count| count == alarms.len() as i64),
         Response::DeleteRange(delete) => count.is_none_or(|count| count == delete.deleted),
         Response::Txn(txn) => succeeded.is_none_or(|succeeded| succeeded == txn.succeeded),
+        // This is how etcd reports that the lease is gone.
+        Response::LeaseKeepAlive { ttl: 0, .. } => *ttl == Some(0),
         Response::LeaseKeepAlive { ttl: actual, .. }
         | Response::LeaseGrant { ttl: actual, .. }
         | Response::LeaseTimeToLive { ttl: actual, .. } => ttl.is_none_or(|ttl| ttl == *actual),
