@@ -20,6 +20,7 @@ use super::origin::Origin;
 use super::{Node, Phase, Turn};
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::boundary::FurtherOutput;
+use crate::command::Command;
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
 use crate::ledger::{Cause, Ledger};
 use crate::members::Member;
@@ -158,7 +159,11 @@ impl Node {
         let end = last.0 + 1;
         let indexes = (0..u64::BITS).map_while(|power| end.checked_sub(1 << power));
         let positions = indexes.map_while(|index| self.consensus.position_of(LogIndex(index)));
-        positions.filter_map(|position| Some((position, self.consensus.request_at(position)?))).collect()
+        positions.filter_map(|position| Some((position, self.request_at(position)?))).collect()
+    }
+
+    fn request_at(&self, position: Position) -> Option<RequestId> {
+        Command::decode_id(self.consensus.command_at(position)?)
     }
 
     /// Decides whether this member may exchange messages with the sender of an introduction.
@@ -170,7 +175,7 @@ impl Node {
             own.history.and(other.history).is_some() && other.committed.index <= own.committed.index;
         let own_entry = self.consensus.position_of(other.committed.index).filter(|_| is_comparable);
         let differs = |(position, request): &(Position, RequestId)| {
-            self.consensus.request_at(*position).is_some_and(|own| own != *request)
+            self.request_at(*position).is_some_and(|own| own != *request)
         };
         if own_entry.is_some_and(|entry| entry != other.committed) || other.samples.iter().any(differs) {
             Err(Objection::Diverged)

@@ -2,12 +2,12 @@
 //!
 //! For Raft, all of this is a loss of messages, so it cannot break a guarantee.
 
+use bytes::Bytes;
 use raft::eraftpb::{EntryType, Message, MessageType};
 use raft::{INVALID_ID, ProgressState, StateRole};
 
 use super::{BOOTSTRAP_TERM, Consensus, MessageError, check};
 use crate::base::{LogIndex, MemberId, Term};
-use crate::command::{Command, RequestId};
 
 /// The vote of a member that may have voted in its term, but does not know for which candidate.
 pub(super) const UNKNOWN_VOTE: u64 = u64::MAX;
@@ -126,11 +126,11 @@ impl Consensus {
         Position { term: Term(self.raw.raft.raft_log.last_term()), index: self.last_index() }
     }
 
-    /// The request in an entry. `None`: that entry is not in memory, or is no command.
-    pub(crate) fn request_at(&self, position: Position) -> Option<RequestId> {
+    /// The data of an entry. `None`: that entry is not in memory, or is no command.
+    pub(crate) fn command_at(&self, position: Position) -> Option<&Bytes> {
         let entry = self.raw.store().get(position.index.0)?;
         let is_meant = entry.term == position.term.0 && entry.get_entry_type() == EntryType::EntryNormal;
-        Command::decode_id(&entry.data).filter(|_| is_meant)
+        is_meant.then_some(&entry.data)
     }
 
     /// `None`: the entry is not in memory.

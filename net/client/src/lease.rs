@@ -70,7 +70,7 @@ impl Client {
         response.ok_or_else(|| CallError::from(tonic::Status::unavailable("transport is closing")))
     }
 
-    /// Like `renew`, but also asks the next two endpoints after `delay`. A member that is starting leaves a call unanswered.
+    /// Like `renew`, but also asks the next two endpoints after `delay`. A starting member does not respond.
     async fn renew_anywhere(
         &self,
         id: i64,
@@ -83,6 +83,7 @@ impl Client {
             select_ok([Box::pin(self.renew(id, None)), Box::pin(self.renew(id, None))]).await
         };
         tokio::select! {
+            biased;
             renewed = self.renew(id, open) => renewed,
             Ok((renewed, _)) = elsewhere, if self.pool.endpoint_count() > 1 => Ok(renewed),
         }
