@@ -254,7 +254,7 @@ pub fn member(member: &MemberRef) -> String {
     }
 }
 
-fn group(group: &MemberGroup) -> String {
+pub fn group(group: &MemberGroup) -> String {
     match group {
         MemberGroup::Of(members) => members.iter().map(member).collect::<Vec<_>>().join(" and "),
         MemberGroup::Rest | MemberGroup::All => "all members".to_owned(),

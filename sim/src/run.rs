@@ -81,10 +81,16 @@ impl fmt::Display for Failure {
             _ => format!("profile  {profile}"),
         };
         writeln!(f, " {what}  seed {seed:#018x}  turn {}  at {seconds:.3}s", violation.at.turn)?;
-        writeln!(f, " replay   cargo sim replay {arguments}")?;
-        writeln!(f, " explain  cargo sim explain {arguments}")?;
+        let program = program();
+        writeln!(f, " replay   {program} replay {arguments}")?;
+        writeln!(f, " explain  {program} explain {arguments}")?;
         write!(f, " trace    {trace_hash:016x}")
     }
+}
+
+/// How the user calls the simulator, for commands that can be pasted.
+pub fn program() -> &'static str {
+    if std::env::var_os("CARGO_MANIFEST_DIR").is_some() { "cargo sim" } else { "holdfast-sim" }
 }
 
 /// Result of a successful seed.

@@ -19,6 +19,17 @@ pub struct Script<N> {
     pub names: BTreeMap<String, N>,
     /// Steps whose request has no result yet, by the number of the request.
     pending: BTreeMap<u32, usize>,
+    pub expectations: Expectations,
+    /// The step whose expectation, condition or action has ended the run.
+    pub failed_step: Option<usize>,
+}
+
+/// The steps whose `expect` is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expectations {
+    All,
+    OfStep(usize),
+    None,
 }
 
 /// What the next step waits for.
@@ -36,7 +47,15 @@ impl<N> Script<N> {
     pub fn new(steps: Vec<ScenarioStep>) -> Script<N> {
         let steps = steps.into_iter().flat_map(wait_instead_of_advancing).collect();
         let waiting_for = WaitingFor::Nothing;
-        Script { steps, next: 0, waiting_for, names: BTreeMap::new(), pending: BTreeMap::new() }
+        Script {
+            steps,
+            next: 0,
+            waiting_for,
+            names: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            expectations: Expectations::All,
+            failed_step: None,
+        }
     }
 
     pub fn is_done(&self) -> bool {
@@ -105,6 +124,13 @@ pub trait Stage: Cluster + Sized {
     /// Ends the run, since a check failed.
     fn fail(&mut self, check: &'static str, what: String);
 
+    fn fail_step(&mut self, step: usize, check: &'static str, what: String) {
+        if self.accepts_steps() {
+            self.script_mut().failed_step = Some(step);
+        }
+        self.fail(check, what);
+    }
+
     /// Prepares the next step.
     fn prepare_next_step(&mut self) {
         if !self.accepts_steps() {
@@ -150,7 +176,7 @@ pub trait Stage: Cluster + Sized {
                     describe::condition(condition),
                     self.member_states()
                 );
-                self.fail("no_progress", what);
+                self.fail_step(number as usize, "no_progress", what);
             }
             WaitingFor::Result(_) | WaitingFor::Nothing => {}
         }
@@ -180,7 +206,7 @@ pub trait Stage: Cluster + Sized {
                     self.script_mut().names.insert(name, named);
                 }
             }
-            Err(error) => return self.fail("script", format!("line {}: {error}", step.line)),
+            Err(error) => return self.fail_step(number, "script", format!("line {}: {error}", step.line)),
         }
         if self.script().waiting_for == WaitingFor::Nothing {
             self.prepare_next_step();
@@ -212,14 +238,16 @@ pub trait Stage: Cluster + Sized {
     fn check_outcome(&mut self, step: usize, outcome: &RequestOutcome) {
         let ScenarioStep { line, action, .. } = &self.script().steps[step];
         let Action::Call { call, .. } = action else { return };
-        if !call.expect.is_met_by(outcome) {
+        let is_checked =
+            [Expectations::All, Expectations::OfStep(step)].contains(&self.script().expectations);
+        if is_checked && !call.expect.is_met_by(outcome) {
             let what = format!(
                 "line {line}: `{}` {}, but the step expects {}",
                 describe::request(&call.request),
                 describe::outcome(outcome),
                 describe::expectation(&call.expect)
             );
-            self.fail("expect", what);
+            self.fail_step(step, "expect", what);
         }
     }
 }

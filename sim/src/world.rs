@@ -41,7 +41,7 @@ use crate::history::{History, Moment};
 use crate::marks::Marks;
 use crate::plan::{MemberMachine, Plan};
 use crate::record::Record;
-use crate::script::{Script, Stage};
+use crate::script::{Expectations, Script, Stage};
 use crate::trace::Trace;
 use checks::Checks;
 use clients::Clients;
@@ -122,6 +122,11 @@ impl World {
         self
     }
 
+    pub fn with_expectations(mut self, expectations: Expectations) -> World {
+        self.script.expectations = expectations;
+        self
+    }
+
     /// The plan of the run, including planted faults.
     pub fn plan(&self) -> &Plan {
         &self.env.plan
@@ -192,6 +197,7 @@ impl World {
             let disk = machine.disk.counts;
             counts.faults += disk.syncs_failed + disk.stalls + disk.refused_for_space;
         }
+        self.env.performed.failed_step = self.script.failed_step;
         self.env.performed.known_members = self.known_members();
         if let Some(record) = &mut self.env.record {
             // Members that were added during the run are missing in the record so far.

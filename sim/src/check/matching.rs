@@ -260,7 +260,7 @@ fn has_result_from_log(op: &Op, txn_ops_max: usize) -> bool {
 }
 
 /// Whether a request has no response that states if it took effect.
-fn is_open(op: &Op) -> bool {
+pub fn is_open(op: &Op) -> bool {
     match &op.response {
         None => true,
         Some(response) => response.result.as_ref().is_err_and(|status| is_unknown(*status)),

@@ -10,7 +10,7 @@
 //!    removal of one step also changes little else.
 //! 3. After the fault phase, nothing depends on whether an action was drawn or scripted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::request::{AuthResponse, Credentials, Response, Secret};
 use holdfast_scenarios::{Action, MemberRef, Occurrence, ScenarioStep, StepRequest, StepUser, When};
@@ -29,11 +29,27 @@ pub struct PerformedAction {
     pub action: Action,
 }
 
+/// A step of the script that was performed.
+#[derive(Clone, Debug)]
+pub struct PerformedStep {
+    pub at_ns: u64,
+    /// It has numbers instead of the names and roles of members.
+    pub action: Action,
+    /// Its request: an index into `History::ops`.
+    pub op: Option<usize>,
+}
+
 /// The parts of a run that its script needs besides the history.
 #[derive(Clone, Debug, Default)]
 pub struct PerformedActions {
     /// All actions in their order. If the fault phase has ended, the last one is `Action::Wait`.
     pub done: Vec<PerformedAction>,
+    /// By the number of the step.
+    pub steps: Vec<PerformedStep>,
+    /// The requests of steps whose clients have timed out, or have lost their connections.
+    pub abandoned_ops: BTreeSet<usize>,
+    /// The step that has ended the run.
+    pub failed_step: Option<usize>,
     /// The members that were added during the run, with their machines.
     pub known_members: Vec<MemberMachine>,
 }

@@ -106,6 +106,7 @@ impl World {
             return;
         }
         self.env.record_action(None, Action::Wait);
+        self.faults.replies_to_lose = 0;
         self.ending.incident = self.env.has_timelines.then(|| self.machines.incident(&self.env));
         self.env.phase = Phase::Recovery;
         for machine in self.machines.iter_mut() {

@@ -18,6 +18,7 @@ use super::faults::damage::{damage_file, damage_part};
 use super::faults::partitions::clog;
 use super::faults::pauses::{pause, suspend};
 use super::machines::machine::{Machine, PendingCrash};
+use super::recorded_plan::PerformedStep;
 use crate::record::Class;
 use crate::script::{Script, Stage};
 
@@ -135,7 +136,23 @@ impl Stage for World {
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {
         self.env.log(None, Class::Step, || format!("step of line {}: {:?}", step.line, step.action));
-        Ok(match step.action.resolved(self)? {
+        let action = step.action.resolved(self)?;
+        let named = self.perform_resolved(number, step, action.clone())?;
+
+        let op = if let Some(Named::Op(Some(op))) = named { Some(op as usize) } else { None };
+        self.env.performed.steps.push(PerformedStep { at_ns: self.env.clock.now_ns, action, op });
+        Ok(named)
+    }
+}
+
+impl World {
+    fn perform_resolved(
+        &mut self,
+        number: usize,
+        step: &ScenarioStep,
+        action: Action,
+    ) -> Result<Option<Named>, String> {
+        Ok(match action {
             Action::Member(member) => Some(Named::Member(member.number())),
             Action::CutLinks(links) => Some(Named::Cut(self.faults.begin_cut(
                 &mut self.env,
@@ -195,9 +212,7 @@ impl Stage for World {
             }
         })
     }
-}
 
-impl World {
     /// Performs an action that no later step can refer to.
     fn perform_unnamed(&mut self, action: Action) -> Result<(), String> {
         match action {
@@ -282,6 +297,11 @@ impl World {
             named => unreachable!("`perform` performs {named:?}"),
         }
         Ok(())
+    }
+
+    /// Whether all steps are performed, and none of their clients still waits.
+    pub fn has_finished_script(&self) -> bool {
+        self.script.is_done() && !self.clients.list.iter().any(|it| it.is_scripted && it.waits_for.is_some())
     }
 
     /// Whether the fault phase may end now. If not, it ends with the script.
@@ -415,6 +435,7 @@ impl World {
 
     /// The client of a step's request timed out, or lost its connection.
     pub(super) fn on_scripted_loss(&mut self, op: u32) {
+        self.env.performed.abandoned_ops.insert(op as usize);
         self.on_request_outcome(op, &RequestOutcome::Unknown("in time".to_owned()));
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::derive;
-use holdfast_sim::run::{Failure, Report, arguments, run_plan, run_world};
+use holdfast_sim::run::{Failure, Report, arguments, program, run_plan, run_world};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::{RunOutput, World};
 
@@ -71,7 +71,7 @@ fn plan_with_bug(seed: u64) -> Plan {
 fn run_with_page(plan: Plan) -> Result<(Result<Report, Failure>, RunOutput, Page), String> {
     let arguments = arguments(&plan);
     let (result, output) = run_world(World::new(plan, false).with_record());
-    let replay = format!("cargo sim replay {arguments}");
+    let replay = format!("{program} replay {arguments}", program = program());
     let subject = Subject { about: arguments, failure: result.as_ref().err(), output: &output, replay };
     let page = subject.page(Window::default())?;
     Ok((result, output, page))

@@ -13,6 +13,7 @@ use holdfast_sim::world::RunOutput;
 pub use picture::picture;
 use tables::Tables;
 
+use crate::answer::Answer;
 use crate::story::describe_run;
 
 /// The run that a page explains.
@@ -30,6 +31,7 @@ pub struct Subject<'a> {
 /// A page, the number of events on it, and the number in the run.
 pub struct Page {
     pub html: String,
+    pub answer: Answer,
     pub events: usize,
     pub of: usize,
 }
@@ -60,7 +62,10 @@ impl Subject<'_> {
         }
         let events = range.len();
         let of = all.len();
-        let run = Tables::new(self, record).write(&all, range).to_string();
+        let answer = Answer::of(self.output, self.failure);
+        let mut run = Tables::new(self, record).write(&all, range);
+        run["opensAt"] = answer.at_ns.unwrap_or(self.output.history.recovery_since.at_ns).into();
+        let run = run.to_string();
         let mut failure = match self.failure {
             Some(failure) => failure.to_string(),
             None => format!("all checks passed\n run      {}\n replay   {}", self.about, self.replay),
@@ -70,6 +75,7 @@ impl Subject<'_> {
         let html = FRAME
             .replace("{{title}}", &escape(&self.about))
             .replace("{{state}}", if self.failure.is_some() { "failed" } else { "passed" })
+            .replace("{{answer}}", &escape(&answer.to_string()))
             .replace("{{failure}}", &escape(&failure))
             .replace("{{story}}", &escape(&describe_run(self.output).join("\n")))
             .replace("{{style}}", STYLE)
@@ -77,7 +83,7 @@ impl Subject<'_> {
             // The run is inserted last, so that no placeholder in it is replaced. Without `<` it cannot close its
             // element.
             .replace("{{run}}", &run.replace('<', "\\u003c"));
-        Ok(Page { html, events, of })
+        Ok(Page { html, answer, events, of })
     }
 }
 

@@ -1,8 +1,12 @@
 //! The tools of ring 1, which `cargo sim` runs: they explain and shrink failed runs, and plant bugs in the product.
 
+pub mod answer;
 pub mod demo;
 pub mod every_effect;
+pub mod experiment;
 pub mod explain;
+mod faults;
+mod findings;
 pub mod incident;
 pub mod mutants;
 pub mod narrator;

@@ -1,17 +1,18 @@
 //! Puts a recorded run into sentences. Stories, pages and transcripts select them by topic, and lay them out.
 
 use holdfast_core::boundary::StreamOp;
-use holdfast_scenarios::{
-    Action, FilterAction, FlushFault, MemberGroup, MemberRef, MessageFilter, is_unknown,
-};
+use holdfast_scenarios::{Action, FlushFault, is_unknown};
 use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::record::{Class, DeliveryResult, MemberState, MessageRecord, Note, Record, SpanKind, What};
 use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::recorded_plan::PerformedAction;
 use raft::StateRole;
 
 use crate::explain::events::{Event, merge};
+use crate::faults::{self, filtered_messages};
+use crate::findings::{self, Fate};
 
 /// A request that takes longer has two sentences: one when it is sent, one when its response arrives.
 const LONG_NS: u64 = 500_000_000;
@@ -30,13 +31,17 @@ pub enum Topic {
     Crash,
     /// Starts of processes and faults of disks, with their details.
     Machine,
-    /// Votes, watch messages and steps of the script, and starts and faults of disks without details.
+    /// The faults that have no other topic, and their ends.
+    Fault,
+    /// Votes and watch messages, and starts and faults of disks without details.
     Protocol,
     /// A request that was sent during the faults, or its result.
     Request,
     /// How many requests during the faults have succeeded.
     RequestCount,
     Expiry,
+    /// What becomes of a write whose client receives no result.
+    Fate,
 }
 
 /// All sentences about a run, in order. A run without a record has none.
@@ -50,21 +55,26 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         timed_out_ops: Vec::new(),
         filters: Vec::new(),
         held: Vec::new(),
+        has_full_disk: false,
         sentences: Vec::new(),
     };
-    let mut stalls = long_stalls(output).into_iter().peekable();
+    let mut unrecorded = unrecorded_events(output).into_iter().peekable();
     let mut actions = output.performed.done.iter().peekable();
     for timed in merge(output, None) {
-        while let Some((at_ns, text)) = stalls.next_if(|(at_ns, _)| *at_ns <= timed.at.at_ns) {
-            narrator.now = Moment { at_ns, ..timed.at };
-            narrator.add(Topic::Machine, text);
+        while let Some(sentence) = unrecorded.next_if(|sentence| sentence.at.at_ns < timed.at.at_ns) {
+            narrator.now = Moment { at_ns: sentence.at.at_ns, ..timed.at };
+            narrator.add(sentence.topic, sentence.text);
+        }
+        while let Some(action) = actions.next_if(|action| action.at.seq <= timed.at.seq) {
+            narrator.action(action);
         }
         narrator.now = timed.at;
-        while let Some(action) = actions.next_if(|action| action.at.seq <= timed.at.seq) {
-            narrator.action(action.name.as_deref(), &action.action);
-        }
         narrator.event(timed.event);
     }
+    actions.for_each(|action| narrator.action(action));
+    narrator.sentences.extend(unrecorded);
+    narrator.sentences.sort_by_key(|sentence| sentence.at.at_ns);
+
     narrator.now = output.history.end;
     narrator.request_count();
     if output.failed.is_none() {
@@ -84,6 +94,7 @@ struct Narrator<'a> {
     filters: Vec<(String, String)>,
     /// The texts about held messages since the last action on a message filter.
     held: Vec<String>,
+    has_full_disk: bool,
     sentences: Vec<Sentence>,
 }
 
@@ -170,7 +181,11 @@ impl<'a> Narrator<'a> {
             }
             What::Note(note) => self.note(note),
             What::ClientTimeout(op) => self.timeout(*op as usize),
-            What::Committed { .. } | What::Ended(_) | What::ResponseLost(_) => {}
+            What::ResponseLost(op) => {
+                let op = &self.history.ops[*op as usize];
+                self.add_request(op, format!("the response to {} is lost", describe::request(&op.request)));
+            }
+            What::Committed { .. } | What::Ended(_) => {}
         }
     }
 
@@ -268,22 +283,22 @@ impl<'a> Narrator<'a> {
         }
     }
 
-    fn action(&mut self, name: Option<&str>, action: &Action) {
+    fn action(&mut self, PerformedAction { at, name, action, .. }: &PerformedAction) {
+        if let Action::Filter { filter, .. } = action {
+            self.filters.push((name.clone().unwrap_or_default(), filtered_messages(filter)));
+        }
+        self.has_full_disk |= matches!(action, Action::FillDisk(_));
+
+        self.now = *at;
+        if *action == Action::Heal(None) && std::mem::take(&mut self.has_full_disk) {
+            self.add(Topic::Fault, "all disks have space again");
+        }
+
         let messages_of = |name: &str| {
             let filter = self.filters.iter().find(|(filter, _)| filter == name);
             filter.map_or("messages".to_owned(), |(_, messages)| messages.clone())
         };
         let text = match action {
-            Action::Filter { action, filter } => {
-                let messages = filtered_messages(filter);
-                self.filters.push((name.unwrap_or_default().to_owned(), messages.clone()));
-                let verb = match action {
-                    FilterAction::Hold => "held",
-                    FilterAction::Copy => "copied",
-                    FilterAction::Drop => "dropped",
-                };
-                format!("{messages} are {verb} from now on")
-            }
             Action::Release { name, count: u64::MAX, .. } => {
                 format!("all held {} are released", messages_of(name))
             }
@@ -296,16 +311,19 @@ impl<'a> Narrator<'a> {
             Action::Heal(None) if !self.filters.is_empty() => {
                 "all messages are delivered normally again".to_owned()
             }
-            Action::Clock { member: MemberRef::Number(m), rate } => {
-                format!("the clock of m{m} runs at {rate}")
+            // The record has these, with their details.
+            Action::CutLinks(_) | Action::CutClients(_) | Action::Clog { .. } | Action::Pause { .. } => {
+                return;
             }
-            Action::WallClock { member: MemberRef::Number(m), ahead_s } if *ahead_s != 0 => {
-                format!("the wall clock of m{m} is {ahead_s} s ahead")
-            }
-            _ => return,
+            Action::Crash { .. } | Action::CrashAfter { .. } | Action::ChangeRelease { .. } => return,
+            Action::Damage { .. } | Action::Mishandle { .. } => return,
+            _ => match faults::describe(action, self.history.ids.len()) {
+                Some(text) => text,
+                None => return,
+            },
         };
         self.held.clear();
-        self.add(Topic::Protocol, text);
+        self.add(Topic::Fault, text);
     }
 
     fn request_count(&mut self) {
@@ -337,29 +355,48 @@ impl<'a> Narrator<'a> {
     }
 }
 
-/// The texts about flushes that have taken long, by their times.
-fn long_stalls(output: &RunOutput) -> Vec<(u64, String)> {
-    let faults =
-        output.flush_faults.iter().enumerate().flat_map(|(m, faults)| faults.iter().map(move |it| (m, it)));
-    let stalls = faults.filter_map(|(m, (occurrence, fault))| match fault {
-        FlushFault::Stall(lasts_ns @ LONG_NS..) => {
-            Some((occurrence.at_ns, format!("the disk of m{m} stalls for {:.3} s", *lasts_ns as f64 / 1e9)))
-        }
-        _ => None,
-    });
-    let mut stalls: Vec<(u64, String)> = stalls.collect();
-    stalls.sort();
-    stalls
-}
+/// The sentences for which the record has no event, by their times.
+fn unrecorded_events(output: &RunOutput) -> Vec<Sentence> {
+    let history = &output.history;
+    let mut sentences = Vec::new();
+    let mut add =
+        |at_ns, topic, text| sentences.push(Sentence { at: Moment { at_ns, ..history.end }, topic, text });
 
-fn filtered_messages(filter: &MessageFilter) -> String {
-    let MessageFilter { kind, from, to, .. } = filter;
-    let side = |preposition: &str, group: &Option<MemberGroup>| match group {
-        Some(MemberGroup::Of(members)) => {
-            let members: Vec<String> = members.iter().map(describe::member).collect();
-            format!(" {preposition} {}", members.join(" "))
+    for step in &output.performed.steps {
+        // These steps change nothing at once.
+        let is_latent = matches!(
+            step.action,
+            Action::Firewall { .. } | Action::DisturbFlush { .. } | Action::CrashAfter { .. }
+        );
+        if is_latent && !step.action.is_prepared_early() {
+            add(
+                step.at_ns,
+                Topic::Machine,
+                faults::describe(&step.action, history.ids.len()).expect("it is a fault"),
+            );
         }
-        _ => String::new(),
-    };
-    format!("{} messages{}{}", kind.unwrap_or("all"), side("from", from), side("to", to))
+    }
+
+    for (m, flush_faults) in output.flush_faults.iter().enumerate() {
+        for (occurrence, fault) in flush_faults {
+            if let FlushFault::Stall(lasts_ns @ LONG_NS..) = fault {
+                let text = format!("the disk of m{m} stalls for {:.3} s", *lasts_ns as f64 / 1e9);
+                add(occurrence.at_ns, Topic::Machine, text);
+            }
+        }
+    }
+
+    let yet = if output.failed.is_some() { " yet" } else { "" };
+    for (op, fate) in findings::fates(output) {
+        let request = describe::request(&history.ops[op].request);
+        match fate {
+            Fate::Applied { at_ns, .. } => {
+                add(at_ns, Topic::Fate, format!("{request} takes effect, unknown to its client"))
+            }
+            Fate::Lost => add(history.end.at_ns, Topic::Fate, format!("{request} has not taken effect{yet}")),
+        }
+    }
+
+    sentences.sort_by_key(|sentence| sentence.at.at_ns);
+    sentences
 }

@@ -2,10 +2,12 @@
 //!
 //! First, everything after the failure is removed. Then delta debugging removes consecutive steps, from half of them
 //! down to single steps. Then settings become simpler and requests smaller. All of this is repeated until nothing more
-//! can be removed, or the effort is used up. A candidate is accepted if it fails the check of the same name.
+//! can be removed, or the effort is used up. A candidate is accepted if it fails the check of the same name, and
+//! an `expect` for the same reasons.
 
 mod settings;
 mod shapes;
+mod surprise;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,8 +15,10 @@ use std::time::{Duration, Instant};
 use holdfast_scenarios::{Action, ScenarioStep, StepRequest, StepUser};
 use holdfast_sim::plan::{Plan, SECOND};
 use holdfast_sim::rng::derive;
-use holdfast_sim::run::run_plan;
+use holdfast_sim::run::{run_plan, run_world};
 use holdfast_sim::threads;
+use holdfast_sim::world::World;
+use surprise::Surprise;
 
 /// Number of seeds that are tried for each candidate once a plan is small. The seed determines what the plan leaves
 /// random.
@@ -42,6 +46,7 @@ pub struct Shrink<'a> {
     pub plan: Plan,
     /// The check that every candidate must fail.
     pub check: &'static str,
+    surprise: Option<Surprise>,
     pub jobs: usize,
     pub effort: Effort,
     pub tried: u64,
@@ -81,7 +86,8 @@ impl<'a> Shrink<'a> {
         effort: Effort,
         report: &'a mut dyn FnMut(&Size, u64),
     ) -> Shrink<'a> {
-        Shrink { plan, check, jobs, effort, tried: 0, report }
+        let (_, output) = run_world(World::new(plan.clone(), false));
+        Shrink { plan, check, surprise: Surprise::of(&output), jobs, effort, tried: 0, report }
     }
 
     /// Shrinks the plan; returns the smallest one and the number of runs. Errors: the plan does not fail the check.
@@ -161,8 +167,9 @@ impl<'a> Shrink<'a> {
     fn keep_first_failing(&mut self, candidates: Vec<Plan>) -> Option<usize> {
         self.tried += candidates.len() as u64;
         let check = self.check;
+        let surprise = self.surprise.as_ref();
         let is_small = self.plan.script.len() <= SMALL_PLAN_STEPS;
-        let run = |plan| with_failing_seed(plan, check, if is_small { SEEDS } else { 1 });
+        let run = |plan| with_failing_seed(plan, check, surprise, if is_small { SEEDS } else { 1 });
         let found = threads::map(candidates.len(), candidates.into_iter(), run);
         let index = found.iter().position(Option::is_some)?;
         self.plan = found.into_iter().flatten().next()?;
@@ -172,11 +179,13 @@ impl<'a> Shrink<'a> {
 }
 
 /// The plan with the first of a few seeds for which it fails the check.
-fn with_failing_seed(plan: Plan, check: &str, seeds: u64) -> Option<Plan> {
+fn with_failing_seed(plan: Plan, check: &str, surprise: Option<&Surprise>, seeds: u64) -> Option<Plan> {
     let seed = plan.seed;
     (0..seeds).find_map(|n| {
         let candidate = Plan { seed: if n == 0 { seed } else { derive(seed, n) }, ..plan.clone() };
-        failure_time(&candidate, check).map(|_| candidate)
+        let (result, output) = run_world(World::new(candidate, false));
+        let is_same = result.err()?.violation.check == check && Surprise::of(&output).as_ref() == surprise;
+        is_same.then_some(*output.plan)
     })
 }
 

@@ -12,30 +12,31 @@ pub fn describe_run(output: &RunOutput) -> Vec<String> {
     let history = &output.history;
     let request_count = history.ops.iter().filter(|op| op.call < history.recovery_since).count();
     let is_selected = |sentence: &Sentence| match sentence.topic {
-        Topic::Cluster | Topic::Crash | Topic::Machine => true,
-        Topic::Request | Topic::Expiry => request_count <= REQUESTS_MAX,
+        Topic::Cluster | Topic::Crash | Topic::Machine | Topic::Fault => true,
+        Topic::Request | Topic::Expiry | Topic::Fate => request_count <= REQUESTS_MAX,
         Topic::RequestCount => request_count > REQUESTS_MAX,
         Topic::Protocol => false,
     };
-    let mut lines: Vec<String> = Vec::new();
-    for Sentence { at, topic, text } in narrate(output).into_iter().filter(is_selected) {
-        let Some(at_ns) = at.at_ns.checked_sub(output.plan.duration.lead_in_ns) else { continue };
+    let sentences: Vec<Sentence> = narrate(output).into_iter().filter(is_selected).collect();
+
+    let mut lines = Vec::new();
+    for group in sentences.chunk_by(is_same_crash) {
+        let Some(at_ns) = group[0].at.at_ns.checked_sub(output.plan.duration.lead_in_ns) else { continue };
         let time = format!("{:>9.3} s", at_ns as f64 / 1e9);
-        if topic == Topic::Crash {
-            add_crash(&mut lines, &time, &text);
+        if group.len() > 1 && group.len() == history.ids.len() {
+            lines.push(format!("{time}  every member {}", without_name(&group[0])));
         } else {
-            lines.push(format!("{time}  {text}"));
+            lines.extend(group.iter().map(|sentence| format!("{time}  {}", sentence.text)));
         }
     }
     lines
 }
 
-/// Adds a line, or merges it into the previous one if several members crash in the same way.
-fn add_crash(lines: &mut Vec<String>, time: &str, text: &str) {
-    let without_name = text.split_once(' ').map_or(text, |(_, rest)| rest);
-    let all = format!("{time}  every member {without_name}");
-    match lines.last_mut() {
-        Some(last) if *last == all || last.ends_with(&format!("s  m0 {without_name}")) => *last = all,
-        _ => lines.push(format!("{time}  {text}")),
-    }
+/// Whether two members crash at once and in the same way.
+fn is_same_crash(one: &Sentence, next: &Sentence) -> bool {
+    one.topic == Topic::Crash && one.at.at_ns == next.at.at_ns && without_name(one) == without_name(next)
+}
+
+fn without_name(sentence: &Sentence) -> &str {
+    sentence.text.split_once(' ').map_or(&sentence.text, |(_, rest)| rest)
 }

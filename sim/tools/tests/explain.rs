@@ -81,7 +81,7 @@ fn page_loads_nothing_else() {
 
 #[test]
 fn page_contains_the_failure_and_every_member() {
-    let (failure, Page { html, events, of }) = page(broken_plan());
+    let (failure, Page { html, events, of, .. }) = page(broken_plan());
     let failure = failure.expect("the planted fault is found");
     let run = run_of(&html);
     assert_eq!(events, of, "the page has all events of a short run");
@@ -108,7 +108,7 @@ fn page_contains_the_failure_and_every_member() {
 
 #[test]
 fn run_without_failure_has_a_page() {
-    let (failure, Page { html, events, of }) = page(Plan::draw_sized(5, Profile::NoFaults, 1));
+    let (failure, Page { html, events, of, .. }) = page(Plan::draw_sized(5, Profile::NoFaults, 1));
     assert!(failure.is_none());
     assert!(events > 1000, "{events} of {of}");
     assert!(run_of(&html)["failure"].is_null());

@@ -1,6 +1,7 @@
 //! Tests of the simulator and its checks. They are one program, because it builds and runs faster than one for each
 //! file.
 
+mod answers;
 mod blackbox;
 mod blackbox_brute;
 mod canary;

@@ -207,6 +207,11 @@ fn lab_prints_what_it_shows() {
 }
 
 #[test]
+fn replay_prints_what_it_shows() {
+    Page::new("use/replay.md").check();
+}
+
+#[test]
 fn standby_prints_what_it_shows() {
     Page::sections("operate/clustering.md", |heading| heading == STANDBY)
         .after("operate/clustering.md", 1)

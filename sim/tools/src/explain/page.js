@@ -204,4 +204,4 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
 readColours();
 showPart();
 resize();
-select(failureEvent >= 0 ? positionOf(failureEvent) : 0);
+select(positionOf(failureEvent >= 0 ? failureEvent : lowerBound(times, run.opensAt)));

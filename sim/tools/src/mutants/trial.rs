@@ -107,8 +107,10 @@ fn read_verdict(text: &str, is_success: bool, status: &str, seeds: u64) -> Verdi
         (None, true) => None,
     };
     let replay = text.lines().find_map(|line| {
-        let arguments = line.trim_start().strip_prefix("replay   cargo ")?;
-        arguments.strip_prefix("sim ").or_else(|| arguments.strip_prefix("madsim "))
+        let command = line.trim_start().strip_prefix("replay   ")?;
+        ["cargo sim ", "cargo madsim ", "holdfast-sim "]
+            .into_iter()
+            .find_map(|program| command.strip_prefix(program))
     });
     let seeds = seeds_run.unwrap_or(seeds);
     let replay = replay.map(str::to_owned);

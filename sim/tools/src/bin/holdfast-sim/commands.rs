@@ -18,6 +18,7 @@ mod scenarios;
 mod shrink;
 mod stats;
 mod story;
+mod why;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -45,6 +46,8 @@ enum Command {
     Recording(recording::Recording),
     /// Run one seed and tell what happens in a few lines.
     Story(story::Story),
+    /// Find the cause of what happens in a run, by running it without each fault.
+    Why(why::Why),
     /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
@@ -89,6 +92,7 @@ pub fn main() -> ExitCode {
         Command::Incident(incident) => incident.run(),
         Command::Recording(recording) => recording.run(),
         Command::Story(story) => story.run(),
+        Command::Why(why) => why.run(),
         Command::Run(many) => many.run(),
         Command::CheckDeterminism(check) => check.run(),
         Command::Traces(many) => check_determinism::print_traces(&many),
@@ -126,7 +130,7 @@ fn end_quietly_on_a_closed_pipe() {
 struct Seed {
     /// Scenario file or recorded plan; without one, the run has random faults.
     scenario: Option<PathBuf>,
-    /// Seed of the run, decimal or hexadecimal with 0x; default: the seed in the scenario file.
+    /// Seed of the run, decimal or hexadecimal with 0x; default: the seed in the scenario file, or 1.
     #[arg(long, value_parser = parse_seed)]
     seed: Option<u64>,
     /// Mix of faults and requests, such as `power-loss`; default: drawn from the seed.
@@ -141,18 +145,13 @@ struct Seed {
 }
 
 impl Seed {
-    /// Errors: the scenario file is invalid, or there is no seed.
+    /// Errors: the scenario file is invalid.
     fn plan(&self) -> Result<Plan, String> {
-        self.plan_or(None)
-    }
-
-    /// `default`: the seed if neither the command line nor the file has one.
-    fn plan_or(&self, default: Option<u64>) -> Result<Plan, String> {
         let scenario = self.scenario.as_deref().map(Scenario::read).transpose();
         let scenario = scenario.map_err(|error| error.to_string())?;
         scenario.iter().for_each(failures::warn_about_commit);
         let own = scenario.as_ref().and_then(|scenario| scenario.seed);
-        let seed = self.seed.or(own).or(default).ok_or("--seed is required")?;
+        let seed = self.seed.or(own).unwrap_or(1);
         let plan = match scenario {
             Some(scenario) => scenario.plan(seed),
             None => {

@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use holdfast_sim::plan::Profile;
-use holdfast_sim::run::{draw, run_plan};
+use holdfast_sim::run::{draw, program, run_plan};
 
 use super::run::Many;
 use super::{refuse, scenarios};
@@ -122,5 +122,9 @@ fn show_difference(many: &Many, seed: u64, own: u64, other: u64) {
             )
         }
     }
-    println!(" replay   cargo sim replay --profile {} --seed {seed:#018x}", profile.name());
+    println!(
+        " replay   {program} replay --profile {} --seed {seed:#018x}",
+        profile.name(),
+        program = program()
+    );
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use holdfast_sim::run::Failure;
+use holdfast_sim::run::{Failure, program};
 use holdfast_sim_tools::demo::{self, DemoRun, DetectedBug, PLANTED, SCENARIO};
 use holdfast_sim_tools::shrink::{Effort, Shrink, Size};
 
@@ -44,6 +44,7 @@ impl Demo {
 
     fn print_run(&self, run: &DemoRun) -> Result<(), String> {
         println!("{SCENARIO}, seed {:#x}\n{}.\n", self.seed, run.about);
+        println!("{}\n", run.page.answer);
         for line in &run.lines {
             println!("{line}");
         }
@@ -87,7 +88,7 @@ impl Demo {
             before.ops, before.faults, after.ops, after.faults
         );
         let text = plan_text(&plan, failure)?;
-        println!(" again    cargo sim run {}", self.write("planted_bug.toml", &text)?);
+        println!(" again    {program} run {}", self.write("planted_bug.toml", &text)?, program = program());
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use holdfast_sim::run::run_plan;
+use holdfast_sim::run::{program, run_plan};
 use holdfast_sim_tools::every_effect::{EffectScenario, Loss, Variant, run_all};
 
 use super::parse_seed;
@@ -46,7 +46,7 @@ impl CrashAtEveryEffect {
         for (variant, failure) in results.failures.iter().take(5) {
             let violation = &failure.violation;
             println!("FAIL {}  {}", violation.check, violation.what);
-            println!(" replay   cargo sim crash-at-every-effect {variant}");
+            println!(" replay   {program} crash-at-every-effect {variant}", program = program());
         }
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
         results.failures.first().map_or(ExitCode::SUCCESS, |(_, failure)| ExitCode::from(failure.exit_code()))

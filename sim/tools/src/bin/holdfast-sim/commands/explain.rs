@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_sim::run::{arguments, run_world};
+use holdfast_sim::run::{arguments, program, run_world};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::explain::{Bound, Subject, Window};
 
@@ -40,7 +40,7 @@ impl Explain {
             about: arguments.trim_start_matches('-').replace(" --", "  "),
             failure,
             output: &output,
-            replay: format!("cargo sim replay {arguments}"),
+            replay: format!("{program} replay {arguments}", program = program()),
         };
         let path = self.output.clone();
         let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/explain.html")));
@@ -51,6 +51,7 @@ impl Explain {
         match (written, failure) {
             (Err(error), _) => return refuse(&error),
             (Ok(page), failure) => {
+                println!("{}\n", page.answer);
                 match failure {
                     Some(failure) => println!("{failure}"),
                     None => println!("all checks passed"),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use holdfast_sim::plan::Plan;
-use holdfast_sim::run::{Failure, run_plan};
+use holdfast_sim::run::{Failure, program, run_plan};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::write::{Origin, write_plan};
 
@@ -74,7 +74,11 @@ pub fn report(failure: &Failure) {
     });
     match written {
         Ok(()) => {
-            println!(" shrink   cargo sim shrink {}", folder.join("plan.toml").display());
+            println!(
+                " shrink   {program} shrink {}",
+                folder.join("plan.toml").display(),
+                program = program()
+            );
             println!(" plan and trace: {}", folder.display());
         }
         Err(why) => println!(" no plan was written: {why}"),

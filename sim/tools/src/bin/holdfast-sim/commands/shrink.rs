@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use holdfast_sim::run::run_plan;
+use holdfast_sim::run::{program, run_plan};
 use holdfast_sim_tools::shrink::{Effort, Shrink, Size};
 
 use super::failures::{folder, plan_text};
@@ -70,7 +70,7 @@ impl ShrinkArgs {
         if let Err(why) = written {
             return refuse(&format!("{}: {why}", path.display()));
         }
-        println!("{} fails {check}: cargo sim run {}", path.display(), path.display());
+        println!("{} fails {check}: {program} run {}", path.display(), path.display(), program = program());
         println!(
             "ops={} of={} faults={} of={} members={} of={} tried={tried} wall_s={:.1}",
             after.ops,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use holdfast_sim::marks::Mark;
+use holdfast_sim::run::program;
 
 use super::corpus::{self, Totals};
 use super::refuse;
@@ -40,7 +41,13 @@ impl Stats {
         println!("\ncounts: {}", counts.join(" "));
         println!("marks, rarest first: {}", marks(&all).join(" "));
         for run in failed_runs.iter().filter(|run| run.commit.starts_with(commit_prefix)) {
-            println!("failed at {}: {}  cargo sim replay {}", run.commit, run.check, run.arguments);
+            println!(
+                "failed at {}: {}  {program} replay {}",
+                run.commit,
+                run.check,
+                run.arguments,
+                program = program()
+            );
         }
         println!("all: {}", line(&all));
         ExitCode::SUCCESS

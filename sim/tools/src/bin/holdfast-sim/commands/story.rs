@@ -6,6 +6,7 @@ use holdfast_incident::words::printable;
 use holdfast_sim::run::run_world;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::World;
+use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::story::describe_run;
 
 use super::{Seed, refuse};
@@ -19,7 +20,7 @@ pub struct Story {
 impl Story {
     /// Exit code 0: all checks have passed; 2: the arguments are invalid; 10 to 13: a check has failed.
     pub fn run(&self) -> ExitCode {
-        let plan = match self.seed.plan_or(Some(1)) {
+        let plan = match self.seed.plan() {
             Ok(plan) => plan,
             Err(why) => return refuse(&why),
         };
@@ -30,6 +31,7 @@ impl Story {
             println!("Members have numbers here: {}.\n", names.collect::<Vec<_>>().join(", "));
         }
         let (result, output) = run_world(World::new(plan, false).with_record());
+        println!("{}\n", Answer::of(&output, result.as_ref().err()));
         describe_run(&output).iter().for_each(|line| println!("{line}"));
         match result {
             Ok(_) => {

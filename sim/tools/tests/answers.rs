@@ -1,0 +1,160 @@
+//! The answers and stories of short scenarios. `INSTA_UPDATE=always` accepts changed answers.
+
+use std::path::{Path, PathBuf};
+
+use holdfast_incident::{Cause, Incident, why};
+use holdfast_sim::plan::{Plan, PlantedFault};
+use holdfast_sim::run::{Failure, run_world};
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim::scenario::incident::LEASE;
+use holdfast_sim::world::{RunOutput, World};
+use holdfast_sim_tools::answer::Answer;
+use holdfast_sim_tools::experiment::{Experiment, Symptom};
+use holdfast_sim_tools::shrink::{Effort, Shrink};
+use holdfast_sim_tools::story::describe_run;
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/answers")
+}
+
+fn read(file: &str) -> Plan {
+    Scenario::read(&folder().join(file)).expect("it is valid").fixed_plan(1)
+}
+
+fn parse(text: &str) -> Plan {
+    Scenario::parse(Path::new("test.toml"), format!("about = 'x'\n{text}"))
+        .expect("it is valid")
+        .fixed_plan(1)
+}
+
+fn run(plan: Plan) -> (RunOutput, Option<Failure>) {
+    let (result, output) = run_world(World::new(plan, false).with_record());
+    (output, result.err())
+}
+
+fn answer(plan: Plan) -> String {
+    let (output, failure) = run(plan);
+    Answer::of(&output, failure.as_ref()).to_string()
+}
+
+fn story(plan: Plan) -> String {
+    let (output, _) = run(plan);
+    describe_run(&output).join("\n")
+}
+
+fn incident(text: &str) -> Incident {
+    let (_, output) = run_world(World::new(parse(text), false).with_timelines());
+    output.incident.expect("the faults have ended")
+}
+
+#[test]
+fn answers_name_the_cause() {
+    let entries = folder().read_dir().expect("the folder exists").flatten();
+    let mut files: Vec<String> = entries.map(|entry| entry.file_name().display().to_string()).collect();
+    files.sort();
+
+    let answers: Vec<String> = files.iter().map(|file| format!("{file}\n{}\n", answer(read(file)))).collect();
+    insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
+        insta::assert_snapshot!("answers", answers.join("\n"));
+    });
+}
+
+#[test]
+fn broken_guarantee_is_not_blamed_on_the_scenario() {
+    let text = answer(Plan { planted: Some(PlantedFault::EarlyAck), ..read("isolated_leader.toml") });
+    assert!(text.contains("the check `") && !text.contains("No guarantee is broken"), "{text}");
+
+    // Without this allowance, the checks at the end of the run find that the lease has expired early.
+    let text = answer(Plan { drift: 0.0, ..read("fast_clock.toml") });
+    assert!(text.contains("If the run continues, the check `lease_early` fails"), "{text}");
+}
+
+#[test]
+fn shortest_sufficient_ttl_is_found() {
+    let (output, failure) = run(read("fast_clock.toml"));
+    let symptom = Symptom::of(&output, failure.as_ref()).expect("the renewal fails");
+    assert_eq!(Experiment::new(&output, symptom).sufficient_ttl_s(), Some(14));
+}
+
+#[test]
+fn shrinking_keeps_the_cause_of_a_failed_expectation() {
+    let (_, failure) = run(read("fast_clock.toml"));
+    let recorded = failure.and_then(|failure| failure.recorded_plan).expect("the renewal fails");
+    let (small, _) =
+        Shrink::new(*recorded, "expect", 1, Effort::Runs(200), &mut |_, _| {}).run().expect("it fails");
+
+    assert!(!story(small.clone()).contains("wall clock"));
+    let text = answer(small);
+    for part in ["lease 7 expires", "runs at 1.9 times", "No guarantee is broken"] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
+fn shrinking_keeps_the_write_that_a_step_did_not_expect() {
+    let (_, failure) = run(read("deleted_after_an_expiry.toml"));
+    let recorded = failure.and_then(|failure| failure.recorded_plan).expect("the read fails");
+    let (small, _) =
+        Shrink::new(*recorded, "expect", 1, Effort::Runs(50), &mut |_, _| {}).run().expect("it fails");
+    assert!(answer(small).contains("`delete lock` makes the last change"));
+}
+
+#[test]
+fn story_has_each_fault_at_its_time() {
+    let faults = [
+        "clock = { member = 0, rate = 1.9 }",
+        "wall_clock = { member = 0, behind = '2h' }",
+        "drop = { from = 0 }",
+        "hold = { kind = 'append' }",
+        "slow_disk = { member = 0, sync = '2s' }",
+        "stall_sync = { member = 0, lasts = '10ms' }",
+        "fail_sync = { member = 0 }",
+        "fill_disk = 0",
+        "firewall = { from = 0, to = 1 }",
+        "close_connections = 0",
+        "lose_replies = 1",
+        "crash = { member = 0, after_event = 'vote' }",
+        "suspend = { member = 0, lasts = '1s' }",
+    ];
+    for fault in faults {
+        let text = story(parse(&format!("step = [{{ at = '7777ms', {fault} }}, {{ after = '1s' }}]")));
+        assert!(text.contains("7.777 s"), "{fault}\n{text}");
+    }
+}
+
+#[test]
+fn story_has_the_fate_of_writes_without_a_result() {
+    assert!(story(read("timed_out_write.toml")).contains("put k = new takes effect, unknown to its client"));
+    assert!(story(read("isolated_leader.toml")).contains("put k = minority has not taken effect"));
+}
+
+#[test]
+fn crash_of_two_members_is_not_one_of_all() {
+    let text = story(parse("step = [{ at = '7s', crash = { member = [0, 1] } }]"));
+    assert!(text.contains("7.000 s  m1 loses power") && !text.contains("7.000 s  every"), "{text}");
+}
+
+#[test]
+fn holder_that_gives_up_without_a_majority_is_not_blamed() {
+    let incident = incident(
+        "step = [{ at = '2s', crash = { member = [1, 2], power = false, down = '15s' } }]
+        [incident]
+        cause = 'killed'
+        holder = { member = 0, ttl = 5, every = '1600ms', renews_at = '1s', stops = true }",
+    );
+    let answer = why::lease(&incident, LEASE.0);
+    assert_eq!(answer.causes, [Cause::Killed], "{answer:?}");
+    assert!(answer.sentences.join(" ").contains("The cluster had no leader"));
+}
+
+#[test]
+fn end_of_a_leader_that_was_seen_is_not_called_unknown() {
+    let incident = incident(
+        "timing = { ordered_elections = true }
+        step = [{ at = '2s', crash = { member = 0, power = false, down = 'until_started' } }]
+        [incident]
+        cause = 'killed'",
+    );
+    let text = why::leader(&incident, i64::MAX).sentences.join(" ");
+    assert!(text.contains("its port was closed") && !text.contains("unknown whether"), "{text}");
+}
