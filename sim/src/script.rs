@@ -124,7 +124,7 @@ pub trait Stage: Cluster + Sized {
     /// Ends the run, since a check failed.
     fn fail(&mut self, check: &'static str, what: String);
 
-    fn fail_step(&mut self, step: usize, check: &'static str, what: String) {
+    fn fail_step(&mut self, check: &'static str, step: usize, what: String) {
         if self.accepts_steps() {
             self.script_mut().failed_step = Some(step);
         }
@@ -176,7 +176,7 @@ pub trait Stage: Cluster + Sized {
                     describe::condition(condition),
                     self.member_states()
                 );
-                self.fail_step(number as usize, "no_progress", what);
+                self.fail_step("no_progress", number as usize, what);
             }
             WaitingFor::Result(_) | WaitingFor::Nothing => {}
         }
@@ -206,7 +206,7 @@ pub trait Stage: Cluster + Sized {
                     self.script_mut().names.insert(name, named);
                 }
             }
-            Err(error) => return self.fail_step(number, "script", format!("line {}: {error}", step.line)),
+            Err(error) => return self.fail_step("script", number, format!("line {}: {error}", step.line)),
         }
         if self.script().waiting_for == WaitingFor::Nothing {
             self.prepare_next_step();
@@ -247,7 +247,7 @@ pub trait Stage: Cluster + Sized {
                 describe::outcome(outcome),
                 describe::expectation(&call.expect)
             );
-            self.fail_step(step, "expect", what);
+            self.fail_step("expect", step, what);
         }
     }
 }

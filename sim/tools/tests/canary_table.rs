@@ -107,7 +107,7 @@ fn names_in(dir: &Path, names: &mut BTreeSet<String>) {
             names_in(&path, names);
         } else if path.extension().is_some_and(|ext| ext == "rs") {
             let text = std::fs::read_to_string(&path).expect("a source is text");
-            for start in ["check: ", "fail(", "broken(", "require!(", "Conflict::of("] {
+            for start in ["check: ", "fail(", "fail_step(", "broken(", "require!(", "Conflict::of("] {
                 for part in text.split(start).skip(1) {
                     if let Some(quoted) = part.trim_start().strip_prefix('"') {
                         names.extend(quoted.split_once('"').map(|(name, _)| name.to_owned()));

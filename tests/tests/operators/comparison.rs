@@ -66,7 +66,9 @@ impl Side {
             side.add_id(status.header.expect("a header").member_id, name);
         }
         for member in [LEADER, FOLLOWER, THIRD] {
-            let samples = side.settled_samples(member).await;
+            let mut samples = side.settled_samples(member).await;
+            // A proposal of the start may still be pending, so this gauge is compared by its value.
+            samples.insert("etcd_server_proposals_pending".to_owned(), 0.0);
             side.first_samples.push(samples);
         }
         side

@@ -270,8 +270,16 @@ async fn watermark_is_written_at_the_start_for_each_segment_after_a_delay_and_at
     for expected in [true, false, false, false, false, true, false] {
         assert_eq!(is_written_by_append(&mut log).await, expected, "append {}", log.index);
     }
-    tokio::time::sleep(DELAY).await;
-    assert!(is_written_by_append(&mut log).await);
+
+    // An idle member records the append whose delay has begun, and after another delay its last one.
+    assert!(!is_written_by_append(&mut log).await);
+    for expected in [true, true, false] {
+        let before = watermark();
+        tokio::time::sleep(DELAY).await;
+        assert_eq!(watermark() != before, expected);
+    }
+
+    assert!(!is_written_by_append(&mut log).await);
     let delayed = watermark();
     drop(log);
     tokio::time::sleep(Duration::from_millis(1)).await;

@@ -71,6 +71,11 @@ fn append_in_turns(fails_at: Option<u64>) {
 }
 
 fn explore(scheduler: impl Scheduler + 'static, fails_at: Option<u64>) {
+    // The log writer sets a timer for its watermark. Nothing drives this runtime, so the timer never fires.
+    let timers =
+        tokio::runtime::Builder::new_current_thread().enable_time().build().expect("it needs no resources");
+    let _entered = timers.enter();
+
     let mut config = Config::new();
     config.stack_size = 1 << 20;
     let schedules = Runner::new(scheduler, config).run(move || append_in_turns(fails_at));
