@@ -89,14 +89,14 @@ pub fn reads(request: &Request, key: &[u8]) -> bool {
     }
 }
 
-/// The requests that steps have sent, with their numbers.
-pub fn scripted_ops(output: &RunOutput) -> impl DoubleEndedIterator<Item = (usize, &Op)> {
-    output.performed.steps.iter().filter_map(|step| step.op).map(|op| (op, &output.history.ops[op]))
+/// The requests that steps have sent.
+fn scripted_ops(output: &RunOutput) -> impl DoubleEndedIterator<Item = &Op> {
+    output.performed.steps.iter().filter_map(|step| step.op).map(|op| &output.history.ops[op])
 }
 
 /// The time of the last step, or of the last response to one.
 fn end_of_script_ns(output: &RunOutput) -> u64 {
-    let responses = scripted_ops(output).filter_map(|(_, op)| Some(op.response.as_ref()?.at.at_ns));
+    let responses = scripted_ops(output).filter_map(|op| Some(op.response.as_ref()?.at.at_ns));
     responses.chain(output.performed.steps.last().map(|step| step.at_ns)).max().unwrap_or(0)
 }
 
@@ -114,7 +114,7 @@ pub fn expiries(output: &RunOutput) -> Vec<Expiry> {
     let expiry = |(id, _, index, ttl_s): (LeaseId, usize, usize, i64)| {
         let ModelCommand::Expire { .. } = history.log[index - 1].command else { return None };
         let at_ns = committed_ns(history, index);
-        let earlier = || scripted_ops(output).map(|(_, op)| op).filter(|op| op.call.at_ns <= at_ns);
+        let earlier = || scripted_ops(output).filter(|op| op.call.at_ns <= at_ns);
         let last = earlier().rfind(|op| extends(op, id))?;
         let renewal = Request::LeaseKeepAlive { id };
 

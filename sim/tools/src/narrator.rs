@@ -58,13 +58,8 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         has_full_disk: false,
         sentences: Vec::new(),
     };
-    let mut unrecorded = unrecorded_events(output).into_iter().peekable();
     let mut actions = output.performed.done.iter().peekable();
     for timed in merge(output, None) {
-        while let Some(sentence) = unrecorded.next_if(|sentence| sentence.at.at_ns < timed.at.at_ns) {
-            narrator.now = Moment { at_ns: sentence.at.at_ns, ..timed.at };
-            narrator.add(sentence.topic, sentence.text);
-        }
         while let Some(action) = actions.next_if(|action| action.at.seq <= timed.at.seq) {
             narrator.action(action);
         }
@@ -72,7 +67,7 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         narrator.event(timed.event);
     }
     actions.for_each(|action| narrator.action(action));
-    narrator.sentences.extend(unrecorded);
+    narrator.sentences.extend(unrecorded_events(output));
     narrator.sentences.sort_by_key(|sentence| sentence.at.at_ns);
 
     narrator.now = output.history.end;
@@ -355,7 +350,7 @@ impl<'a> Narrator<'a> {
     }
 }
 
-/// The sentences for which the record has no event, by their times.
+/// The sentences for which the record has no event.
 fn unrecorded_events(output: &RunOutput) -> Vec<Sentence> {
     let history = &output.history;
     let mut sentences = Vec::new();
@@ -397,6 +392,5 @@ fn unrecorded_events(output: &RunOutput) -> Vec<Sentence> {
         }
     }
 
-    sentences.sort_by_key(|sentence| sentence.at.at_ns);
     sentences
 }
