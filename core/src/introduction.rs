@@ -44,9 +44,11 @@ pub struct Introduction {
     /// This run has forced or restored a cluster, which has neither writes nor other members yet.
     pub(crate) is_unused_founder: bool,
     pub(crate) of_receiver: Recollection,
-    /// The requests in some of its last entries. If a forgotten vote has given a term two leaders, equal positions have
-    /// different entries, and Raft does not notice that.
+    /// These two describe its log: see `node::trust::log_comparison`.
     pub(crate) samples: Vec<(Position, RequestId)>,
+    pub(crate) fingerprints: Vec<(Position, u64)>,
+    /// The first runs of the members that it has seen.
+    pub(crate) first_runs: Vec<(MemberId, u64)>,
 }
 
 /// The runs of a member, by their epochs.
@@ -70,6 +72,8 @@ pub(crate) struct Recollection {
     /// On a leader: the last entry that the other has acknowledged.
     pub acknowledged: Position,
     pub is_removed: bool,
+    /// The run of the other whose log differs from this member's, or 0.
+    pub diverged_run: u64,
 }
 
 /// Why two members must not exchange messages.

@@ -92,6 +92,12 @@ impl Ledger {
         self.doubt.as_ref().map(|doubt| doubt.cause)
     }
 
+    /// Those of the other members, as far as they are known.
+    pub(crate) fn first_runs(&self) -> Vec<(MemberId, u64)> {
+        let all = self.sightings.iter().map(|(member, sighting)| (*member, sighting.first_run));
+        all.filter(|(_, first_run)| *first_run != 0).collect()
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         let e = &mut Encoder(&mut body);

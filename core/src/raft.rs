@@ -30,13 +30,13 @@ use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
 pub use self::{RaftOutput as Outcome, check::MessageError, check::MessageError as Refused};
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{LogIndex, Lsn, MemberId, Term, mix};
 use crate::sizes::Sizes;
 use crate::wal::{self, EntryFrame, Frame, FrameKind, FrameWriter};
 use changes::Changes;
 use check::{Receiver, check, check_announcement};
 pub use convert::to_raft_entry;
-use convert::{committed_of, marker_of, mix, read_of, to_raft_hard, to_wal_entry, to_wal_hard};
+use convert::{committed_of, marker_of, read_of, to_raft_hard, to_wal_entry, to_wal_hard};
 use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
 pub(crate) use restraint::{Position, Restraint};

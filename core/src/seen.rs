@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::MemberId;
+use crate::base::{MemberId, mix};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::footprint::entry_bytes;
 
@@ -49,6 +49,8 @@ impl HistoryId {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedRequests {
     members: BTreeMap<MemberId, Window>,
+    /// Invariant: the exclusive or of the fingerprints of all windows.
+    fingerprint: u64,
 }
 
 /// Invariant: counters up to `floor` count as applied; `above` contains the applied ones after it.
@@ -68,19 +70,17 @@ impl AppliedRequests {
     /// Records `id`. Returns false if it was applied before, or if a later run of the member has proposed something.
     pub fn admit(&mut self, id: RequestId) -> bool {
         let window = self.members.entry(id.member).or_default();
-        if id.epoch < window.epoch {
-            return false;
-        }
-        if id.epoch > window.epoch {
-            *window = Window { epoch: id.epoch, ..Window::default() };
-        }
-        if id.counter <= window.floor || !window.above.insert(id.counter) {
-            return false;
-        }
-        while window.above.first() == Some(&(window.floor + 1)) || window.above.len() > WINDOW_MAX {
-            window.floor = window.above.pop_first().expect("the set is not empty");
-        }
-        true
+        let before = window.fingerprint(id.member);
+        let is_new = window.admit(id);
+
+        self.fingerprint ^= before ^ window.fingerprint(id.member);
+        is_new
+    }
+
+    /// A hash of the newest run of each member, and of the number of its applied proposals.
+    /// Members compare it, so all releases must compute the same one.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        self.fingerprint
     }
 
     pub(crate) fn allocated_bytes(&self) -> u64 {
@@ -116,9 +116,35 @@ impl AppliedRequests {
             let epoch = d.u64()?;
             let floor = d.u64()?;
             let above = (0..d.list_len()?).map(|_| d.u64()).collect::<Result<_, _>>()?;
-            applied.members.insert(member, Window { epoch, floor, above });
+            let window = Window { epoch, floor, above };
+            applied.fingerprint ^= window.fingerprint(member);
+            applied.members.insert(member, window);
         }
         Ok(applied)
+    }
+}
+
+impl Window {
+    fn admit(&mut self, id: RequestId) -> bool {
+        if id.epoch < self.epoch {
+            return false;
+        }
+        if id.epoch > self.epoch {
+            *self = Window { epoch: id.epoch, ..Window::default() };
+        }
+        if id.counter <= self.floor || !self.above.insert(id.counter) {
+            return false;
+        }
+        while self.above.first() == Some(&(self.floor + 1)) || self.above.len() > WINDOW_MAX {
+            self.floor = self.above.pop_first().expect("the set is not empty");
+        }
+        true
+    }
+
+    /// That of an empty window is 0.
+    fn fingerprint(&self, member: MemberId) -> u64 {
+        let count = self.floor.wrapping_add(self.above.len() as u64);
+        if count == 0 { 0 } else { mix(mix(member.0 ^ self.epoch) ^ count) }
     }
 }
 

@@ -49,4 +49,8 @@ fn seeds_that_have_found_bugs_pass() {
 
     // A member served the entries of a forgotten leader, after the others had dropped those of its term from memory.
     assert_eq!(bad_member::run(17_845_867_592_426_368_126, false), []);
+    assert_eq!(bad_member::run(4_009_033_661_045_050_128, false), []);
+
+    // A leader that had lost its ledger accepted the directory of an earlier cluster.
+    assert_eq!(bad_member::run(13_052_832_647_456_151_348, false), [Mishap::FileLost, Mishap::OtherCluster]);
 }

@@ -10,6 +10,9 @@ use crate::raft::Position;
 use crate::raft::check::NUMBER_MAX;
 use crate::seen::{HistoryId, RequestId};
 
+/// Further ones are ignored, since each can cost the receiver a walk through its log.
+const FINGERPRINTS_MAX: usize = 4;
+
 impl Introduction {
     /// The bytes that a transport sends, and that `decode` reads.
     pub fn encode(&self) -> Bytes {
@@ -28,7 +31,7 @@ impl Introduction {
         Cause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
         e.bool(self.is_warned).bool(self.is_unused_founder);
 
-        let Recollection { published, sighting, acknowledged, is_removed } = self.of_receiver;
+        let Recollection { published, sighting, acknowledged, is_removed, diverged_run } = self.of_receiver;
         sighting.encode(e.u64(published));
         encode_position(e, acknowledged);
         e.bool(is_removed);
@@ -38,6 +41,17 @@ impl Introduction {
             encode_position(e, *position);
             e.u64(request.member.0).u64(request.epoch).u64(request.counter);
         }
+
+        e.list_len(self.fingerprints.len());
+        for (position, fingerprint) in &self.fingerprints {
+            encode_position(e, *position);
+            e.u64(*fingerprint);
+        }
+        e.list_len(self.first_runs.len());
+        for (member, first_run) in &self.first_runs {
+            e.u64(member.0).u64(*first_run);
+        }
+        e.u64(diverged_run);
         buffer.freeze()
     }
 
@@ -46,7 +60,7 @@ impl Introduction {
         let d = &mut Decoder(bytes);
         let from = MemberId(d.u64()?);
         let history = HistoryId(d.u64()?);
-        Ok(Introduction {
+        let mut introduction = Introduction {
             from,
             history: d.bool()?.then_some(history),
             runs: Runs {
@@ -70,9 +84,18 @@ impl Introduction {
                 sighting: Sighting::decode(d)?,
                 acknowledged: decode_position(d)?,
                 is_removed: d.bool()?,
+                diverged_run: 0,
             },
-            samples: decode_samples(d)?,
-        })
+            samples: decode_later_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
+            fingerprints: decode_later_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
+            first_runs: decode_later_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
+        };
+
+        introduction.fingerprints.truncate(FINGERPRINTS_MAX);
+        if !d.0.is_empty() {
+            introduction.of_receiver.diverged_run = d.u64()?;
+        }
+        Ok(introduction)
     }
 }
 
@@ -87,14 +110,17 @@ fn decode_numbers(d: &mut Decoder) -> Result<Vec<u64>, DecodeError> {
     (0..d.list_len()?).map(|_| d.u64()).collect()
 }
 
-/// An earlier release sends none.
-fn decode_samples(d: &mut Decoder) -> Result<Vec<(Position, RequestId)>, DecodeError> {
+/// A list that an earlier release does not send.
+fn decode_later_list<T>(
+    d: &mut Decoder,
+    decode_item: impl Fn(&mut Decoder) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
     let count = if d.0.is_empty() { 0 } else { d.list_len()? };
-    let sample = |_| {
-        let position = decode_position(d)?;
-        Ok((position, RequestId { member: MemberId(d.u64()?), epoch: d.u64()?, counter: d.u64()? }))
-    };
-    (0..count).map(sample).collect()
+    (0..count).map(|_| decode_item(d)).collect()
+}
+
+fn decode_request(d: &mut Decoder) -> Result<RequestId, DecodeError> {
+    Ok(RequestId { member: MemberId(d.u64()?), epoch: d.u64()?, counter: d.u64()? })
 }
 
 fn encode_position(e: &mut Encoder<'_>, position: Position) {

@@ -68,6 +68,7 @@ impl Node {
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
         self.outputs.extend(self.machine.take_report(&applied).map(FurtherOutput::EntryApplied));
+        self.trust.on_applied(&self.machine.state);
         let Applied { index, term, id, result, change } = applied;
         self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
         if let Some(leadership) = &mut self.leadership {
@@ -143,6 +144,7 @@ impl Node {
             self.cluster.on_removed(member);
         }
         self.machine.replace_state(*state);
+        self.trust.on_applied(&self.machine.state);
         self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
         self.requests.reads.on_state_replaced();
         self.requests.authentication.on_state_replaced();

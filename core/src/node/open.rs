@@ -233,6 +233,7 @@ impl Node {
         consensus.on_applied(state.applied, state.applied_term, config.keep(&state));
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
+        let trust = Trust::new(origin, &state);
         Ok(Node {
             phase: Phase::Starting { proposed_at: None },
             requests: Requests::new(&config, epoch, &consensus, seed),
@@ -243,7 +244,7 @@ impl Node {
             watch: WatchHub::new(watch_config, seed),
             checkpoint: Checkpointing::new(checkpoint_index, now),
             log_repair: None,
-            trust: Trust::new(origin),
+            trust,
             integrity: Integrity::new(config.integrity, was_restarted, now),
             auto_compactor,
             etcd_move: Default::default(),

@@ -1,6 +1,6 @@
 //! Decides whether this member and the others may count, since any of them may have lost or replaced its data.
 //!
-//! - Members with different histories refuse each other, and the odd one stops (`refusals`).
+//! - Members with different histories or logs (`log_comparison`) refuse each other, and the odd one stops (`refusals`).
 //! - A member whose directory lacks a run that the cluster has logged stops too. It needs a new id.
 //! - A member that may have lost only the end of its log recovers it from the others (`doubt`).
 //! - A member that knows no other voter first waits for objections (`lone_start`).
@@ -9,6 +9,7 @@
 
 mod doubt;
 mod ledger_file;
+mod log_comparison;
 mod lone_start;
 mod refusals;
 
@@ -18,19 +19,20 @@ use bytes::Bytes;
 
 use super::origin::Origin;
 use super::{Node, Phase, Turn};
-use crate::base::{LogIndex, Lsn, MemberId, Term};
+use crate::base::{Lsn, MemberId, Term};
 use crate::boundary::FurtherOutput;
-use crate::command::Command;
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
-use crate::ledger::{Cause, Ledger};
+use crate::ledger::{Cause, Ledger, Sighting};
 use crate::members::Member;
 use crate::raft::{BOOTSTRAP_TERM, Position};
 use crate::recover::Loss;
-use crate::seen::{HistoryId, RequestId};
+use crate::seen::HistoryId;
+use crate::state::State;
 use crate::wal::frame::boot_record_of;
 use crate::wal::seal::Tail;
 use doubt::Recovery;
 use ledger_file::LedgerFile;
+use log_comparison::Fingerprints;
 pub use lone_start::MajorityRuns;
 use refusals::Refusal;
 
@@ -63,8 +65,7 @@ pub(super) struct Trust {
     refusals: BTreeMap<MemberId, Refusal>,
     /// The revision at which this run began to serve clients.
     first_revision: Option<i64>,
-    /// Its samples at that time. If it has forgotten a term, this is where the logs begin to differ.
-    first_samples: Vec<(Position, RequestId)>,
+    fingerprints: Fingerprints,
     /// Why the member stops, as soon as its doubt is stored.
     verdict: Option<String>,
 }
@@ -81,8 +82,15 @@ struct Peer {
 }
 
 impl Trust {
-    pub fn new(origin: Origin) -> Trust {
-        Trust { origin, ..Trust::default() }
+    pub fn new(origin: Origin, state: &State) -> Trust {
+        let mut trust = Trust { origin, ..Trust::default() };
+        trust.on_applied(state);
+        trust
+    }
+
+    /// An entry or a snapshot has been applied completely.
+    pub fn on_applied(&mut self, state: &State) {
+        self.fingerprints.record(state);
     }
 
     pub fn tick(&mut self, has_leader: bool) {
@@ -127,12 +135,14 @@ impl Node {
         let Node { trust, consensus, .. } = self;
         let state = self.state();
         let matched = consensus.matched(to).filter(|_| consensus.is_leader());
+        let diverged = trust.refusals.get(&to).filter(|refusal| self.log_differs_from(&refusal.introduction));
         let of_receiver = Recollection {
             published: trust.origin.published_run(state, to),
             sighting: trust.ledger.current.sightings.get(&to).copied().unwrap_or_default(),
             acknowledged: matched.and_then(|index| consensus.position_of(index)).unwrap_or_default(),
             is_removed: state.members.is_removed(to)
                 || self.former_members().iter().any(|former| former.id == to),
+            diverged_run: diverged.map_or(0, |refusal| refusal.introduction.runs.current()),
         };
 
         Introduction {
@@ -150,38 +160,19 @@ impl Node {
             is_warned: trust.ledger.has_stored(Cause::OlderLog) || self.has_caught_up(),
             is_unused_founder: self.is_unused_founder(),
             of_receiver,
-            samples: [&trust.first_samples[..], &self.samples(consensus.last_index())].concat(),
+            samples: self.samples(),
+            fingerprints: self.fingerprints(),
+            first_runs: trust.ledger.current.first_runs(),
         }
-    }
-
-    /// The entry `last`, and earlier ones at distances that double, since the log of the receiver may be shorter.
-    fn samples(&self, last: LogIndex) -> Vec<(Position, RequestId)> {
-        let end = last.0 + 1;
-        let indexes = (0..u64::BITS).map_while(|power| end.checked_sub(1 << power));
-        let positions = indexes.map_while(|index| self.consensus.position_of(LogIndex(index)));
-        positions.filter_map(|position| Some((position, self.request_at(position)?))).collect()
-    }
-
-    fn request_at(&self, position: Position) -> Option<RequestId> {
-        Command::decode_id(self.consensus.command_at(position)?)
     }
 
     /// Decides whether this member may exchange messages with the sender of an introduction.
     pub fn judge(&self, other: &Introduction) -> Result<(), Objection> {
-        let own = self.introduction(other.from);
-        own.compare(other)?;
+        self.introduction(other.from).compare(other)?;
 
-        let is_comparable =
-            own.history.and(other.history).is_some() && other.committed.index <= own.committed.index;
-        let own_entry = self.consensus.position_of(other.committed.index).filter(|_| is_comparable);
-        let differs = |(position, request): &(Position, RequestId)| {
-            self.request_at(*position).is_some_and(|own| own != *request)
-        };
-        if own_entry.is_some_and(|entry| entry != other.committed) || other.samples.iter().any(differs) {
-            Err(Objection::Diverged)
-        } else {
-            Ok(())
-        }
+        // Often, only the member with the longer log can see a difference.
+        let differs = other.of_receiver.diverged_run == self.epoch() || self.log_differs_from(other);
+        if differs { Err(Objection::Diverged) } else { Ok(()) }
     }
 
     /// A joining member passes through the earlier histories of the log, until it reaches its own addition.
@@ -261,6 +252,7 @@ impl Node {
             return;
         }
         self.trust.refusals.remove(&from);
+        self.recall_first_runs(&other);
 
         let own = self.introduction(from);
         let is_behind = own.is_behind_recollection_of(&other) || self.is_overtaken_by(&other);
@@ -282,6 +274,26 @@ impl Node {
             .insert(from, Peer { latest: other, first_tick, first_term, first_last, is_provisional });
     }
 
+    /// A member without a ledger could not tell its cluster from another one with the same ids, and would connect the
+    /// two. So it takes the first runs of all members from the first one that it accepts.
+    fn recall_first_runs(&mut self, other: &Introduction) {
+        let ledger = &mut self.trust.ledger.current;
+        if ledger.first_run != 0 {
+            return;
+        }
+
+        ledger.first_run = other.of_receiver.sighting.first_run;
+        for &(member, first_run) in &other.first_runs {
+            if member != ledger.owner && self.trust.origin.members.get(member).is_some() {
+                ledger.sightings.entry(member).or_insert(Sighting {
+                    first_run,
+                    run: first_run,
+                    frame: Lsn(1),
+                });
+            }
+        }
+    }
+
     /// Evidence that the other member has lost something is kept until that one is warned.
     fn update_recollection(&mut self, own: &Introduction, other: &Introduction) {
         if other.is_warned && other.doubt.is_some() && other.last < own.of_receiver.acknowledged {
@@ -291,7 +303,10 @@ impl Node {
         // Before its first election, a member has nothing to forget. And one that follows etcd may go back to it.
         let is_binding = other.term > BOOTSTRAP_TERM && !self.state().follows_etcd();
         let is_evidence = other.runs.end_before(own.of_receiver.sighting) && !other.is_warned;
-        if let Some(sighting) = other.sighting().filter(|_| is_binding && !is_evidence) {
+        if let Some(mut sighting) = other.sighting().filter(|_| is_binding && !is_evidence) {
+            if sighting.first_run == 0 {
+                sighting.first_run = own.of_receiver.sighting.first_run;
+            }
             self.trust.ledger.current.sightings.insert(other.from, sighting);
         }
     }
@@ -306,7 +321,6 @@ impl Node {
     pub(super) fn review_trust(&mut self, turn: &mut Turn<'_>) {
         if self.phase == Phase::Serving && self.trust.first_revision.is_none() {
             self.trust.first_revision = Some(self.state().kv.revision());
-            self.trust.first_samples = self.samples(self.state().applied);
             self.trust.has_news = true;
         }
         if !self.trust.is_enabled || !std::mem::take(&mut self.trust.has_news) {

@@ -62,10 +62,3 @@ pub fn marker_of(snapshot: &Snapshot) -> (LogIndex, Term) {
     let metadata = snapshot.get_metadata();
     (LogIndex(metadata.index), Term(metadata.term))
 }
-
-/// The finalizer of splitmix64: mixes the bits of `x`.
-pub fn mix(mut x: u64) -> u64 {
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
-}

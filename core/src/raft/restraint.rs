@@ -2,11 +2,10 @@
 //!
 //! For Raft, all of this is a loss of messages, so it cannot break a guarantee.
 
-use bytes::Bytes;
-use raft::eraftpb::{EntryType, Message, MessageType};
+use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, ProgressState, StateRole};
 
-use super::{BOOTSTRAP_TERM, Consensus, MessageError, check};
+use super::{BOOTSTRAP_TERM, Consensus, MessageError, Payload, check, committed_of};
 use crate::base::{LogIndex, MemberId, Term};
 
 /// The vote of a member that may have voted in its term, but does not know for which candidate.
@@ -126,11 +125,10 @@ impl Consensus {
         Position { term: Term(self.raw.raft.raft_log.last_term()), index: self.last_index() }
     }
 
-    /// The data of an entry. `None`: that entry is not in memory, or is no command.
-    pub(crate) fn command_at(&self, position: Position) -> Option<&Bytes> {
-        let entry = self.raw.store().get(position.index.0)?;
-        let is_meant = entry.term == position.term.0 && entry.get_entry_type() == EntryType::EntryNormal;
-        is_meant.then_some(&entry.data)
+    /// `None`: the entry is not in memory.
+    pub(crate) fn payload_at(&self, position: Position) -> Option<Payload> {
+        let entry = self.raw.store().get(position.index.0).filter(|entry| entry.term == position.term.0)?;
+        Some(committed_of(entry.clone()).payload)
     }
 
     /// `None`: the entry is not in memory.

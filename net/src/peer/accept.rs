@@ -48,7 +48,7 @@ impl PeerService {
     }
 
     /// Checks the first frame. Errors: the status that the other member receives.
-    fn check_hello(&self, first: PeerFrame) -> Result<Hello, Status> {
+    async fn check_hello(&self, first: PeerFrame) -> Result<Hello, Status> {
         let identity = &self.shared.identity;
         let refuse = |from: MemberId, error: HelloError| {
             let why = error.to_string();
@@ -58,7 +58,7 @@ impl PeerService {
         let hello = Hello::decode(first.hello).map_err(|error| refuse(MemberId(0), error))?;
         let checked = hello.check(identity.cluster_id, identity.member_id, None);
         if let (Err(HelloError::Member { .. }), Some(introduction)) = (&checked, first.messages.first()) {
-            self.shared.introductions.report_misdirected(introduction.clone());
+            self.shared.introductions.report_misdirected(introduction.clone()).await;
         }
         checked.map_err(|error| refuse(hello.from, error))?;
         Ok(hello)
@@ -100,7 +100,7 @@ impl peer_server::Peer for PeerService {
         let first = first.ok_or_else(|| Status::invalid_argument("no hello"))?;
         let reads_responses = first.reads_responses;
         let introduction = first.messages.first().cloned();
-        let hello = self.check_hello(first)?;
+        let hello = self.check_hello(first).await?;
         let greeting = self.greet(&hello, introduction).await?;
         let is_refused = greeting.unreachable.is_some();
         let Hello { from, kind, peer_urls, .. } = hello;

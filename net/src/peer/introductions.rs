@@ -82,14 +82,16 @@ impl Introductions {
         Ok(greeting)
     }
 
-    /// Passes on an introduction that was meant for another member. Its connection is refused in any case.
-    pub(super) fn report_misdirected(&self, received: Bytes) {
+    /// Passes on an introduction that was meant for another member. Its connection is refused in any case, but
+    /// only after the core loop has taken it, so that a member that redials cannot fill the queue.
+    pub(super) async fn report_misdirected(&self, received: Bytes) {
         let (Some(meetings), Ok(introduction)) = (&self.meetings, Introduction::decode(received)) else {
             return;
         };
         let member = introduction.sender();
-        let (reply, _) = oneshot::channel();
+        let (reply, taken) = oneshot::channel();
         meetings.send(Meeting { member, introduction: Some(introduction), is_misdirected: true, reply }).ok();
+        taken.await.ok();
     }
 
     /// Returns when the node has taken the introduction, so that no message can overtake it.

@@ -1,14 +1,21 @@
 //! Courses in which a loss may go unnoticed, or a majority has wrong data. Even then, no member may spread the harm.
 
+use holdfast_core::ledger;
+
 use super::clients::Clients;
+use super::mishap::directory_of_other_cluster;
 use super::operator;
-use super::story::{follows, found_cluster, write};
+use super::story::{check_intact_members, follows, found_cluster, write};
 use super::world::{RECOVERY_STEPS, SECOND, World};
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
 
 /// Runs one of the courses. Panics if a check fails.
 pub fn run(seed: u64, is_verbose: bool) {
+    if Rng::named(seed, "two strangers").chance(0.2) {
+        return meet_a_stranger_without_a_ledger(&mut World::new(5, Rng::new(seed), is_verbose));
+    }
+
     let world = &mut World::new(3, Rng::new(seed), is_verbose);
     let courses = [forget_an_election, found_again_without_the_survivor, serve_alone_unnoticed];
     world.rng.pick(&courses)(world);
@@ -77,6 +84,33 @@ fn serve_alone_unnoticed(world: &mut World) {
     world.alone.insert(0);
     world.start(0);
     assert!(!world.pass_until(20 * SECOND, |world| follows(world, 0)), "m0 serves beside a witness");
+}
+
+/// One member has lost its ledger, and another has the directory of an earlier cluster. With a third one that lags,
+/// they would be a majority without the last write.
+fn meet_a_stranger_without_a_ledger(world: &mut World) {
+    let [forgetful, lagging, stranger] = [0, 1, 2];
+    world.machines[forgetful].config.limits.checkpoint_log_bytes_min = 32 << 10;
+    found_cluster(world, false);
+    world.pass(20 * SECOND);
+
+    world.cut_off.extend([forgetful, lagging]);
+    write(world, 1);
+    (0..5).for_each(|m| world.lose_power(m));
+
+    world.bad.extend([forgetful, stranger]);
+    world.machines[forgetful].disk.remove(ledger::FILE).expect("it has met others");
+    world.machines[stranger].disk = directory_of_other_cluster(5, stranger, false, &mut world.rng);
+    world.cut_off.clear();
+    (0..3).for_each(|m| world.start(m));
+    world.pass(20 * SECOND);
+
+    (3..5).for_each(|m| world.start(m));
+    check_intact_members(world);
+    assert!(
+        world.pass_until(RECOVERY_STEPS, |world| world.node(stranger).is_none()),
+        "the stranger continues"
+    );
 }
 
 fn start_empty(world: &mut World, m: usize) {

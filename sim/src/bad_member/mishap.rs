@@ -115,9 +115,7 @@ impl Mishap {
             }
             Mishap::OtherMember => machine.disk = copies.directories[(m + 1) % size].clone(),
             Mishap::OtherCluster => {
-                let mut other = World::new(size, Rng::new(rng.next()), false);
-                super::story::found_cluster(&mut other, !copies.early.is_empty());
-                machine.disk = other.machines.swap_remove(m).disk;
+                machine.disk = directory_of_other_cluster(size, m, !copies.early.is_empty(), rng);
             }
             Mishap::Restored => restore(machine, &copies.backup, rng),
             Mishap::Forced => machine.is_forced = true,
@@ -128,6 +126,12 @@ impl Mishap {
             world.unaware.insert(m, last_frame);
         }
     }
+}
+
+pub fn directory_of_other_cluster(size: usize, m: usize, grows: bool, rng: &mut Rng) -> SimDisk {
+    let mut other = World::new(size, Rng::new(rng.next()), false);
+    super::story::found_cluster(&mut other, grows);
+    other.machines.swap_remove(m).disk
 }
 
 /// Returns true if the sector then ends with more zeros, as a torn one does.

@@ -195,7 +195,7 @@ fn start_in_disorder(world: &mut World, returning: &[usize]) {
 }
 
 /// The intact members work without an operator, and have every acknowledged write.
-fn check_intact_members(world: &mut World) {
+pub fn check_intact_members(world: &mut World) {
     world.log(|| "the faults end".to_owned());
     let intact: Vec<usize> = world.intact().collect();
     let count = world.clients.acknowledged.len();

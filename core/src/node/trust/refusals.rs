@@ -103,7 +103,7 @@ impl Node {
         let voters: Vec<MemberId> = self.state().members.voters().map(|voter| voter.id).collect();
         // During a replay, the voters are those of an earlier time.
         let is_replayed = self.state().applied >= self.consensus.committed();
-        self.verdict_of(&voters).filter(|_| is_replayed && !self.consensus.hears_leader())
+        self.verdict_of(&voters).filter(|_| is_replayed)
     }
 
     /// `None` unless a majority of these voters has another history, and a leader.
