@@ -12,7 +12,7 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_api::server_info::{CERTIFICATE_KEY, MEMORY_KEY, VERSION_KEY};
+use holdfast_api::server_info::{CERTIFICATE_KEY, MEMORY_KEY, SLOW_FLUSH_KEY, VERSION_KEY};
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
 use holdfast_client::{CallError, ChannelError, Client, tls};
@@ -33,6 +33,8 @@ pub struct Probe {
     pub equality: Option<Equality>,
     /// What its memory is used for, if that is short.
     pub memory_shortage: Option<String>,
+    /// The mean time of a flush, if its disk is slow.
+    pub slow_flush_ms: Option<i64>,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
     pub certificate_end_s: Option<i64>,
     /// When the certificates in each file of a member expire, by the flag of the file.
@@ -107,6 +109,7 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
     let memory_shortage = header(MEMORY_KEY).map(str::to_owned);
     Probe {
         endpoint,
+        slow_flush_ms: header(SLOW_FLUSH_KEY).and_then(|ms| ms.parse().ok()),
         file_ends_s: status.as_ref().map(file_ends_s).unwrap_or_default(),
         status: status.map(Response::into_inner),
         is_holdfast,

@@ -4,7 +4,9 @@
 //! events, and fields that have a default. No entry contains a value, a password or a token.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use holdfast_core::node::AutoCompaction;
 use serde::{Deserialize, Serialize};
 
 /// The id of a member.
@@ -233,7 +235,7 @@ pub struct Run {
     pub version: String,
     pub heartbeat_ms: i64,
     pub election_ms: i64,
-    /// Further flags that concern elections, leases or the disk, with their values.
+    /// Further flags that members should have in common, with their values.
     pub settings: BTreeMap<String, String>,
     /// Whether it has started with data and `--force-new-cluster`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -246,11 +248,27 @@ pub struct Run {
     pub founds_cluster: Option<bool>,
 }
 
+/// Whether the reason of `Event::Disconnected` names a certificate.
+pub(crate) fn is_about_certificate(why: &str) -> bool {
+    why.to_ascii_lowercase().contains("certificate")
+}
+
 impl Run {
     /// The run of a node with this configuration.
     pub fn of(config: &holdfast_core::Config) -> Run {
         let heartbeat_ms = i64::try_from(config.heartbeat_ns / 1_000_000).unwrap_or(i64::MAX).max(1);
+        let retention = match config.auto_compaction {
+            Some(AutoCompaction::Periodic { retention_ns }) => {
+                format!("{:?}", Duration::from_nanos(retention_ns))
+            }
+            Some(AutoCompaction::Revision { retention, .. }) => format!("{retention} revisions"),
+            None => "off".to_owned(),
+        };
         let settings = [
+            ("auto-compaction-retention", retention),
+            ("auth-token-ttl", Duration::from_nanos(config.auth_token_ttl_ns).as_secs().to_string()),
+            ("max-learners", config.admit.learners_max.to_string()),
+            ("max-txn-ops", config.admit.limits.txn_ops_max.to_string()),
             ("pre-vote", config.pre_vote.to_string()),
             ("lease-checkpoints", config.lease_checkpoint_ns.is_some().to_string()),
             ("quota-backend-bytes", config.admit.quota_bytes.map_or("none".to_owned(), |it| it.to_string())),

@@ -180,14 +180,21 @@ impl Incident {
 
     /// The election timeout and the heartbeat interval at a time: the longest ones of any member.
     pub fn timing_at(&self, at_ms: i64) -> (i64, i64) {
+        self.timings_at(at_ms).into_values().max().unwrap_or(DEFAULTS_MS)
+    }
+
+    /// The same for each member with a timeline.
+    pub(crate) fn timings_at(&self, at_ms: i64) -> BTreeMap<Id, (i64, i64)> {
         let of_member = |timeline: &Timeline| {
             let runs = timeline.entries.iter().filter_map(|entry| match &entry.event {
                 Event::Started(run) => Some((entry.at_ms, (run.election_ms, run.heartbeat_ms))),
                 _ => None,
             });
-            runs.min_by_key(|(started_ms, _)| (*started_ms > at_ms, started_ms.abs_diff(at_ms)))
+            let (_, timing) =
+                runs.min_by_key(|(started_ms, _)| (*started_ms > at_ms, started_ms.abs_diff(at_ms)))?;
+            Some((timeline.member, timing))
         };
-        self.timelines.iter().filter_map(of_member).map(|(_, timing)| timing).max().unwrap_or(DEFAULTS_MS)
+        self.timelines.iter().filter_map(of_member).collect()
     }
 }
 

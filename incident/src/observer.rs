@@ -16,7 +16,7 @@ use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::{Node, Request, Response};
 use raft::eraftpb::{Message, MessageType};
 
-use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, Peer, Run};
+use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, Peer, Run, is_about_certificate};
 use leases::Holders;
 use round_trips::RoundTrips;
 
@@ -80,7 +80,7 @@ impl Wait {
 #[derive(Debug)]
 struct Link {
     next_message: Wait,
-    is_disconnected: bool,
+    connection: Connection,
     round_trips: RoundTrips,
 }
 
@@ -93,8 +93,16 @@ struct Election {
     voted_term: u64,
     handed_over_term: u64,
     votes: BTreeSet<(u64, Id)>,
-    /// The latest request for a transfer of leadership.
-    request: Option<HandOverReason>,
+    /// The latest request for a transfer of leadership, until its reply.
+    request: Option<(WaiterId, HandOverReason)>,
+}
+
+/// Of many failures in a row, only the first is recorded, and the first that a certificate has caused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Connection {
+    Open,
+    Failed,
+    RefusedCertificate,
 }
 
 fn ms(now: Instant) -> i64 {
@@ -190,8 +198,10 @@ impl Observer {
                             self.holders.on_request(node, *id, self.now_ms, address_of(*waiter), credentials);
                         self.record_routine(late);
                     }
-                    Request::MoveLeader { .. } => self.election.request = Some(HandOverReason::Request),
-                    Request::HandOver => self.election.request = Some(HandOverReason::Shutdown),
+                    Request::MoveLeader { .. } => {
+                        self.election.request = Some((*waiter, HandOverReason::Request))
+                    }
+                    Request::HandOver => self.election.request = Some((*waiter, HandOverReason::Shutdown)),
                     _ => {}
                 },
                 Input::Peer { from, message } => self.on_message(node, from.0, message),
@@ -240,12 +250,15 @@ impl Observer {
                     let first = self.holders.on_renewal(*id, self.now_ms);
                     self.record_routine(first);
                 }
+                Effect::Reply { waiter, .. } => {
+                    self.election.request.take_if(|request| *request == (*waiter, HandOverReason::Request));
+                }
                 Effect::Append { .. } => self.append = Some(Wait::new(self.now_ms)),
                 Effect::Send { to, message: PeerMessage::Raft(message) } => self.on_sent(node, to.0, message),
                 Effect::Connect { member, .. } => {
                     let link = Link {
                         next_message: Wait::new(self.now_ms),
-                        is_disconnected: false,
+                        connection: Connection::Open,
                         round_trips: RoundTrips::default(),
                     };
                     self.links.entry(member.0).or_insert(link);
@@ -274,7 +287,8 @@ impl Observer {
             MessageType::MsgTimeoutNow if election.handed_over_term < term => {
                 election.handed_over_term = term;
                 let requested = election.request.take().filter(|_| !node.gauges().is_stalled);
-                Event::HandedOver { term, to, reason: requested.unwrap_or(HandOverReason::StalledDisk) }
+                let reason = requested.map_or(HandOverReason::StalledDisk, |(_, reason)| reason);
+                Event::HandedOver { term, to, reason }
             }
             _ => return,
         };
@@ -337,7 +351,12 @@ impl Observer {
     /// A connection to a member has failed for a reason, or is established (`None`).
     pub fn on_connection(&mut self, member: Id, failure: Option<&str>) {
         let Some(link) = self.links.get_mut(&member) else { return };
-        if std::mem::replace(&mut link.is_disconnected, failure.is_some()) != failure.is_some() {
+        let connection = match failure {
+            None => Connection::Open,
+            Some(why) if is_about_certificate(why) => Connection::RefusedCertificate,
+            Some(_) => link.connection.max(Connection::Failed),
+        };
+        if std::mem::replace(&mut link.connection, connection) != connection {
             self.record(match failure {
                 Some(why) => Event::Disconnected { member, why: crate::event::shortened(why.as_bytes()) },
                 None => Event::Reconnected { member },

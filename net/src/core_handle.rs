@@ -8,11 +8,12 @@
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
+mod status_reports;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::gate::Gate;
 use self::lease_witness::LeaseWitness;
+use self::status_reports::StatusReports;
 use crate::batcher::{CallBatcher, Received};
 pub use crate::batcher::{Reply, ReplyBatch};
 use crate::connection_memory::ConnectionMemory;
@@ -121,7 +123,7 @@ struct Shared {
     readers: Readers,
     /// What the memory is used for, while it is short.
     memory_shortage: Mutex<Option<String>>,
-    certificate_ends: OnceLock<fn() -> Vec<String>>,
+    status_reports: StatusReports,
 }
 
 impl CoreHandle {
@@ -151,7 +153,7 @@ impl CoreHandle {
             connection_memory: ConnectionMemory::default(),
             readers: Readers::default(),
             memory_shortage: Mutex::default(),
-            certificate_ends: OnceLock::new(),
+            status_reports: StatusReports::default(),
         };
         (
             CoreHandle {
@@ -213,16 +215,6 @@ impl CoreHandle {
     /// Records a text about the use of the memory for responses to Status. `None`: the memory is not short.
     pub fn set_memory_shortage(&self, text: Option<String>) {
         *self.shared.memory_shortage.lock().expect("no thread panics while it holds the lock") = text;
-    }
-
-    /// Sets the source of the values for `CERTIFICATE_KEY`, once.
-    #[doc(hidden)]
-    pub fn report_certificates(&self, ends: fn() -> Vec<String>) {
-        self.shared.certificate_ends.get_or_init(|| ends);
-    }
-
-    pub(crate) fn certificate_ends(&self) -> Vec<String> {
-        self.shared.certificate_ends.get().map(|ends| ends()).unwrap_or_default()
     }
 
     pub(crate) fn memory_shortage(&self) -> Option<String> {

@@ -8,6 +8,7 @@ mod observer;
 pub mod overview;
 mod past;
 pub mod problem;
+mod settings;
 mod split;
 #[cfg(test)]
 mod tests;

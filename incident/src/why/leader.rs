@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::gaps::{begin_ms, gaps, unknown_voters};
 use super::remedy::{ONE_AT_A_TIME, remedy};
 use super::{Answer, Subject, What, downed};
-use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id};
+use crate::event::{CampaignReason, Entry, Event, HandOverReason, Id, is_about_certificate};
 use crate::forced::{self, ForcedStart, without_forks};
 use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
-use crate::words::{date_and_time, duration, hand_over, time};
+use crate::words::{date_and_time, duration, hand_over, printable, time};
 
 /// The time in which one member has led.
 #[derive(Clone, Copy, Debug)]
@@ -129,13 +129,30 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     // Followers wait for up to two timeouts. A leader checks its quorum once in each, and an election may be repeated.
     let from_ms = lost.until_ms - 3 * election_ms;
     let troubles = trouble::find(incident, from_ms.max(lost.from_ms), lost.until_ms);
-    let blamed = explain(incident, lost, &troubles, election_ms - 3 * heartbeat_ms, &mut answer);
+    let timings = incident.timings_at(lost.until_ms);
+    let shortest_ms = timings.values().map(|(election_ms, _)| *election_ms).min().unwrap_or(election_ms);
+    let blamed = explain(incident, lost, &troubles, shortest_ms - 3 * heartbeat_ms, &mut answer);
+    if shortest_ms < election_ms {
+        let impatient = timings.iter().filter(|(_, (ms, _))| *ms == shortest_ms).map(|(member, _)| *member);
+        answer.sentences.push(format!(
+            "The election timeouts should be equal, but are {} on {}, and up to {} on the others.",
+            duration(shortest_ms),
+            incident.names().list(impatient),
+            duration(election_ms)
+        ));
+    }
     answer.sentences.insert(0, loss(incident, lost, &blamed));
     answer.sentences.push(succession(incident, lost, next, &blamed));
     if let Some(cause) = answer.causes.first().copied() {
-        answer.remedy = leader_remedy(incident, cause, &blamed, election_ms);
+        answer.remedy = leader_remedy(incident, cause, &blamed, shortest_ms);
         let own = (cause == Cause::Shutdown && blamed.is_empty()).then_some(lost.member);
         answer.report_restart_loops(incident, downed(&blamed).chain(own), lost.until_ms);
+    }
+    if answer.causes.iter().all(|cause| cause.is_network())
+        && let Some(Mistake { sentence, remedy }) = mistake(incident, lost, &blamed, shortest_ms)
+    {
+        answer.sentences.insert(1, sentence);
+        answer.remedy = Some(format!("{remedy} {ONE_AT_A_TIME}"));
     }
     let starts = blamed.iter().map(|it| it.from_ms).filter(|at_ms| *at_ms >= from_ms - 60_000);
     let ends = blamed.iter().map(|it| it.until_ms).chain(next.map(|next| next.from_ms));
@@ -145,6 +162,45 @@ pub fn leader(incident: &Incident, before_ms: i64) -> Answer {
     let from_ms = forced_ms.map_or(from_ms, |at_ms| from_ms.min(at_ms - 1));
     let what = What::Leader { member: lost.member, successor: next.map(|next| next.member) };
     answer.about(incident, Subject { at_ms: lost.until_ms, from_ms, until_ms, what })
+}
+
+/// A setting that looks like a fault of the network.
+struct Mistake {
+    sentence: String,
+    remedy: &'static str,
+}
+
+/// `election_ms`: the shortest timeout of any member.
+fn mistake(incident: &Incident, lost: Leadership, blamed: &[Trouble], election_ms: i64) -> Option<Mistake> {
+    let heartbeat_ms = incident.timings_at(lost.until_ms).get(&lost.member).map_or(0, |(_, ms)| *ms);
+    if heartbeat_ms >= election_ms {
+        let sentence = format!(
+            "It sends a heartbeat every {}, but another member waits only {}, and takes that for lost messages.",
+            duration(heartbeat_ms),
+            duration(election_ms)
+        );
+        return Some(Mistake {
+            sentence,
+            remedy: "Give all members the same --heartbeat-interval and --election-timeout.",
+        });
+    }
+
+    incident.entries().find_map(|(own, entry)| {
+        let Event::Disconnected { member, why } = &entry.event else { return None };
+        let is_of_link = |it: &Trouble| {
+            it.other_end(own) == Some(*member) && it.overlaps(entry.at_ms, entry.at_ms + election_ms)
+        };
+        if !is_about_certificate(why) || !blamed.iter().any(is_of_link) {
+            return None;
+        }
+
+        let members = incident.names().list([own, *member]);
+        let sentence = format!("A certificate was refused between {members}: {}.", printable(why));
+        Some(Mistake {
+            sentence,
+            remedy: "Check the certificates of the peer ports with `holdfastctl cluster`.",
+        })
+    })
 }
 
 /// The answer if no timeline shows a loss. `latest`: the last leadership before the time of the question.
@@ -213,11 +269,7 @@ fn succession(
     if forced_ms(&forced::starts(incident), &lost, next).is_some() {
         return format!("{elected}, as the only member, because it was started with --force-new-cluster.");
     }
-    let (election_ms, _) = incident.timing_at(lost.until_ms);
-    let span = lost.from_ms.max(lost.until_ms - election_ms)..=next.from_ms;
-    let evidence =
-        incident.entries().filter(|(_, entry)| entry.event == Event::LeaderEnded { member: lost.member });
-    if let Some(at_ms) = evidence.map(|(_, entry)| entry.at_ms).filter(|at_ms| span.contains(at_ms)).min() {
+    if let Some(at_ms) = seen_to_end_ms(incident, lost, next.from_ms) {
         let name = incident.names().of(lost.member);
         return format!(
             "{elected}, {} after {name}'s process was seen to end.",
@@ -232,6 +284,15 @@ fn succession(
     format!("{elected}, {} {since}.", duration((next.from_ms - began_ms).max(0)))
 }
 
+/// When a follower has first found the port of its leader closed, up to `until_ms`.
+fn seen_to_end_ms(incident: &Incident, lost: Leadership, until_ms: i64) -> Option<i64> {
+    let (election_ms, _) = incident.timing_at(lost.until_ms);
+    let span = lost.from_ms.max(lost.until_ms - election_ms)..=until_ms;
+    let evidence =
+        incident.entries().filter(|(_, entry)| entry.event == Event::LeaderEnded { member: lost.member });
+    evidence.map(|(_, entry)| entry.at_ms).filter(|at_ms| span.contains(at_ms)).min()
+}
+
 /// Adds the cause to the answer, and returns the troubles that it consists of. `notable_ms`: a shorter pause cannot
 /// start an election.
 fn explain(
@@ -244,12 +305,15 @@ fn explain(
     let is_notable = |it: &&Trouble| it.cause.is_down() || it.gap_ms() >= notable_ms;
     let is_own = |it: &&Trouble| it.member == lost.member && it.peer.is_none();
     let mut blamed: Vec<Trouble> = troubles.iter().filter(is_own).filter(is_notable).cloned().collect();
+    let is_seen_to_end = seen_to_end_ms(incident, lost, lost.until_ms).is_some();
     if let Some((cause, sentence)) = intention(incident, lost) {
         blamed.retain(|it| it.cause == cause);
         answer.causes.push(cause);
         answer.sentences.push(sentence);
     } else {
-        let notable = troubles.iter().filter(is_notable);
+        // A leader that still had followers at its end has survived the troubles that were over by then.
+        let is_survived = |it: &&Trouble| is_seen_to_end && it.until_ms < lost.until_ms;
+        let notable = troubles.iter().filter(is_notable).filter(|it| !is_survived(it));
         let mut without_quorum =
             lost_quorum(incident, lost, notable.clone().filter(|it| it.cause != Cause::SlowNetwork));
         // A cluster may live with slow links for a long time, so they are the cause only if nothing else is.
@@ -273,7 +337,9 @@ fn explain(
         }
     }
     answer.blame(incident, lost.member, &blamed);
-    if answer.causes.is_empty() {
+    if answer.causes.is_empty() && is_seen_to_end {
+        answer.sentences.push("Its port was closed, and no timeline shows why.".to_owned());
+    } else if answer.causes.is_empty() {
         let (election_ms, _) = incident.timing_at(lost.until_ms);
         let from_ms = (lost.until_ms - 3 * election_ms).max(lost.from_ms).min(lost.until_ms);
         answer.admit_no_cause(incident, unknown_voters(incident, from_ms, lost.until_ms, false));

@@ -390,6 +390,15 @@ impl Expiry<'_> {
             self.blame_holder(None, answer);
         } else {
             answer.sentences.push("The cause is unknown: no member has a record of its holder.".to_owned());
+
+            let down: BTreeSet<Id> =
+                self.troubles.iter().filter(|it| it.cause.is_down()).map(|it| it.member).collect();
+            if 2 * down.len() > self.incident.members_at(self.ended_ms).len() {
+                let down = self.incident.names().list(down);
+                answer
+                    .sentences
+                    .push(format!("Shortly before, {down} had been down, so the holder may have given up."));
+            }
         }
         Vec::new()
     }

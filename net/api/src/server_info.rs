@@ -16,6 +16,10 @@ pub const MEMORY_KEY: &str = "holdfast-memory";
 #[doc(hidden)]
 pub const CERTIFICATE_KEY: &str = "holdfast-certificate";
 
+/// Key in the metadata of a status response while the disk of the log is slow, with the mean time of a flush in ms.
+#[doc(hidden)]
+pub const SLOW_FLUSH_KEY: &str = "holdfast-slow-flush";
+
 /// How the errors in a status begin that name what the member waits for.
 #[doc(hidden)]
 pub const WAITS_FOR: &str = "this member waits for ";

@@ -2,7 +2,7 @@
 
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
-use holdfast_api::server_info::{CERTIFICATE_KEY, MEMORY_KEY, NOT_SERVING, VERSION_KEY};
+use holdfast_api::server_info::{MEMORY_KEY, NOT_SERVING, VERSION_KEY};
 use holdfast_core::base::MemberId;
 use holdfast_core::request as core;
 use tonic::metadata::MetadataValue;
@@ -117,11 +117,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
                 if let Some(Ok(text)) = self.core_handle.memory_shortage().map(|text| text.parse()) {
                     response.metadata_mut().insert(MEMORY_KEY, text);
                 }
-                for end in self.core_handle.certificate_ends() {
-                    response
-                        .metadata_mut()
-                        .append(CERTIFICATE_KEY, end.parse().expect("it is a number and a flag"));
-                }
+                self.core_handle.add_status_reports(response.metadata_mut());
                 if let Some(equality) = self.core_handle.equality() {
                     let value = equality.to_string().parse().expect("it consists of words and numbers");
                     response.metadata_mut().insert(holdfast_api::equality::HEADER, value);

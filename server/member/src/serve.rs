@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::server_info::CERTIFICATE_KEY;
 use holdfast_api::server_info::NOT_ADMITTED;
 use holdfast_api::tls::Acceptor;
 use holdfast_core::request::Request;
@@ -117,7 +118,7 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     signals.exit_immediately(false);
     let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
 
-    member.core_handle.report_certificates(expiry::ends);
+    member.core_handle.report_in_status(CERTIFICATE_KEY, expiry::ends);
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
     let context =

@@ -111,6 +111,24 @@ pub fn reads(overview: &Overview, shown: &Side, heartbeat: Option<Duration>) -> 
     findings
 }
 
+pub fn slow_disks(overview: &Overview, shown: &Side) -> Vec<Problem> {
+    let by_member: BTreeMap<u64, &Witness> = shown.witnesses.iter().map(|it| (it.id(), it)).collect();
+    let problem = |(member_id, witness): (u64, &Witness)| {
+        let remedy = if witness.status.leader == member_id && overview.members.len() > 1 {
+            "It is the leader: use `move-leader` until its disk is repaired."
+        } else {
+            "Look for other programs on that disk, or give the log one of its own with --wal-dir."
+        };
+        let took = words::duration(witness.probe.slow_flush_ms?);
+        let text = format!(
+            "{} has a slow disk: the last flushes of its log took {took} each. {remedy}",
+            overview.name_of(member_id)
+        );
+        Some(Problem { kind: "slow_disk", member_id, text })
+    };
+    by_member.into_iter().filter_map(problem).collect()
+}
+
 fn twin(overview: &Overview, witness: &Witness) -> Problem {
     let text = format!(
         "{} knows no leader at {}, but knows one at another endpoint. An election has just ended, or one of the two is \

@@ -14,6 +14,7 @@ use super::findings::{self, Examination, Findings};
 use super::hashes;
 use super::overview::Overview;
 use super::past::Past;
+use super::settings;
 use super::split::{self, Side};
 use super::witness::Witness;
 use crate::cli::globals::Timeouts;
@@ -106,6 +107,8 @@ impl Observer {
             &silent,
             &self.client.config().endpoints,
         ));
+        found.problems.extend(findings::slow_disks(&overview, &shown));
+        found.append(settings::compare(&overview, &past));
         found.append(findings::reads(&overview, &shown, past.heartbeat()));
         found.append(past.findings(&overview));
         let mut problems = split::problems(&overview, &shown, &others);

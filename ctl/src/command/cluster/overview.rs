@@ -58,7 +58,15 @@ impl Overview {
         let statuses = || probes.iter().filter_map(|probe| probe.status.as_ref().ok()).filter(is_own);
         let newest = statuses().map(|status| status.raft_index).max().unwrap_or(0);
         // A member that is cut off may still believe in an earlier leader.
-        let leading = statuses().filter(|status| status.leader != 0).max_by_key(|status| status.raft_term);
+        let is_denied = |claim: &pb::StatusResponse| {
+            let mut own = statuses()
+                .filter(|it| it.header.is_some_and(|header| header.member_id == claim.leader))
+                .peekable();
+            own.peek().is_some() && own.all(|it| it.leader == 0 && it.raft_term >= claim.raft_term)
+        };
+        let leading = statuses()
+            .filter(|status| status.leader != 0 && !is_denied(status))
+            .max_by_key(|status| status.raft_term);
         let members = list.members.iter().map(|member| MemberView {
             member: member.clone(),
             report: probes

@@ -11,7 +11,7 @@ use holdfast_api::proto::holdfast::v1::{TimelineRequest, TimelineResponse};
 use holdfast_client::CallError;
 use holdfast_client::page::page;
 use holdfast_core::status::Status as Refusal;
-use holdfast_incident::event::CampaignReason;
+use holdfast_incident::event::{CampaignReason, Run};
 use holdfast_incident::{Entry, Event, Timeline, words};
 use tokio::time::timeout;
 use tonic::Code;
@@ -92,15 +92,19 @@ impl Past {
         past
     }
 
-    /// The longest heartbeat interval of any member.
-    pub fn heartbeat(&self) -> Option<Duration> {
-        let of_member = |entries: &Vec<Entry>| {
+    /// The current run of each member that has a timeline.
+    pub fn runs(&self) -> impl Iterator<Item = (u64, &Run)> {
+        self.timelines.iter().filter_map(|(id, entries)| {
             entries.iter().rev().find_map(|entry| match &entry.event {
-                Event::Started(run) => Some(run.heartbeat_ms.cast_unsigned()),
+                Event::Started(run) => Some((*id, &**run)),
                 _ => None,
             })
-        };
-        self.timelines.values().filter_map(of_member).max().map(Duration::from_millis)
+        })
+    }
+
+    /// The longest heartbeat interval of any member.
+    pub fn heartbeat(&self) -> Option<Duration> {
+        self.runs().map(|(_, run)| Duration::from_millis(run.heartbeat_ms.cast_unsigned())).max()
     }
 
     pub fn findings(&self, overview: &Overview) -> Findings {

@@ -91,7 +91,7 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
             .to_owned()
     } else {
         "Enough members respond, so an election is in progress, or the connections between them fail or are too slow: \
-         their logs name the URLs that fail."
+         their logs name the URLs that fail. A slow disk or an expired certificate has the same effect."
             .to_owned()
     };
     let state = if count - running >= majority {

@@ -6,13 +6,14 @@ use std::time::Duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::CallError;
 use holdfast_core::status::Status as Refusal;
-use holdfast_incident::event::CampaignReason;
+use holdfast_incident::event::{CampaignReason, Run};
 use holdfast_incident::{Entry, Event};
 
 use super::findings::{self, Findings};
 use super::hashes::{self, Round};
 use super::overview::Overview;
 use super::past::{Counters, Past};
+use super::settings;
 use super::split::{self, Side};
 use super::witness::{Read, Witness};
 use crate::probe::Probe;
@@ -46,6 +47,7 @@ fn witness(text: &str) -> Witness {
         is_holdfast: true,
         equality: None,
         memory_shortage: None,
+        slow_flush_ms: None,
         file_ends_s: [].into(),
         certificate_end_s: None,
         clock: None,
@@ -300,4 +302,33 @@ fn watch_reports_a_cluster_that_has_lost_revisions() {
         super::check_revision(&mut overview, &mut { newest });
         assert_eq!(overview.problems.first().map(|problem| problem.kind), kind);
     }
+}
+
+#[test]
+fn settings_differ_only_between_current_runs_that_record_them() {
+    let start = |election_ms, learners_max: Option<&str>| {
+        let mut run = Run::default();
+        run.election_ms = election_ms;
+        run.settings.extend(learners_max.map(|count| ("max-learners".to_owned(), count.to_owned())));
+        Entry::new(0, Event::Started(Box::new(run)))
+    };
+    let mut past = Past::default();
+    past.timelines.insert(1, vec![start(1000, Some("2")), start(1000, Some("1"))]);
+    past.timelines.insert(2, vec![start(1000, None)]);
+    past.timelines.insert(3, vec![start(500, Some("1"))]);
+
+    let (overview, ..) = look(HEALTHY.map(witness).into());
+    let [problem] = &settings::compare(&overview, &past).problems[..] else { panic!("one setting differs") };
+    assert!(problem.text.contains("--election-timeout: 1000 on m1 and m2, 500 on m3."), "{}", problem.text);
+}
+
+#[test]
+fn leader_with_a_slow_disk_should_hand_over() {
+    let mut witnesses = HEALTHY.map(witness);
+    witnesses[..2].iter_mut().for_each(|witness| witness.probe.slow_flush_ms = Some(400));
+
+    let (overview, shown, _) = look(witnesses.into());
+    let problems = findings::slow_disks(&overview, &shown);
+    let advice: Vec<_> = problems.iter().map(|it| (it.member_id, it.text.contains("move-leader"))).collect();
+    assert_eq!(advice, [(1, true), (2, false)]);
 }

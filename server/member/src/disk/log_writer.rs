@@ -154,6 +154,7 @@ impl<D: Disk> LogWriter<D> {
         }
         let took = began.elapsed();
         self.metrics.wal_fsync_seconds.observe(took.as_secs_f64());
+        self.metrics.slow_flushes.record(took);
         if took > SLOW_FLUSH {
             event_log::slow_flush(took, SLOW_FLUSH);
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join;
 use holdfast_api::clock::WallClock;
+use holdfast_api::server_info::SLOW_FLUSH_KEY;
 use holdfast_core::boundary::{FurtherInput, Limits, OUTDATED_DATA};
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::{AutoCompaction, Node};
@@ -206,7 +207,7 @@ async fn assemble<D: Disk, C: MemberClock>(
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
-    let metrics = new_metrics(config, identity);
+    let metrics = new_metrics(config, identity, &core_handle);
     let memory = MemoryKeeper::new(config.memory, &mut node, &core_handle, &metrics, disk.clone());
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(
@@ -326,7 +327,7 @@ fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> co
     }
 }
 
-fn new_metrics(config: &ServerConfig, identity: Identity) -> Metrics {
+fn new_metrics(config: &ServerConfig, identity: Identity, core_handle: &CoreHandle) -> Metrics {
     let metrics = Metrics::new(crate::metrics::MetricLabels {
         member_id: identity.member_id.0,
         extensive: config.monitoring.extensive_metrics,
@@ -336,6 +337,10 @@ fn new_metrics(config: &ServerConfig, identity: Identity) -> Metrics {
     });
     metrics.store.quota_bytes.set(config.memory.quota_bytes().unwrap_or(0) as f64);
     metrics.memory.budget_bytes.set(config.memory.client_bytes() as f64);
+
+    let flushes = metrics.disk.slow_flushes.clone();
+    let mean_ms = move || flushes.mean().iter().map(|mean| mean.as_millis().to_string()).collect();
+    core_handle.report_in_status(SLOW_FLUSH_KEY, mean_ms);
     metrics
 }
 

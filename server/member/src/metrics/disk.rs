@@ -1,10 +1,13 @@
 //! The metrics of the log and of checkpoints.
 
+mod slow_flushes;
+
 use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter, IntGauge};
 
 use super::Registrar;
+use slow_flushes::SlowFlushes;
 
 /// Metrics of the log and of checkpoints on disk.
 #[derive(Clone, Debug)]
@@ -17,6 +20,7 @@ pub struct DiskMetrics {
     pub damaged_checkpoints: IntCounter,
     pub(crate) damaged_logs: IntCounter,
     pub(crate) in_doubt: IntGauge,
+    pub(crate) slow_flushes: SlowFlushes,
     commit_seconds: Histogram,
     snapshot_seconds: Histogram,
     save_seconds: Histogram,
@@ -37,6 +41,7 @@ impl DiskMetrics {
 
     pub(super) fn new(registrar: &Registrar<'_>) -> DiskMetrics {
         DiskMetrics {
+            slow_flushes: SlowFlushes::default(),
             wal_fsync_seconds: registrar.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",
                 "The latency distributions of fsync called by WAL.",

@@ -45,6 +45,7 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
         is_holdfast: false,
         equality: None,
         memory_shortage: None,
+        slow_flush_ms: None,
         file_ends_s: [].into(),
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
         clock,
