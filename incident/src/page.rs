@@ -2,6 +2,7 @@
 //!
 //! The page has no script and loads nothing. Every text from a timeline passes through `escape`.
 
+pub mod lanes;
 mod picture;
 
 use crate::event::Id;
@@ -12,7 +13,7 @@ use crate::words::{self, date_and_time, duration, printable, time};
 /// Limit for the rows in the table of all entries.
 const ROWS_MAX: usize = 2000;
 
-const STYLE: &str = include_str!("page/page.css");
+const STYLE: &str = concat!(include_str!("page/lanes.css"), include_str!("page/page.css"));
 
 /// `warnings`: sentences about the file from which the incident was read.
 pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> String {
@@ -36,14 +37,11 @@ pub fn write(incident: &Incident, answers: &[Answer], warnings: &[String]) -> St
 
 /// The picture of an answer as an SVG file. `None`: nothing has happened.
 pub fn image(incident: &Incident, answer: &Answer) -> Option<String> {
-    let (view, shapes) = picture::draw(incident, answer.subject.as_ref()?);
-    Some(format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"{view}\" font-family=\"system-ui, sans-serif\">\
-         <style>{STYLE}</style>{shapes}</svg>"
-    ))
+    Some(picture::of(incident, answer.subject.as_ref()?).file())
 }
 
-fn escape(text: &str) -> String {
+/// Makes a text safe for HTML and SVG.
+pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -60,11 +58,7 @@ fn section(incident: &Incident, answer: &Answer) -> String {
         What::Lease { id, .. } => format!("Why did lease {} end?", words::lease(id)),
     };
     let remedy = answer.remedy.as_ref().map(|text| format!("<p><b>What to do.</b> {}</p>\n", escape(text)));
-    let (view, shapes) = picture::draw(incident, subject);
-    let figure = format!(
-        "<figure>\n<svg viewBox=\"{view}\" role=\"img\" aria-label=\"The members over time\">\n{shapes}\n</svg>\n\
-         </figure>\n"
-    );
+    let figure = format!("<figure>\n{}\n</figure>\n", picture::of(incident, subject).element());
     let rows = answer.evidence.iter().map(|(at_ms, text)| vec![time(*at_ms), text.clone()]);
     format!(
         "<section>\n<h2>{question}</h2>\n<p class=\"answer\">{}</p>\n{}{}{}{}</section>\n",

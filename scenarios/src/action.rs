@@ -12,7 +12,8 @@ use crate::fields::{Fields, Kind, Kinds, Visit};
 use crate::format::{
     COUNT, FLAG, Format, Group, Links, Member, Name, Number, OneOf, Plain, TEXT, TIME, Within, Worded, quoted,
 };
-use crate::members::{MemberGroup, MemberRef};
+use crate::holder::Holder;
+use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::named_enum;
 use crate::occurrence::Occurrence;
 use crate::request::watch_fields;
@@ -72,6 +73,15 @@ pub enum Action {
     Restore(MemberRef),
     /// Destroys all other members, and restarts this one with `--force-new-cluster`.
     ForceNewCluster(MemberRef),
+    /// Restarts this member with `--force-new-cluster`, and leaves the others as they are.
+    Force(MemberRef),
+    /// Restores only these members, from the named backup or else from one of the first of them. `keeps_members`: with
+    /// the list of all members, instead of as a cluster of their own.
+    RestoreApart { members: MemberGroup, backup: Option<String>, keeps_members: bool },
+    /// Starts a holder.
+    Holder(Holder),
+    /// The holder with this name gives up its lock, and ends.
+    Unlock(String),
     /// Restarts a member with the program of another release, whose newest version of the state is `state_version`.
     ChangeRelease { member: MemberRef, state_version: u32 },
     /// Delays all messages from one member to another.
@@ -143,6 +153,10 @@ impl Kind for Action {
         ("wipe", || Action::Wipe { member: ONE, returns_ns: None }),
         ("restore", || Action::Restore(ONE)),
         ("force_new_cluster", || Action::ForceNewCluster(ONE)),
+        ("force", || Action::Force(ONE)),
+        ("restore_apart", || Action::RestoreApart { members: MANY, backup: None, keeps_members: false }),
+        ("holder", || Action::Holder(Holder::default())),
+        ("unlock", || Action::Unlock(String::new())),
         ("change_release", || Action::ChangeRelease { member: ONE, state_version: STATE_VERSION }),
         ("clog", || Action::Clog { from: ONE, to: ONE, lasts_ns: 0 }),
         ("hold", || filter(FilterAction::Hold)),
@@ -167,7 +181,10 @@ impl Kind for Action {
             Action::Member(member)
             | Action::CompactAll(member)
             | Action::Restore(member)
+            | Action::Force(member)
             | Action::ForceNewCluster(member) => f.only(Member, member),
+            Action::Holder(holder) => holder.fields(f),
+            Action::Unlock(name) => f.only(Name, name),
             Action::Cut { .. }
             | Action::CutLinks(_)
             | Action::CutClients(_)
@@ -184,6 +201,7 @@ impl Kind for Action {
             | Action::Damage { .. }
             | Action::DamagePart { .. }
             | Action::Mishandle { .. }
+            | Action::RestoreApart { .. }
             | Action::Wipe { .. } => self.disk_fields(f),
             Action::Crash { members, power, down } => {
                 f.need("member", Group, members)?;
@@ -212,10 +230,7 @@ impl Kind for Action {
                 f.need("member", Member, member)?;
                 f.need("rate", Within(0.01..1.99), rate)
             }
-            Action::WallClock { member, ahead_s } => {
-                f.need("member", Member, member)?;
-                wall_clock_fields(ahead_s, f)
-            }
+            Action::WallClock { member, ahead_s } => wall_clock_fields(member, ahead_s, f),
             Action::Open { to, by, op, reads } => {
                 f.need("to", Member, to)?;
                 f.field("by", Worded, by)?;
@@ -318,6 +333,11 @@ impl Action {
                 f.need("member", Member, member)?;
                 f.need("accident", OneOf(Accident::NAMES), accident)
             }
+            Action::RestoreApart { members, backup, keeps_members } => {
+                f.need("member", Group, members)?;
+                f.option("backup", Name, backup)?;
+                f.field("keeps_members", FLAG, keeps_members)
+            }
             Action::Wipe { member, returns_ns } => {
                 f.need("member", Member, member)?;
                 f.option("returns", TIME, returns_ns)
@@ -346,6 +366,30 @@ impl Action {
         visited.map_err(|error| error.what)
     }
 
+    /// How long a fault lasts that ends without another step.
+    pub fn lasts_ns(&self) -> Option<u64> {
+        match self {
+            Action::Pause { lasts_ns, .. }
+            | Action::Suspend { lasts_ns, .. }
+            | Action::Clog { lasts_ns, .. }
+            | Action::DisturbFlush { fault: FlushFault::Stall(lasts_ns), .. }
+            | Action::Crash { down: Down::For(lasts_ns), .. } => Some(*lasts_ns),
+            _ => None,
+        }
+    }
+
+    /// All members that the action names.
+    pub fn members(&self) -> Vec<MemberRef> {
+        let mut all = Vec::new();
+        let visited = self.clone().visit_members(&mut |group| {
+            if let MemberGroup::Of(members) = group {
+                all.extend_from_slice(members);
+            }
+            Ok(())
+        });
+        visited.map(|()| all).unwrap_or_default()
+    }
+
     /// Whether the action is prepared right after the previous step, since its occurrence contains its time.
     pub fn is_prepared_early(&self) -> bool {
         match self {
@@ -370,7 +414,8 @@ fn filter(action: FilterAction) -> Action {
 }
 
 /// Lists by how much a wall clock is `ahead` of the true time or `behind` it.
-fn wall_clock_fields(ahead_s: &mut i64, f: &mut Fields<'_>) -> Read<()> {
+fn wall_clock_fields(member: &mut MemberRef, ahead_s: &mut i64, f: &mut Fields<'_>) -> Read<()> {
+    f.need("member", Member, member)?;
     let is_behind = *ahead_s < 0 || f.has("behind");
     let mut distance_ns = ahead_s.unsigned_abs() * SECOND;
     f.need(if is_behind { "behind" } else { "ahead" }, TIME, &mut distance_ns)?;
@@ -387,7 +432,13 @@ struct Healed;
 
 impl Format<Option<String>> for Healed {
     fn read(&self, item: Item<'_>, known: &Known) -> Read<Option<String>> {
-        if item.text()? == "all" { Ok(None) } else { Name.read(item, known).map(Some) }
+        match item.text()? {
+            name if name == "all" => Ok(None),
+            name if member_number(&name).is_some() && !known.names.contains(&name) => {
+                Err(item.error_at("`heal` takes no member, but the name that `as` has given to a fault"))
+            }
+            _ => Name.read(item, known).map(Some),
+        }
     }
 
     fn write(&self, name: &mut Option<String>) -> Read<String> {

@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use crate::fields::{Fields, Visit, unsupported};
 use crate::former_names;
-use crate::members::{MemberGroup, MemberRef};
+use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::script::Known;
+use crate::spelling::did_you_mean;
 use crate::table::{Item, Read};
 
 /// Reads and writes values of a type.
@@ -147,7 +148,9 @@ impl Format<String> for Name {
         if known.names.contains(&name) {
             Ok(name)
         } else {
-            Err(item.error_at(format!("no earlier step has the name `{name}`")))
+            let roles = ROLES.iter().map(|(role, _)| *role);
+            let hint = did_you_mean(&name, known.names.iter().map(String::as_str).chain(roles));
+            Err(item.error_at(format!("no earlier step has the name `{name}`{hint}")))
         }
     }
 
@@ -177,7 +180,17 @@ impl Format<MemberRef> for Member {
         let text = item.text()?;
         match ROLES.iter().find(|(role, _)| *role == text) {
             Some((_, member)) => Ok(member.clone()),
-            None => Ok(MemberRef::Named(Name.read(item, known)?)),
+            None => match member_number(&text).filter(|_| !known.names.contains(&text)) {
+                Some(number) if number < known.members => Ok(MemberRef::Number(number)),
+                Some(_) if text.starts_with('m') => {
+                    let last = known.members.saturating_sub(1);
+                    Err(item.error_at(format!("there is no member {text}; the members are m0 to m{last}")))
+                }
+                None if text == "all" && !known.names.contains(&text) => {
+                    Err(item.error_at(format!("`{}` takes a single member", item.key())))
+                }
+                _ => Ok(MemberRef::Named(Name.read(item, known)?)),
+            },
         }
     }
 
@@ -294,8 +307,10 @@ impl<T: WordOrTable> Format<T> for Worded {
         let text = item.text()?;
         let is_meant = |word: &str| word == text || former_names::is_value(&text, word);
         T::words().find(|(word, _)| is_meant(word)).map(|(_, value)| value).ok_or_else(|| {
-            let words: Vec<String> = T::words().map(|(word, _)| word).take(WORDS_SHOWN).collect();
-            item.error_at(format!("unknown {} `{text}`, expected one like {}", T::NAME, words.join(", ")))
+            let words: Vec<String> = T::words().map(|(word, _)| word).collect();
+            let hint = did_you_mean(&text, words.iter().map(String::as_str));
+            let shown = words[..words.len().min(WORDS_SHOWN)].join(", ");
+            item.error_at(format!("unknown {} `{text}`, expected one like {shown}{hint}", T::NAME))
         })
     }
 

@@ -13,6 +13,7 @@ mod action;
 pub mod fields;
 pub mod format;
 pub mod former_names;
+mod holder;
 mod members;
 mod names;
 mod occurrence;
@@ -21,6 +22,7 @@ mod ready;
 mod request;
 pub mod rng;
 mod script;
+mod spelling;
 mod step;
 pub mod table;
 mod text;
@@ -30,12 +32,14 @@ pub use action::{
     Accident, Action, CrashTrigger, Damage, DamageKind, Down, FilterAction, FlushFault, MESSAGE_KINDS,
     MessageFilter, Part, STATE_VERSIONS,
 };
-pub use members::{Cluster, MemberGroup, MemberRef, links};
+pub use holder::{Holder, HolderFault};
+pub use members::{Cluster, MemberGroup, MemberRef, links, member_number};
 pub use occurrence::{Occurrence, OccurrenceCounter};
 pub use outcome::{RequestOutcome, is_unknown};
 pub use ready::{READY_SCENARIOS, ReadyScenario};
 pub use request::request_about;
-pub use script::{Joining, Known};
+pub use script::{Joining, Known, take_version};
+pub use spelling::did_you_mean;
 pub use step::{
     Condition, Expect, ExpectedResponse, REQUEST_TIMEOUT_NS, ScenarioStep, StepRequest, StepUser, When,
 };

@@ -29,6 +29,17 @@ impl MemberRef {
     }
 }
 
+/// The number in a name of the simulator, which counts from `m0`, or in one of the lab, which counts from `n1`.
+pub fn member_number(name: &str) -> Option<usize> {
+    let (letter, digits) = name.split_at_checked(1)?;
+    let number: usize = digits.parse().ok()?;
+    match letter {
+        "m" => Some(number),
+        "n" => number.checked_sub(1),
+        _ => None,
+    }
+}
+
 /// A group of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberGroup {
@@ -101,7 +112,8 @@ fn member(cluster: &dyn Cluster, member: &MemberRef) -> Result<usize, String> {
         MemberRef::OldLeader => (cluster.old_leader(), "there was no earlier leader"),
         MemberRef::Follower => (cluster.follower(), "there is no follower"),
         MemberRef::Named(name) => {
-            return cluster.named(name).ok_or_else(|| format!("`{name}` is not a member"));
+            let numbered = member_number(name).filter(|m| *m < cluster.member_count());
+            return cluster.named(name).or(numbered).ok_or_else(|| format!("`{name}` is not a member"));
         }
     };
     found.ok_or_else(|| missing.to_owned())

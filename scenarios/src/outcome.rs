@@ -20,10 +20,48 @@ pub enum RequestOutcome {
 impl fmt::Display for RequestOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RequestOutcome::Responded(result) => write!(f, "{result:?}"),
+            RequestOutcome::Responded(Ok(response)) => {
+                write!(f, "{{ {} }}", compared_fields(response).join(", "))
+            }
+            RequestOutcome::Responded(Err(status)) => write!(f, "\"{status:?}\""),
             RequestOutcome::Unknown(why) => write!(f, "no response ({why})"),
             RequestOutcome::NoConnection => f.write_str("no connection"),
         }
+    }
+}
+
+/// A response in the words of `expect`.
+fn compared_fields(response: &Response) -> Vec<String> {
+    let mut fields = Vec::new();
+    match response {
+        Response::Range(range) => {
+            fields.extend(range.kvs.first().map(|kv| format!("value = \"{}\"", kv.value.escape_ascii())));
+        }
+        Response::Txn(txn) => fields.push(format!("succeeded = {}", txn.succeeded)),
+        Response::LeaseKeepAlive { ttl, .. }
+        | Response::LeaseGrant { ttl, .. }
+        | Response::LeaseTimeToLive { ttl, .. } => {
+            fields.push(format!("ttl = {ttl}"));
+        }
+        _ => {}
+    }
+
+    fields.extend(count_of(response).map(|count| format!("count = {count}")));
+    fields.extend(response.header().map(|header| format!("revision = {}", header.revision)));
+    fields
+}
+
+fn count_of(response: &Response) -> Option<i64> {
+    match response {
+        Response::Range(range) => Some(range.count),
+        Response::MemberList { members, .. }
+        | Response::MemberAdd { members, .. }
+        | Response::MemberRemove { members, .. }
+        | Response::MemberUpdate { members, .. }
+        | Response::MemberPromote { members, .. } => Some(members.len() as i64),
+        Response::AlarmList { alarms, .. } => Some(alarms.len() as i64),
+        Response::DeleteRange(delete) => Some(delete.deleted),
+        _ => None,
     }
 }
 
@@ -73,13 +111,7 @@ fn agrees(expected: &ExpectedResponse, response: &Response) -> bool {
             value.as_ref().is_none_or(|value| first == Some(value))
                 && count.is_none_or(|count| count == range.count)
         }
-        Response::MemberList { members, .. }
-        | Response::MemberAdd { members, .. }
-        | Response::MemberRemove { members, .. }
-        | Response::MemberUpdate { members, .. }
-        | Response::MemberPromote { members, .. } => count.is_none_or(|count| count == members.len() as i64),
-        Response::AlarmList { alarms, .. } => count.is_none_or(|count| count == alarms.len() as i64),
-        Response::DeleteRange(delete) => count.is_none_or(|count| count == delete.deleted),
+        _ if count_of(response).is_some() => count.is_none() || *count == count_of(response),
         Response::Txn(txn) => succeeded.is_none_or(|succeeded| succeeded == txn.succeeded),
         // This is how etcd reports that the lease is gone.
         Response::LeaseKeepAlive { ttl: 0, .. } => *ttl == Some(0),

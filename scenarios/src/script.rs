@@ -8,12 +8,26 @@ use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::members::derive_added_member_id;
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 
-use crate::action::Action;
+use crate::action::{Action, Down};
 use crate::fields::Fields;
-use crate::format::{COUNT, INTEGER, Member, Number, TEXT};
-use crate::members::MemberRef;
+use crate::format::{COUNT, Format, Group, INTEGER, Member, Number, TEXT};
+use crate::holder::Holder;
+use crate::members::{MemberGroup, MemberRef, member_number};
 use crate::step::{Expect, ExpectedResponse, ScenarioStep, StepRequest, When};
 use crate::table::{FileError, Item, Read, Table};
+use crate::text::translate;
+
+/// The newest value of the key `version`. From 2 on, the simulator gives members the settings of the server.
+const VERSION: u64 = 2;
+
+/// The version of a file with these steps. Version 1 has none that is a text.
+pub fn take_version(file: &mut Table<'_>, steps: &[Item<'_>]) -> Read<u64> {
+    match file.take("version") {
+        Some(version) => version.count_in(1, VERSION),
+        None if steps.iter().any(Item::is_text) => Ok(2),
+        None => Ok(1),
+    }
+}
 
 /// Default time at which operators add a member, by their wall clock.
 const UNIX_S: u64 = 1_700_000_000;
@@ -37,7 +51,11 @@ pub struct Known {
     pub members: usize,
     /// Names of members, and those that earlier steps defined.
     pub names: BTreeSet<String>,
+    /// Those of the names that belong to holders.
+    pub holders: BTreeSet<String>,
     pub joining: Joining,
+    /// Whether the next step waits for the result of any request by default, as it does in a lab.
+    pub waits: bool,
     /// Members that steps have added.
     pub added: Vec<MemberId>,
     /// The size of what the steps so far have generated.
@@ -66,24 +84,35 @@ impl Known {
     /// Reads all steps. `line_of` returns the line of an offset.
     pub fn read_steps(
         &mut self,
-        tables: Vec<Table<'_>>,
+        items: Vec<Item<'_>>,
         line_of: &dyn Fn(usize) -> u32,
     ) -> Read<Vec<ScenarioStep>> {
         let mut steps: Vec<ScenarioStep> = Vec::new();
-        for mut t in tables {
-            let at = t.at;
-            let line = line_of(t.at);
-            if let Some(item) = t.take("repeat") {
-                self.repeat(item, &mut steps)?;
-                t.finish()?;
-            } else if let Some(item) = t.take("fill") {
-                self.read_fill(item, t, line, &mut steps)?;
+        for item in items {
+            let at = item.at;
+            if let Ok(text) = item.text() {
+                let fields = translate(&text).map_err(|what| FileError::new(at, what))?;
+                let table = Table::parse(&fields, item.rng().next());
+                let added = table.and_then(|table| self.add_steps(table, line_of(at), &mut steps));
+                added.map_err(|error| FileError { at, ..error })?;
             } else {
-                steps.push(self.read_step(t, line)?);
+                self.add_steps(item.table()?, line_of(at), &mut steps)?;
             }
             check_step_count(at, steps.len())?;
         }
         Ok(steps)
+    }
+
+    fn add_steps(&mut self, mut t: Table<'_>, line: u32, steps: &mut Vec<ScenarioStep>) -> Read<()> {
+        if let Some(item) = t.take("repeat") {
+            self.repeat(item, steps)?;
+            t.finish()
+        } else if let Some(item) = t.take("fill") {
+            self.read_fill(item, t, line, steps)
+        } else {
+            steps.push(self.read_step(t, line)?);
+            Ok(())
+        }
     }
 
     /// Counts bytes before they are generated for the text at `at`. Errors: the file generates too many.
@@ -95,17 +124,69 @@ impl Known {
         Ok(())
     }
 
-    pub(crate) fn read_step(&mut self, t: Table<'_>, line: u32) -> Read<ScenarioStep> {
+    pub(crate) fn read_step(&mut self, mut t: Table<'_>, line: u32) -> Read<ScenarioStep> {
         let at = t.at;
+        let waits = self.waits && !t.has("waits");
+        let short_form = t.take_one_of(&["isolate", "kill", "restart", "power_off"])?;
         let mut step = ScenarioStep::new(line);
         let mut f = Fields::reader(t, self);
         step.fields(&mut f)?;
         f.finish()?;
+
+        if let Some(item) = short_form {
+            if !matches!(step.action, Action::Wait | Action::Member(MemberRef::Leader)) {
+                return Err(item.error_at(format!("`{}` needs a step of its own", item.key())));
+            }
+            step.action = self.read_short_form(item)?;
+        }
+        self.check_holders(&step).map_err(|what| FileError::new(at, what))?;
         if let Action::Call { call, .. } = &mut step.action {
+            call.waits |= waits;
             self.add_member(&mut call.request).map_err(|what| FileError::new(at, what))?;
         }
         self.names.extend(step.name.clone());
         Ok(step)
+    }
+
+    /// Reads a fault that has only members, such as `kill = "m1"`. It means the same as in a short text.
+    fn read_short_form(&self, item: Item<'_>) -> Read<Action> {
+        let key = item.key().to_owned();
+        let members = Group.read(item, self)?;
+        Ok(match key.as_str() {
+            "isolate" => Action::Cut { from: members, to: MemberGroup::Rest, both: true },
+            "restart" => Action::Crash { members, power: false, down: Down::For(0) },
+            _ => Action::Crash { members, power: key == "power_off", down: Down::UntilStarted },
+        })
+    }
+
+    /// Records the name of a new holder, and refuses what cannot be done to one.
+    fn check_holders(&mut self, step: &ScenarioStep) -> Result<(), String> {
+        if let Action::Holder(Holder { name, .. }) = &step.action {
+            let is_reserved =
+                ["", "leader", "old_leader", "follower", "all", "rest"].contains(&name.as_str());
+            if is_reserved || member_number(name).is_some() || !self.names.insert(name.clone()) {
+                return Err(format!("a holder needs a name of its own, and `{name}` is taken"));
+            }
+            self.holders.insert(name.clone());
+        }
+        if let Some(name) = step.name.as_ref().filter(|name| self.holders.contains(*name)) {
+            return Err(format!("`{name}` is the name of a holder"));
+        }
+        if let Action::Unlock(name) = &step.action
+            && !self.holders.contains(name)
+        {
+            return Err(format!("`{name}` is not a holder"));
+        }
+        if self.holders.is_empty() || step.action.as_holder_fault().is_some() {
+            return Ok(());
+        }
+
+        step.action.members().iter().try_for_each(|member| match member {
+            MemberRef::Named(name) if self.holders.contains(name) => Err(format!(
+                "`{name}` is a holder, so it can only stand alone in pause, suspend, clock, isolate, kill or unlock"
+            )),
+            _ => Ok(()),
+        })
     }
 
     /// If the request adds a member, fills in its missing fields and gives the member a number.

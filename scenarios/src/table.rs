@@ -12,6 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::former_names;
 use crate::rng::Rng;
+use crate::spelling::{did_you_mean, nearest};
 
 /// An error in a file, with its byte offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +47,8 @@ pub struct Table<'a> {
     items: Vec<Item<'a>>,
     /// The value, before anything was taken from it. It need not be a table.
     value: Option<Item<'a>>,
+    /// The keys that were looked for, with spaces between them.
+    known_keys: String,
 }
 
 /// A key that was taken, with its value.
@@ -76,7 +79,7 @@ impl<'a> Table<'a> {
             };
             Item { at, seed, path, value: value.into_inner() }
         });
-        Table { at, path: path.to_owned(), items: items.collect(), value: None }
+        Table { at, path: path.to_owned(), items: items.collect(), value: None, known_keys: String::new() }
     }
 
     fn position(&self, key: &str) -> Option<usize> {
@@ -105,6 +108,7 @@ impl<'a> Table<'a> {
     /// Removes and returns the value of a key, if there is one. The file may contain the former name of the key.
     pub fn take(&mut self, key: &str) -> Option<Item<'a>> {
         self.open();
+        self.known_keys.extend([key, " "]);
         let index = self.position(key)?;
         Some(self.take_at(index, key))
     }
@@ -130,7 +134,11 @@ impl<'a> Table<'a> {
             return Err(value.mismatch("a table"));
         }
         let item = self.take(key).or_else(|| self.take_word(key));
-        item.ok_or_else(|| FileError::new(self.at, format!("{}: `{key}` is missing", self.named())))
+        item.ok_or_else(|| {
+            let slip = nearest(key, self.items.iter().map(Item::key));
+            let hint = slip.map_or(String::new(), |slip| format!("; did you mean it by `{slip}`?"));
+            FileError::new(self.at, format!("{}: `{key}` is missing{hint}", self.named()))
+        })
     }
 
     /// Returns the value itself instead of one of its fields. In a short text, that is the first word.
@@ -174,7 +182,8 @@ impl<'a> Table<'a> {
                 Err(FileError::new(item.at, what))
             }
             Some(item) => {
-                let what = format!("unknown key `{}` in {}", item.key(), self.named());
+                let hint = did_you_mean(item.key(), self.known_keys.split(' '));
+                let what = format!("unknown key `{}` in {}{hint}", item.key(), self.named());
                 Err(FileError::new(item.at, what))
             }
             None => Ok(()),
@@ -296,7 +305,13 @@ impl<'a> Item<'a> {
 
     /// The value as a table, which is an error only if one of its fields is taken.
     pub fn into_table(self) -> Table<'a> {
-        Table { at: self.at, path: self.path.clone(), items: Vec::new(), value: Some(self) }
+        Table {
+            at: self.at,
+            path: self.path.clone(),
+            items: Vec::new(),
+            value: Some(self),
+            known_keys: String::new(),
+        }
     }
 
     /// The values of a list; a single value is a list of one.
@@ -323,7 +338,12 @@ impl<'a> Item<'a> {
         self.list()?.into_iter().map(Item::table).collect()
     }
 
-    fn rng(&self) -> Rng {
+    /// The values of a list of steps, each of which is a table or a text.
+    pub fn steps(self) -> Read<Vec<Item<'a>>> {
+        if self.is_list() { self.list() } else { Err(self.mismatch("a list of tables")) }
+    }
+
+    pub(crate) fn rng(&self) -> Rng {
         Rng::named(self.seed, &format!("scenario {}", self.path))
     }
 

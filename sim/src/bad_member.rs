@@ -6,8 +6,8 @@
 
 mod beyond;
 mod clients;
-mod machine;
-mod mishap;
+pub(crate) mod machine;
+pub(crate) mod mishap;
 mod operator;
 mod story;
 mod world;

@@ -3,32 +3,53 @@
 
 mod cut;
 mod node;
+mod rare;
 
-use holdfast_core::base::{KeyValue, LeaseId};
+use holdfast_core::base::{KeyValue, LeaseId, MemberId};
 use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{
     Compare, CompareResult, CompareUnion, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp,
     Response, ResponseOp, TxnRequest,
 };
 use holdfast_core::status::Status;
-use holdfast_scenarios::{Condition, Expect, ExpectedResponse, MemberGroup, MemberRef, RequestOutcome};
+use holdfast_incident::words::printable;
+use holdfast_scenarios::fields::Fields;
+use holdfast_scenarios::{
+    Action, Condition, Expect, ExpectedResponse, MemberGroup, MemberRef, RequestOutcome,
+};
 
 use crate::history::StreamMessage;
 use crate::oracle::model::ModelCommand;
 pub use cut::cut;
 pub use node::{effect, inputs, note, peer_message};
+pub use rare::in_words;
 
 /// Number of bytes shown of a key or value.
-const SHOWN_BYTES_MAX: usize = 12;
+const SHOWN_BYTES_MAX: usize = 32;
+/// Number of bytes shown of a longer one.
+const BEGINNING_BYTES: usize = 8;
 /// Number of keys or events shown of a list.
 const SHOWN_ITEMS_MAX: usize = 3;
 
 fn bytes(bytes: &[u8]) -> String {
     match bytes.len() {
         0 => "\"\"".to_owned(),
-        len if len <= SHOWN_BYTES_MAX => bytes.escape_ascii().to_string(),
-        len => format!("{}..({len} bytes)", bytes[..SHOWN_BYTES_MAX - 4].escape_ascii()),
+        len if len <= SHOWN_BYTES_MAX => readable(bytes),
+        len => format!("{}..({len} bytes)", bytes[..BEGINNING_BYTES].escape_ascii()),
     }
+}
+
+/// Escapes only what is not printable text.
+pub fn readable(bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.is_ascii() => printable(text),
+        _ => bytes.escape_ascii().to_string(),
+    }
+}
+
+/// The request of a step gets its id only when it is sent.
+fn member_id(id: MemberId) -> String {
+    if id == MemberId(0) { "a member".to_owned() } else { format!("member {id:x}") }
 }
 
 fn keys(key: &[u8], end: &[u8]) -> String {
@@ -146,8 +167,25 @@ pub fn request(request: &Request) -> String {
         Request::LeaseRevoke { id } => format!("revoke{}", lease(*id)),
         Request::LeaseKeepAlive { id } => format!("keep alive{}", lease(*id)),
         Request::LeaseTimeToLive { id, .. } => format!("time to live{}", lease(*id)),
+        Request::MemberAdd { is_learner, .. } => {
+            format!("add a {}", if *is_learner { "learner" } else { "voter" })
+        }
+        Request::MemberRemove { id } => format!("remove {}", member_id(*id)),
+        Request::MemberPromote { id } => format!("promote {}", member_id(*id)),
+        Request::MemberUpdate { id, .. } => format!("update {}", member_id(*id)),
+        Request::MoveLeader { target } => format!("move leader to {}", member_id(*target)),
+        Request::MemberList { .. } => "member list".to_owned(),
+        Request::AlarmList { .. } => "alarm list".to_owned(),
+        Request::AlarmSet { activate, member, alarm } => {
+            format!(
+                "{} {} of {}",
+                if *activate { "raise" } else { "disarm" },
+                alarm.name(),
+                member_id(*member)
+            )
+        }
         Request::HashKv { revision } => format!("hash kv at {revision}"),
-        other => format!("{other:?}"),
+        other => in_words(other),
     }
 }
 
@@ -183,8 +221,17 @@ pub fn response(result: &Result<Response, Status>) -> String {
         Response::LeaseLeases { ids, .. } => format!("{} leases", ids.len()),
         Response::HashKv { hash, .. } | Response::Hash { hash, .. } => format!("hash {hash:08x}"),
         Response::Backup { backup, .. } => format!("a backup of entry {}", backup.index),
-        Response::Compact { .. } | Response::LeaseRevoke { .. } => "ok".to_owned(),
-        other => format!("{other:?}"),
+        Response::MemberList { members, .. }
+        | Response::MemberAdd { members, .. }
+        | Response::MemberRemove { members, .. }
+        | Response::MemberUpdate { members, .. }
+        | Response::MemberPromote { members, .. } => format!("{} members", members.len()),
+        Response::AlarmList { alarms, .. } => format!("{} alarms", alarms.len()),
+        Response::Status(status) if status.errors.is_empty() => "no errors".to_owned(),
+        Response::Status(status) => status.errors.join("; "),
+        Response::Auth { answer, .. } => in_words(answer),
+        Response::Compact { .. } | Response::LeaseRevoke { .. } | Response::MoveLeader => "ok".to_owned(),
+        other => in_words(other),
     }
 }
 
@@ -206,7 +253,8 @@ pub fn outcome(outcome: &RequestOutcome) -> String {
             let revision = header.map_or(String::new(), |header| format!(" at revision {}", header.revision));
             format!("returns `{}`{revision}", response(result))
         }
-        RequestOutcome::Unknown(_) | RequestOutcome::NoConnection => format!("has {outcome}"),
+        RequestOutcome::Unknown(_) => "has no response".to_owned(),
+        RequestOutcome::NoConnection => "has no connection".to_owned(),
     }
 }
 
@@ -250,13 +298,18 @@ pub fn member(member: &MemberRef) -> String {
         MemberRef::Leader => "the leader".to_owned(),
         MemberRef::OldLeader => "the old leader".to_owned(),
         MemberRef::Follower => "a follower".to_owned(),
-        MemberRef::Named(name) => format!("`{name}`"),
+        MemberRef::Named(name) => name.escape_debug().to_string(),
     }
 }
 
 pub fn group(group: &MemberGroup) -> String {
     match group {
-        MemberGroup::Of(members) => members.iter().map(member).collect::<Vec<_>>().join(" and "),
+        MemberGroup::Of(members) => match &members[..] {
+            [others @ .., last] if !others.is_empty() => {
+                format!("{} and {}", others.iter().map(member).collect::<Vec<_>>().join(", "), member(last))
+            }
+            _ => members.iter().map(member).collect(),
+        },
         MemberGroup::Rest | MemberGroup::All => "all members".to_owned(),
     }
 }
@@ -268,9 +321,19 @@ pub fn command(command: &ModelCommand) -> String {
         ModelCommand::Request(client_request) => request(client_request),
         ModelCommand::AutoCompaction { revision } => format!("the leader compacts at {revision}"),
         ModelCommand::Expire { id, .. } => format!("lease {:x} ran out", id.0),
+        ModelCommand::Publish { name, .. } => format!("{name} has started"),
         ModelCommand::Checkpoint { items, .. } => format!("remaining TTLs of {} leases", items.len()),
-        other => format!("{other:?}"),
+        other => in_words(other),
     }
+}
+
+/// An action as a file contains it.
+pub fn action(action: &Action) -> String {
+    if let Action::Call { to, call } = action {
+        return format!("request to {}: {}", member(to), request(&call.request));
+    }
+    let mut text = Fields::writer();
+    text.kind(&mut action.clone()).map_or_else(|_| in_words(action), |_| text.lines())
 }
 
 /// A message on a watch stream.
@@ -283,7 +346,7 @@ pub fn stream_message(message: &StreamMessage) -> String {
 
 fn stream_op(op: &StreamOp) -> String {
     match op {
-        StreamOp::Open { credentials } => format!("opens a stream as {credentials:?}"),
+        StreamOp::Open { credentials } => format!("opens a stream as {}", in_words(credentials)),
         StreamOp::Create(WatchCreate { key, range_end, start_revision, .. }) => {
             let from =
                 if *start_revision == 0 { String::new() } else { format!(" from rev {start_revision}") };

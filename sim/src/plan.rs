@@ -10,6 +10,7 @@ mod faults;
 mod features;
 mod fixed_values;
 mod from_etcd;
+mod like_lab;
 mod membership;
 mod memory;
 mod operators;
@@ -234,6 +235,8 @@ pub struct Plan {
     pub recording: Option<Recording>,
     /// The scenario file that the plan comes from, if there is one.
     pub scenario: Option<String>,
+    /// The version of that file, or 1.
+    pub version: u64,
     /// `None` except in tests of the checks.
     pub planted: Option<PlantedFault>,
     /// Whether a scenario adds random faults that can delay the cluster to those of the profile.
@@ -325,12 +328,7 @@ impl Plan {
                 value_bytes_max: rng.log_between(1, 4096),
                 mix: Mix::draw(rng),
             },
-            streams: StreamPlan {
-                count: rng.below(6) as u32 + if profile == Profile::WatchPartitions { 3 } else { 0 },
-                every_ns: (20 * MS, rng.log_between(100 * MS, 4 * SECOND)),
-                eager_progress: *rng.pick(&[0.0, 0.1, 0.5]),
-                credit_ns: (MS, rng.log_between(5 * MS, 3 * SECOND)),
-            },
+            streams: draw_streams(rng, profile),
             greed: None,
             leak: None,
             timing,
@@ -351,6 +349,7 @@ impl Plan {
             script: Vec::new(),
             recording: None,
             scenario: None,
+            version: 1,
             planted: None,
             has_added_faults: false,
         };
@@ -370,8 +369,14 @@ impl Plan {
 
     /// Adjusts the bounds that the checks use to the faults of the script.
     pub fn allow_for_script(&mut self) {
+        let mut holders = Vec::new();
         for step in &self.script {
             match &step.action {
+                Action::Holder(holder) => {
+                    holders.push(holder.name.as_str());
+                    self.duration.ttl_ns_max = self.duration.ttl_ns_max.max(holder.ttl_s * SECOND);
+                }
+                action if action.as_holder_fault().is_some_and(|(name, _)| holders.contains(&name)) => {}
                 Action::Clock { rate, .. } => self.drift = self.drift.max((1.0 - rate).abs()),
                 Action::DisturbFlush { fault: FlushFault::Stall(lasts_ns), .. }
                 | Action::SlowDisk { sync_ns: lasts_ns, .. }
@@ -546,5 +551,14 @@ pub fn draw_layout(rng: &mut Rng) -> LayoutConfig {
         first_segment_bytes: 4096 * rng.log_between(4, 64),
         segment_bytes,
         spares_max: rng.below(3) as usize,
+    }
+}
+
+fn draw_streams(rng: &mut Rng, profile: Profile) -> StreamPlan {
+    StreamPlan {
+        count: rng.below(6) as u32 + if profile == Profile::WatchPartitions { 3 } else { 0 },
+        every_ns: (20 * MS, rng.log_between(100 * MS, 4 * SECOND)),
+        eager_progress: *rng.pick(&[0.0, 0.1, 0.5]),
+        credit_ns: (MS, rng.log_between(5 * MS, 3 * SECOND)),
     }
 }

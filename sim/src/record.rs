@@ -4,6 +4,8 @@
 //! as an unrecorded one. `History` has the requests, responses and watches. `Moment::seq` puts both in one order; a
 //! frame of the record comes after the moment of the history with the same number.
 
+pub mod views;
+
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
 use raft::StateRole;
@@ -19,6 +21,8 @@ pub struct Record {
     pub frames: Vec<Frame>,
     pub sent_messages: Vec<MessageRecord>,
     pub spans: Vec<Span>,
+    /// By member.
+    pub views: Vec<views::MemberViews>,
     /// Newest state of each member. A turn that does not change it adds no frame.
     newest: Vec<Option<MemberState>>,
 }
@@ -159,6 +163,8 @@ pub enum Class {
     Phase,
     /// An event that a node reports.
     Node,
+    /// An event of a forked member, or one that a fork has caused.
+    Fork,
     /// A step of a script.
     Step,
 }

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{FLAG, ID, List, OneOf, Plain, TEXT, quoted};
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
-use holdfast_scenarios::{Joining, Known};
+use holdfast_scenarios::{Joining, Known, take_version};
 
 use crate::check;
 use crate::marks::Mark;
@@ -107,7 +107,7 @@ const MUTANT: Plain<(String, usize)> = Plain(|item| Ok((item.text()?, item.at)),
 
 impl Metadata {
     fn fields(&mut self, f: &mut Fields<'_>) -> Read<()> {
-        f.need("about", TEXT, &mut self.about)?;
+        f.set("about", TEXT, &mut self.about)?;
         f.option("commit", TEXT, &mut self.commit)?;
         f.option("seed", ID, &mut self.seed)?;
         f.table("check", |f| {
@@ -211,12 +211,16 @@ fn line_of(text: &str, at: usize) -> u32 {
 /// Parses a file, and draws from `seed` what it leaves open.
 fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Plan, Metadata)> {
     let mut file = Table::parse(text, seed)?;
-    let steps = file.take("step").map_or(Ok(Vec::new()), Item::tables)?;
+    let steps = file.take("step").map_or(Ok(Vec::new()), Item::steps)?;
+    let version = take_version(&mut file, &steps)?;
     let nothing_known = Known::default();
     let mut reader = Fields::reader(file, &nothing_known);
     let f = &mut reader;
     let mut metadata = Metadata::default();
     let mut profile = Profile::NoFaults;
+    if version == 1 {
+        f.need("about", TEXT, &mut metadata.about)?;
+    }
     metadata.fields(f)?;
     f.set("profile", OneOf(Profile::NAMES), &mut profile)?;
     let mut nodes = Nodes { count: 3, count_min: 3, is_fixed: true };
@@ -232,6 +236,11 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
     if is_fixed || f.has("incident") {
         plan.use_fixed_values();
     }
+    let is_recorded = f.has("exact");
+    plan.version = version;
+    if plan.is_like_lab() && !is_recorded {
+        plan.use_server_settings();
+    }
     if f.has("recording") {
         // A recorded plan has these only if its file names them.
         (plan.settings.auto_compaction, plan.settings.integrity) = Default::default();
@@ -245,35 +254,42 @@ fn fill(text: &str, seed: u64, is_fixed: bool, variation: Variation) -> Read<(Pl
     metadata.incident = IncidentTable::read(f, &mut plan, variation)?;
     settings::workloads(&mut plan, f, is_scripted)?;
     f.each("fault", |f| faults::fault(&mut plan, f))?;
-    let is_recorded = f.has("exact");
     exact::exact(&mut plan, f)?;
     reader.finish()?;
-    let mut known = Known {
-        members: nodes.count_min + plan.membership.known_members.len(),
-        joining: if is_recorded {
-            Joining::Described
-        } else if nodes.is_fixed {
-            Joining::Numbered
-        } else {
-            Joining::Refused
-        },
-        ..Known::default()
+
+    let joining = if is_recorded {
+        Joining::Described
+    } else if nodes.is_fixed {
+        Joining::Numbered
+    } else {
+        Joining::Refused
     };
-    // A recorded plan has thousands of steps, so the text is searched only once.
-    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-    plan.script = known.read_steps(steps, &|at| 1 + line_ends.partition_point(|end| *end < at) as u32)?;
-    for id in known.added {
-        let membership = &mut plan.membership;
-        membership.joining.insert(membership.known_members.len(), plan.members[0].clone());
-        membership.known_members.push(MemberMachine { id, takes_address_of: None });
-    }
-    if let Some(incident) = &metadata.incident {
-        incident.complete(&mut plan)?;
+    let members = nodes.count_min + plan.membership.known_members.len();
+    let known = Known { members, joining, waits: plan.is_like_lab(), ..Known::default() };
+    read_script(&mut plan, text, steps, known)?;
+
+    match &metadata.incident {
+        Some(incident) => incident.complete(&mut plan)?,
+        None if plan.is_like_lab() && !is_recorded => plan.frame_script(),
+        None => {}
     }
     if !is_recorded {
         plan.allow_for_script();
     }
     Ok((plan, metadata))
+}
+
+fn read_script(plan: &mut Plan, text: &str, steps: Vec<Item<'_>>, mut known: Known) -> Read<()> {
+    // A recorded plan has thousands of steps, so the text is searched only once.
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    plan.script = known.read_steps(steps, &|at| 1 + line_ends.partition_point(|end| *end < at) as u32)?;
+
+    for id in known.added {
+        let membership = &mut plan.membership;
+        membership.joining.insert(membership.known_members.len(), plan.members[0].clone());
+        membership.known_members.push(MemberMachine { id, takes_address_of: None });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

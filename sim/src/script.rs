@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_scenarios::{Action, Cluster, Expect, RequestOutcome, ScenarioStep, When};
+use holdfast_scenarios::{Action, Cluster, Expect, MemberRef, RequestOutcome, ScenarioStep, When};
 
 use crate::describe;
 
@@ -38,6 +38,8 @@ enum WaitingFor {
     /// The scheduled time.
     Time,
     Condition,
+    /// An election, because the step names a role.
+    Leader,
     /// The result of this request.
     Result(u32),
     Nothing,
@@ -68,7 +70,7 @@ impl<N> Script<N> {
     }
 
     pub fn waits_for_condition(&self) -> bool {
-        self.waiting_for == WaitingFor::Condition
+        matches!(self.waiting_for, WaitingFor::Condition | WaitingFor::Leader)
     }
 
     /// Records that a step has sent its request, which has this number. The next step may wait for the result.
@@ -104,6 +106,11 @@ pub trait Stage: Cluster + Sized {
 
     /// Whether a step may be performed now.
     fn accepts_steps(&self) -> bool;
+
+    /// How long a step that names a role waits for an election. `None`: it fails at once.
+    fn election_wait_ns(&self) -> Option<u64> {
+        None
+    }
 
     /// Calls `on_step` with this number at this time.
     fn schedule_step(&mut self, number: u32, at_ns: u64);
@@ -165,13 +172,21 @@ pub trait Stage: Cluster + Sized {
             return;
         }
         match self.script().waiting_for {
-            WaitingFor::Time => self.perform_next_step(),
+            WaitingFor::Time => match self.election_wait_ns().filter(|_| self.lacks_leader()) {
+                Some(wait_ns) => {
+                    self.script_mut().waiting_for = WaitingFor::Leader;
+                    self.schedule_step(number, self.now_ns() + wait_ns);
+                }
+                None => self.perform_next_step(),
+            },
+            WaitingFor::Leader => self.perform_next_step(),
             WaitingFor::Condition => {
                 let step = &self.script().steps[number as usize];
                 let When::Once { condition, within_ns } = &step.when else { return };
                 let what = format!(
-                    "line {}: the step has waited {} s in vain until {}; {}",
+                    "line {}: {} has waited {} s in vain until {}; {}",
                     step.line,
+                    if step.line == 0 { "before its first step, the scenario" } else { "the step" },
                     *within_ns as f64 / 1e9,
                     describe::condition(condition),
                     self.member_states()
@@ -188,10 +203,20 @@ pub trait Stage: Cluster + Sized {
             return;
         }
         let script = self.script();
-        let When::Once { condition, .. } = &script.steps[script.next].when else { return };
-        if condition.holds(self) {
+        let is_due = match &script.steps[script.next].when {
+            When::Once { condition, .. } => condition.holds(self),
+            When::After(_) | When::At(_) => !self.lacks_leader(),
+        };
+        if is_due {
             self.perform_next_step();
         }
+    }
+
+    /// Whether the next step names a role that no member has before an election.
+    fn lacks_leader(&self) -> bool {
+        let members = self.script().steps[self.script().next].action.members();
+        let lacks_old_leader = members.contains(&MemberRef::OldLeader) && self.old_leader().is_none();
+        self.leader().is_none() && (members.contains(&MemberRef::Leader) || lacks_old_leader)
     }
 
     fn perform_next_step(&mut self) {

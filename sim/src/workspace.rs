@@ -7,7 +7,7 @@ use std::{fmt, fs, io};
 use crate::scenario::Scenario;
 
 /// The folders of `scenarios` whose files must pass with any seed.
-const FOLDERS: [&str; 4] = ["fast", "history", "lab", "bugs"];
+const FOLDERS: [&str; 5] = ["fast", "history", "lab", "bugs", "guide"];
 
 /// Variables that begin like this are settings of the user, which also apply to a cargo that our programs start.
 const CARGO_SETTINGS: [&str; 5] =

@@ -19,7 +19,9 @@ mod environment;
 mod event;
 mod evidence;
 pub mod faults;
+pub mod forks;
 mod from_etcd;
+pub mod holders;
 mod introductions;
 mod machines;
 mod messages;
@@ -31,6 +33,7 @@ mod releases;
 mod requests;
 mod script;
 mod turn;
+mod views;
 mod wipes;
 
 use holdfast_incident::Incident;
@@ -51,6 +54,8 @@ use environment::{Environment, Phase};
 use event::Event;
 use faults::planted::plant_in_plan;
 use faults::{Faults, schedule_faults};
+use forks::{ForkRecord, Forks};
+use holders::{HolderProcess, HolderRecord};
 use machines::Machines;
 use network::Network;
 use recorded_plan::PerformedActions;
@@ -64,6 +69,8 @@ pub struct World {
     pub machines: Machines,
     network: Network,
     pub clients: Clients,
+    holders: Vec<HolderProcess>,
+    forks: Forks,
     faults: Faults,
     script: Script<Named>,
     pub checks: Checks,
@@ -85,6 +92,8 @@ pub struct RunOutput {
     /// The original plan.
     pub plan: Box<Plan>,
     pub performed: PerformedActions,
+    pub holders: Vec<HolderRecord>,
+    pub forks: ForkRecord,
     /// The faults of each member's disk.
     pub flush_faults: Vec<Vec<(Occurrence, FlushFault)>>,
     /// For each member, the number of points in the fault phase at which it could have crashed.
@@ -99,6 +108,8 @@ impl World {
             machines: Machines::new(&plan),
             network: Network::new(plan.seed, &plan.network, plan.members_max()),
             clients: Clients::new(&plan),
+            holders: Vec::new(),
+            forks: Forks::default(),
             faults: Faults::new(&plan),
             script: Script::new(plan.script.clone()),
             checks: Checks::new(&plan),
@@ -171,13 +182,14 @@ impl World {
             if self.script.waits_for_condition() {
                 self.check_condition();
             }
+            self.record_views(event);
         }
     }
 
     fn close(&mut self) {
         self.env.history.end = self.env.moment();
         if self.env.history.recovery_since.at_ns == 0 {
-            // The run ended in the fault phase, because the only directory was refused.
+            // The run ended in the fault phase, because it has a fork, or the only directory was refused.
             self.env.history.recovery_since = self.env.history.end;
         }
         if self.env.failed.is_none() && self.env.phase == Phase::Over && !self.env.expects_divergence() {
@@ -220,6 +232,8 @@ impl World {
             marks,
             counts,
             performed,
+            holders: self.holders.into_iter().map(|process| process.record).collect(),
+            forks: self.forks.record,
             flush_faults,
             crash_points,
         }

@@ -12,6 +12,7 @@ use holdfast_core::node::AutoCompaction;
 use holdfast_member::config::ServerConfig;
 use holdfast_member::config::suggest::{did_you_mean, nearest};
 use holdfast_member::metrics::Metrics;
+use holdfast_scenarios::member_number;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -191,7 +192,7 @@ impl Lab {
                 let follower = members.iter().find(is_follower).map(|member| member.index);
                 follower.ok_or(ActionError::NoFollower)
             }
-            name => members.iter().position(|member| member.name() == name).ok_or_else(|| {
+            name => member_number(name).filter(|number| *number < members.len()).ok_or_else(|| {
                 let meant = did_you_mean(nearest(name, ["leader", "follower"].into_iter()));
                 unknown_member(format!("there is no member {name:?}{meant}"), members)
             }),

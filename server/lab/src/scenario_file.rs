@@ -10,6 +10,7 @@ use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
 use holdfast_scenarios::{
     Action, Condition, Down, Expect, Known, READY_SCENARIOS, ScenarioStep, StepRequest, StepUser, When,
+    take_version,
 };
 
 use super::scenario_run::required_count;
@@ -17,6 +18,11 @@ use super::settings::{ELECTION_TICKS, HEARTBEAT_MS, MEMBER_COUNTS, MEMBERS_DEFAU
 
 /// The longest election timeout that a member accepts.
 const ELECTION_MS_MAX: u64 = 50_000;
+
+/// From version 2 on, a file has the server's heartbeats, and its clock shows this time at the first step, as it
+/// roughly does in the simulator.
+const SERVER_HEARTBEAT_MS: u64 = 100;
+const FIRST_STEP_NS: u64 = 2_000_000_000;
 
 /// A scenario that a lab can run.
 #[derive(Debug)]
@@ -110,6 +116,8 @@ impl Source<'_> {
         for description in ["about", "commit", "seed"] {
             file.take(description);
         }
+        let items = file.take("step").map_or(Ok(Vec::new()), Item::steps)?;
+        let is_like_server = take_version(&mut file, &items)? >= 2 && !self.is_built_in;
         let has_random_faults = |profile: &Item| profile.choice(&[("no-faults", ())]).is_err();
         if let Some(random) = file.take("fault").or_else(|| file.take("profile").filter(has_random_faults)) {
             let key = random.key();
@@ -126,8 +134,11 @@ impl Source<'_> {
         let mut ignored = Vec::new();
         if let Some(timing) = file.take("timing") {
             let mut timing = timing.table()?;
-            flags = timing_flags(&mut timing)?;
+            flags =
+                timing_flags(&mut timing, if is_like_server { SERVER_HEARTBEAT_MS } else { HEARTBEAT_MS })?;
             ignored.extend(timing.into_rest());
+        } else if is_like_server {
+            flags = election_flags(SERVER_HEARTBEAT_MS, ELECTION_TICKS);
         }
         if let Some(limits) = file.take("limits") {
             let mut limits = limits.table()?;
@@ -136,22 +147,26 @@ impl Source<'_> {
             }
             ignored.extend(limits.into_rest());
         }
-        let tables = file.take("step").map_or(Ok(Vec::new()), Item::tables)?;
         ignored.extend(file.into_rest());
         let note = |item: &Item| self.message(item.at, &format!("a lab ignores `{}`", item.key()));
         let mut notes: Vec<String> = ignored.iter().map(note).collect();
-        let waits = tables.iter().filter(|step| step.has("waits"));
+        let waits = items.iter().filter(|step| step.has("waits"));
         notes.extend(waits.map(|step| self.message(step.at, "a lab ignores `waits`, and always waits")));
-        let mut steps = read_steps(tables, member_count)?;
+        let mut steps = read_steps(items, member_count)?;
         let required_count = required_count(&steps);
-        steps.iter_mut().for_each(|step| step.line = self.line_of(step.line as usize));
+        for step in &mut steps {
+            step.line = self.line_of(step.line as usize);
+            if is_like_server && let When::At(at_ns) = &mut step.when {
+                *at_ns = at_ns.saturating_sub(FIRST_STEP_NS);
+            }
+        }
         Ok(Scenario { name: self.name.to_owned(), member_count, flags, steps, required_count, notes })
     }
 }
 
 /// Reads the steps. The `line` of each is its byte offset, which also distinguishes the steps of one line.
-fn read_steps(tables: Vec<Table<'_>>, member_count: usize) -> Read<Vec<ScenarioStep>> {
-    let steps = known(member_count, &[]).read_steps(tables, &|at| at as u32)?;
+fn read_steps(items: Vec<Item<'_>>, member_count: usize) -> Read<Vec<ScenarioStep>> {
+    let steps = known(member_count, &[]).read_steps(items, &|at| at as u32)?;
     if steps.is_empty() {
         return Err(FileError::new(0, "the scenario has no steps; add `step = [...]`"));
     }
@@ -183,19 +198,16 @@ fn member_count(mut nodes: Item<'_>, members: Option<usize>) -> Read<usize> {
 }
 
 /// The flags that correspond to the table `timing`.
-fn timing_flags(timing: &mut Table<'_>) -> Read<Vec<String>> {
-    let mut heartbeat_ms = HEARTBEAT_MS;
+fn timing_flags(timing: &mut Table<'_>, mut heartbeat_ms: u64) -> Read<Vec<String>> {
     if let Some(heartbeat) = timing.take("heartbeat") {
         heartbeat_ms = (heartbeat.time_ns()? / 1_000_000).max(1);
     }
     let ticks = timing.take("election_ticks").map_or(Ok(ELECTION_TICKS), |ticks| ticks.count_in(5, 1000))?;
-    let election_ms = heartbeat_ms * ticks;
-    if election_ms > ELECTION_MS_MAX {
+    if heartbeat_ms * ticks > ELECTION_MS_MAX {
         let what = "the election timeout exceeds 50s; reduce `heartbeat` or `election_ticks`";
         return Err(FileError::new(timing.at, what));
     }
-    let mut flags =
-        vec![format!("--heartbeat-interval={heartbeat_ms}"), format!("--election-timeout={election_ms}")];
+    let mut flags = election_flags(heartbeat_ms, ticks);
     for (key, flag) in [
         ("watch_progress", "watch-progress-notify-interval"),
         ("auto_compaction_retention", "auto-compaction-retention"),
@@ -206,6 +218,13 @@ fn timing_flags(timing: &mut Table<'_>) -> Read<Vec<String>> {
         }
     }
     Ok(flags)
+}
+
+fn election_flags(heartbeat_ms: u64, ticks: u64) -> Vec<String> {
+    vec![
+        format!("--heartbeat-interval={heartbeat_ms}"),
+        format!("--election-timeout={}", heartbeat_ms * ticks),
+    ]
 }
 
 /// The names to which a step can refer. `words`: others that may be names; the lab refuses them later if they are not.

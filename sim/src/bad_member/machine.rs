@@ -50,6 +50,8 @@ pub struct Process {
     pub node: Node,
     pub inputs: Vec<Input>,
     pub is_serving: bool,
+    /// The requests that have arrived before it serves clients.
+    early_requests: Vec<Input>,
     /// The last frame of whose flush the node knows.
     pub durable: Lsn,
     layout: Layout,
@@ -127,6 +129,7 @@ impl Machine {
             node,
             inputs: Vec::new(),
             is_serving: false,
+            early_requests: Vec::new(),
             durable: Lsn(0),
             layout,
             checkpoints: recovered.checkpoints,
@@ -141,7 +144,7 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.is_serving)
     }
 
-    /// Takes a turn, and returns the effects that do not concern the disk.
+    /// Takes a turn, performs the effects on the disk, and returns all effects.
     pub fn take_turn(&mut self, now: Instant, has_tick: bool) -> Vec<Effect> {
         self.finish_writes();
         let Some(process) = &mut self.process else { return Vec::new() };
@@ -156,7 +159,8 @@ impl Machine {
                 process.ledger = Some(contents);
             }
         }
-        effects.list.into_iter().filter_map(|effect| process.perform(&mut self.disk, effect)).collect()
+        effects.list.iter().for_each(|effect| process.perform(&mut self.disk, effect));
+        effects.list
     }
 
     fn finish_writes(&mut self) {
@@ -199,25 +203,30 @@ impl Machine {
 }
 
 impl Process {
-    /// Returns the effect if it is for the world.
-    fn perform(&mut self, disk: &mut SimDisk, effect: Effect) -> Option<Effect> {
-        match effect {
-            Effect::Append { frames, through } => {
-                let mut ops = self.layout.append(&frames, through);
+    pub fn accept(&mut self, request: Input) {
+        if self.is_serving { self.inputs.push(request) } else { self.early_requests.push(request) }
+    }
+
+    fn perform(&mut self, disk: &mut SimDisk, effect: &Effect) {
+        match *effect {
+            Effect::Append { ref frames, through } => {
+                let mut ops = self.layout.append(frames, through);
                 let _flush = ops.pop();
                 let Some(DiskOp::Write { file, offset, .. }) = ops.last().cloned() else { panic!("{ops:?}") };
                 self.unflushed = Some(Append { file, offset, frames_len: frames.len() as u64, through });
                 perform(disk, ops);
             }
             Effect::Reclaim { through } => perform(disk, self.layout.reclaim(through)),
-            Effect::Checkpoint(step) => {
-                perform(disk, self.checkpoints.plan(step));
+            Effect::Checkpoint(ref step) => {
+                perform(disk, self.checkpoints.plan(step.clone()));
                 self.inputs.push(Input::Checkpointed { ok: true });
             }
-            Effect::Note(Note::Published { .. }) => self.is_serving = true,
-            other => return Some(other),
+            Effect::Note(Note::Published { .. }) => {
+                self.is_serving = true;
+                self.inputs.append(&mut self.early_requests);
+            }
+            _ => {}
         }
-        None
     }
 }
 

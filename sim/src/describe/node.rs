@@ -2,33 +2,60 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{Effect, Input, Note};
-use holdfast_core::peer::PeerMessage;
+use holdfast_core::peer::{PeerMessage, PeerRequest};
+use raft::eraftpb::Message;
+use raft::eraftpb::MessageType::*;
 
-/// Describes a message briefly.
+use super::in_words;
+
+/// Describes a message briefly: its kind, and the details after a colon.
 pub fn peer_message(message: &PeerMessage) -> String {
     match message {
-        PeerMessage::Raft(message) => {
-            let entries = message.get_entries().len();
-            let refused = if message.reject { " refused" } else { "" };
-            format!(
-                "{:?} term {} index {} log term {} commit {} entries {entries}{refused}",
-                message.get_msg_type(),
-                message.term,
-                message.index,
-                message.log_term,
-                message.commit
-            )
+        PeerMessage::Raft(message) => raft_message(message),
+        PeerMessage::Forward { commands } => format!("forward: {} commands", commands.len()),
+        PeerMessage::Request { number, request, .. } => {
+            format!("request: {}, number {number}", peer_request(request))
         }
-        PeerMessage::Forward { commands } => format!("Forward of {} commands", commands.len()),
+        PeerMessage::Response { number, response, .. } => {
+            format!("response: {}, number {number}", in_words(response))
+        }
         PeerMessage::SnapshotChunk(chunk) => {
             let bytes = chunk.bytes.len();
             let last = if chunk.last.is_some() { ", the last" } else { "" };
             format!(
-                "Snapshot chunk {} of transfer {:x} at entry {}, {bytes} bytes{last}",
+                "snapshot chunk: number {} of transfer {:x} at entry {}, {bytes} bytes{last}",
                 chunk.number, chunk.transfer, chunk.index
             )
         }
-        other => format!("{other:?}"),
+        other => in_words(other),
+    }
+}
+
+fn peer_request(request: &PeerRequest) -> String {
+    match request {
+        PeerRequest::KeepAlive { id, .. } => format!("keep alive lease {:x}", id.0),
+        PeerRequest::TimeToLive { id, .. } => format!("time to live of lease {:x}", id.0),
+        other => in_words(other),
+    }
+}
+
+fn raft_message(message: &Message) -> String {
+    let Message { term, index, log_term, commit, .. } = message;
+    let count = message.entries.len();
+    let verdict = if message.reject { "refused" } else { "granted" };
+    match message.get_msg_type() {
+        MsgAppend => {
+            format!("append: {count} after entry {index} of term {log_term}, commit {commit}, term {term}")
+        }
+        MsgAppendResponse if message.reject => format!("append response: lacks entry {index}, term {term}"),
+        MsgAppendResponse => format!("append response: has entry {index}, term {term}"),
+        MsgHeartbeat => format!("heartbeat: commit {commit}, term {term}"),
+        MsgHeartbeatResponse => format!("heartbeat response: term {term}"),
+        MsgRequestVote => format!("vote: for term {term}, with entry {index} of term {log_term}"),
+        MsgRequestPreVote => format!("pre-vote: for term {term}, with entry {index} of term {log_term}"),
+        MsgRequestVoteResponse => format!("vote response: {verdict}, term {term}"),
+        MsgRequestPreVoteResponse => format!("pre-vote response: {verdict}, term {term}"),
+        other => format!("{}: term {term}", in_words(&other).trim_start_matches("msg ")),
     }
 }
 

@@ -9,7 +9,7 @@ use holdfast_incident::Cause;
 use holdfast_scenarios::fields::Fields;
 use holdfast_scenarios::format::{FLAG, List, Number, OneOf, TEXT, TIME};
 use holdfast_scenarios::table::{FileError, Read};
-use holdfast_scenarios::{Action, Condition, Down, FlushFault, MemberRef, ScenarioStep, StepRequest, When};
+use holdfast_scenarios::{Action, Condition, Down, MemberRef, ScenarioStep, StepRequest, When};
 
 use crate::plan::{MS, Plan, SECOND, SlowLink};
 
@@ -174,7 +174,7 @@ impl IncidentTable {
                 return Err(self
                     .error(format!("the step of an incident needs `at`, and line {} has none", step.line)));
             };
-            last_ns = last_ns.max(at_ns.saturating_add(lasts_ns(&step.action)));
+            last_ns = last_ns.max(at_ns.saturating_add(step.action.lasts_ns().unwrap_or(0)));
             timed.push((at_ns, step));
         }
         for link in &plan.network.slow_links {
@@ -248,14 +248,4 @@ fn slow_link(f: &mut Fields<'_>, members: usize) -> Read<SlowLink> {
 
 fn call(to: MemberRef, request: Request) -> Action {
     Action::Call { to, call: StepRequest::new(request) }
-}
-
-/// How long a fault lasts that ends without another step.
-fn lasts_ns(action: &Action) -> u64 {
-    match action {
-        Action::Pause { lasts_ns, .. }
-        | Action::DisturbFlush { fault: FlushFault::Stall(lasts_ns), .. }
-        | Action::Crash { down: Down::For(lasts_ns), .. } => *lasts_ns,
-        _ => 0,
-    }
 }

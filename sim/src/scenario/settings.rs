@@ -11,11 +11,13 @@ use holdfast_scenarios::format::{
 use holdfast_scenarios::table::{FileError, Item, Read};
 
 use crate::disk::DiskFaults;
-use crate::plan::{AuthPlan, MS, MemberPlan, Plan, PlantedFault, Routing};
+use crate::plan::{AuthPlan, MS, MemberPlan, Plan, PlantedFault, Routing, SECOND};
 use crate::workload::Mix;
 
 /// Members that a cluster may have.
 const MEMBERS_MAX: u64 = 9;
+
+const SERVER_TOKEN_TTL_NS: u64 = 300 * SECOND;
 
 /// The number of initial voters.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +77,9 @@ pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
             let mut auth = plan.auth.filter(|_| !f.is_reader()).unwrap_or(AuthPlan { share: 0.0 });
             f.set("share", PROBABILITY, &mut auth.share)?;
             plan.auth = Some(auth);
+            if f.is_reader() && plan.is_like_lab() {
+                plan.settings.auth_token_ttl_ns = SERVER_TOKEN_TTL_NS;
+            }
             f.set("token_ttl", TIME, &mut plan.settings.auth_token_ttl_ns)
         })?;
     }

@@ -34,6 +34,7 @@ fn write(plan: &mut Plan, origin: &Origin) -> Read<String> {
         ..Metadata::default()
     };
     metadata.fields(f)?;
+    f.unless(1, "version", COUNT, &mut plan.version)?;
     f.set("nodes", COUNT, &mut plan.members.len())?;
     settings::settings(plan, f)?;
     exact::exact(plan, f)?;

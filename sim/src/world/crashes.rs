@@ -1,5 +1,6 @@
 //! Ends processes: by a crash, a power loss, or their own decision.
 
+use holdfast_core::boundary::FORCED_OUT;
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
@@ -60,7 +61,14 @@ impl World {
 
     /// Ends a process for a script.
     pub(super) fn crash_for(&mut self, m: usize, power: bool, down: Down) {
-        let was_running = self.stop_process(m, power, "by the script");
+        if self.is_forked(m) {
+            return self.crash_forked(m, power, down);
+        }
+
+        // In a lab, `restart` also starts a member that was killed.
+        let is_restart = self.env.plan.is_like_lab() && down == Down::For(0);
+        let starts = self.stop_process(m, power, "by the script")
+            || (is_restart && std::mem::take(&mut self.machines[m].stays_down));
         let pause_ns = match down {
             Down::UntilStarted => {
                 self.machines[m].stays_down = true;
@@ -69,7 +77,7 @@ impl World {
             Down::Random => self.machines.draw_restart(&self.env, m),
             Down::For(down_ns) => down_ns,
         };
-        if was_running {
+        if starts {
             self.env.clock.schedule_after(pause_ns, Event::Start { member: m as u32 });
         }
     }
@@ -172,6 +180,13 @@ impl World {
     /// Handles a member that stops by itself. This is correct if it was removed, lost its disk, or does not support a
     /// later version of the state.
     pub fn on_halt(&mut self, m: usize, why: &str) {
+        if !self.forks.members.is_empty()
+            && (why.contains(FORCED_OUT) || why.contains("work without this member"))
+        {
+            self.record_stop(m, "stops", why);
+            self.machines[m].is_destroyed = true;
+            return self.switch_off(m, "until it is replaced");
+        }
         if self.machines[m].directory.is_wiped && reports_data_loss(why) {
             return self.on_loss_noticed(m);
         }

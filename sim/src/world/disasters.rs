@@ -70,7 +70,9 @@ impl World {
     /// URLs and token. Errors: the backup would lack entries.
     pub(super) fn restore(&mut self, source: usize) -> Result<(), String> {
         if !self.has_whole_backup(source) {
-            return Err(format!("m{source} has not applied all committed entries, so its backup lacks some"));
+            return Err(format!(
+                "m{source} has not applied all committed entries, so its backup lacks some; see `restore_apart`"
+            ));
         }
         self.env.record_action(None, Action::Restore(MemberRef::Number(source)));
         self.env.marks.hit(Mark::Restored);
@@ -105,7 +107,9 @@ impl World {
     /// Destroys all machines but one, and restarts that with `--force-new-cluster`. Errors: entries would be lost.
     pub(super) fn force_new_cluster(&mut self, survivor: usize) -> Result<(), String> {
         if !self.has_whole_log(survivor) {
-            return Err(format!("m{survivor} cannot continue alone with all committed entries"));
+            return Err(format!(
+                "m{survivor} cannot continue alone with all committed entries; the step `force` allows a loss"
+            ));
         }
         self.env.record_action(None, Action::ForceNewCluster(MemberRef::Number(survivor)));
         self.env.marks.hit(Mark::ClusterForced);

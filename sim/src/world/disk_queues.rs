@@ -6,6 +6,7 @@ use holdfast_scenarios::CrashTrigger;
 use super::World;
 use super::event::{Completion, Event};
 use super::machines::storage::{DiskQueueKind, Done, QueueProgress};
+use crate::describe::in_words;
 use crate::disk::DiskError;
 use crate::marks::Mark;
 use crate::plan::{FULL_DISK_NS_MAX, SECOND};
@@ -115,7 +116,8 @@ impl World {
     }
 
     fn on_failed(&mut self, m: usize, kind: DiskQueueKind, done: Done, error: DiskError) {
-        self.env.log(Some(m), Class::Disk, || format!("m{m}: {done:?} fails: {error:?}"));
+        self.env
+            .log(Some(m), Class::Disk, || format!("a disk operation of m{m} fails: {}", in_words(&error)));
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
         match done {

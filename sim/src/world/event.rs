@@ -33,6 +33,12 @@ pub enum Event {
     Deadline {
         op: u32,
     },
+    /// A holder takes its results, and runs its timers.
+    HolderTurn {
+        number: u32,
+    },
+    /// All forked members take a turn.
+    ForkTurn,
     /// The client of the final reads sends its next request.
     FinalRequest,
     /// A request arrives at its member.
@@ -209,6 +215,8 @@ impl World {
             Event::GreedyRenewals => self.clients.renew_greedily(env, machines),
             Event::Leak => self.clients.on_leak(env, machines),
             Event::Deadline { op } => self.clients.on_deadline(env, machines, op),
+            Event::HolderTurn { number } => self.on_holder_turn(number),
+            Event::ForkTurn => self.on_fork_turn(),
             Event::FinalRequest => self.clients.send_final_request(env, machines),
             Event::Arrive { op } => self.on_arrive(op),
             Event::ResponseSent { op } => machines.on_response_sent(env, op),
@@ -234,7 +242,7 @@ impl World {
             Event::Lost { run, to } => {
                 self.if_running(run, |world, m| world.machines.on_lost(&mut world.env, m, to as usize))
             }
-            Event::Start { member } => self.start(member as usize),
+            Event::Start { member } => self.start_beside_forks(member as usize),
             Event::Join { member } => machines.on_join_due(env, member as usize),
             Event::FlipBit { run } => {
                 self.if_running(run, |world, m| on_flip_due(&mut world.env, &mut world.machines, m))

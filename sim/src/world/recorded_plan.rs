@@ -37,6 +37,8 @@ pub struct PerformedStep {
     pub action: Action,
     /// Its request: an index into `History::ops`.
     pub op: Option<usize>,
+    /// Or one into `ForkRecord::requests`.
+    pub fork_op: Option<usize>,
 }
 
 /// The parts of a run that its script needs besides the history.
@@ -48,6 +50,8 @@ pub struct PerformedActions {
     pub steps: Vec<PerformedStep>,
     /// The requests of steps whose clients have timed out, or have lost their connections.
     pub abandoned_ops: BTreeSet<usize>,
+    /// When the leader of each term has stepped down, unless its process has ended first.
+    pub step_downs_ns: BTreeMap<u64, u64>,
     /// The step that has ended the run.
     pub failed_step: Option<usize>,
     /// The members that were added during the run, with their machines.

@@ -108,6 +108,11 @@ impl World {
         self.env.record_action(None, Action::Wait);
         self.faults.replies_to_lose = 0;
         self.ending.incident = self.env.has_timelines.then(|| self.machines.incident(&self.env));
+        if !self.forks.members.is_empty() {
+            // Only an operator can decide which cluster is to continue.
+            self.env.phase = Phase::Over;
+            return;
+        }
         self.env.phase = Phase::Recovery;
         for machine in self.machines.iter_mut() {
             let DiskFaults { ignores_flush, ignores_directory_flush, .. } = machine.disk.faults;
@@ -279,7 +284,9 @@ impl World {
 
     /// The checks at the end of a run.
     pub fn check_end(&mut self) {
-        if self.machines.len() == 1 && self.machines[0].directory.is_refused {
+        if !self.forks.members.is_empty()
+            || (self.machines.len() == 1 && self.machines[0].directory.is_refused)
+        {
             return;
         }
         self.checks.check_converged(&mut self.env, &self.machines);

@@ -3,11 +3,13 @@
 //! Conditions are checked after every event, so a step is performed at the very moment at which its condition becomes
 //! true.
 
+mod requests;
+
 use holdfast_core::boundary::StreamOp;
 use holdfast_core::request::{AuthResponse, CompactRequest, Credentials, Request, Response, Secret};
 use holdfast_scenarios::{
-    Action, Cluster, Down, FilterAction, MemberGroup, MemberRef, MessageFilter, Occurrence, RequestOutcome,
-    ScenarioStep, StepRequest, StepUser, request_about,
+    Action, Cluster, Down, FilterAction, HolderFault, MemberGroup, MemberRef, MessageFilter, Occurrence,
+    RequestOutcome, ScenarioStep, StepRequest, StepUser,
 };
 
 use super::World;
@@ -17,8 +19,10 @@ use super::faults::accidents::mishandle;
 use super::faults::damage::{damage_file, damage_part};
 use super::faults::partitions::clog;
 use super::faults::pauses::{pause, suspend};
+use super::forks::{fork_op, history_op};
 use super::machines::machine::{Machine, PendingCrash};
 use super::recorded_plan::PerformedStep;
+use crate::describe;
 use crate::record::Class;
 use crate::script::{Script, Stage};
 
@@ -28,9 +32,11 @@ pub enum Named {
     Member(usize),
     Cut(u32),
     Firewall,
+    /// The isolation of this holder.
+    HolderCut(usize),
     /// The number of a message filter.
     Filter(usize),
-    /// A request: an index into `History::ops`. `None`: the client could not connect.
+    /// A request: its number. `None`: the client could not connect.
     Op(Option<u32>),
     /// A watch stream.
     Slot(u32),
@@ -42,7 +48,10 @@ impl Cluster for World {
     }
 
     fn leader(&self) -> Option<usize> {
-        self.checks.leader()
+        let leads = |m: &usize| self.node(*m).is_some_and(|node| node.gauges().is_leader);
+        let is_usable =
+            |m: &usize| !self.env.plan.is_like_lab() || self.is_awake(*m) && !self.is_isolated(*m);
+        self.checks.leader().filter(is_usable).or_else(|| self.forks.members.keys().copied().find(leads))
     }
 
     fn old_leader(&self) -> Option<usize> {
@@ -65,7 +74,12 @@ impl Cluster for World {
 
     fn has_response(&self, name: &str) -> bool {
         let Some(Named::Op(Some(op))) = self.script.names.get(name) else { return false };
-        self.env.history.ops[*op as usize].response.is_some()
+        match fork_op(*op) {
+            Some(op) => {
+                matches!(self.forks.record.requests[op].outcome, Some((_, RequestOutcome::Responded(_))))
+            }
+            None => self.env.history.ops[*op as usize].response.is_some(),
+        }
     }
 
     fn has_installed_snapshot(&self, m: usize) -> bool {
@@ -97,6 +111,10 @@ impl Stage for World {
         self.env.failed.is_none() && self.env.phase == Phase::Faults
     }
 
+    fn election_wait_ns(&self) -> Option<u64> {
+        self.env.plan.is_like_lab().then(|| self.env.plan.election_wait_ns())
+    }
+
     fn schedule_step(&mut self, number: u32, at_ns: u64) {
         match self.env.plan.events_before(number as usize) {
             Some(nth) => self.env.clock.queue.place(Occurrence { at_ns, nth }, Event::Step { number }),
@@ -124,6 +142,7 @@ impl Stage for World {
                 let role = if status.leads { "leads" } else { "does not lead" };
                 match machine.process {
                     Some(_) => format!("m{m} {role} and has applied entry {}", status.applied),
+                    None if self.is_forked(m) => format!("m{m} has left the cluster"),
                     None => format!("m{m} is down"),
                 }
             });
@@ -135,17 +154,76 @@ impl Stage for World {
     }
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {
-        self.env.log(None, Class::Step, || format!("step of line {}: {:?}", step.line, step.action));
-        let action = step.action.resolved(self)?;
-        let named = self.perform_resolved(number, step, action.clone())?;
+        self.env.log(None, Class::Step, || {
+            format!("step of line {}: {}", step.line, describe::action(&step.action))
+        });
+        let of_holder =
+            step.action.as_holder_fault().and_then(|(name, fault)| Some((self.holder_named(name)?, fault)));
+        let (action, named) = match of_holder {
+            Some((holder, fault)) => {
+                // `heal` takes the name of the holder, unless the step has one.
+                let name =
+                    step.name.clone().unwrap_or_else(|| self.holders[holder].record.holder.name.clone());
+                if fault == HolderFault::Isolate {
+                    self.script.names.insert(name, Named::HolderCut(holder));
+                }
+                self.env.record_action(step.name.clone(), step.action.clone());
+                self.holders[holder].strike(self.env.clock.now_ns, fault);
+                (step.action.clone(), None)
+            }
+            None => {
+                let action = step.action.resolved(self)?;
+                self.check_forked_members(&action)?;
+                (action.clone(), self.perform_resolved(number, step, action)?)
+            }
+        };
 
-        let op = if let Some(Named::Op(Some(op))) = named { Some(op as usize) } else { None };
-        self.env.performed.steps.push(PerformedStep { at_ns: self.env.clock.now_ns, action, op });
+        let request = if let Some(Named::Op(request)) = named { request } else { None };
+        self.env.performed.steps.push(PerformedStep {
+            at_ns: self.env.clock.now_ns,
+            action,
+            op: request.and_then(history_op),
+            fork_op: request.and_then(fork_op),
+        });
         Ok(named)
     }
 }
 
 impl World {
+    fn is_isolated(&self, m: usize) -> bool {
+        let is_cut_from = |other| !self.network.reaches(m, other) && !self.network.reaches(other, m);
+        self.machines.len() > 1 && (0..self.machines.len()).filter(|other| *other != m).all(is_cut_from)
+    }
+
+    /// Refuses what the machine of a forked member cannot do.
+    fn check_forked_members(&self, action: &Action) -> Result<(), String> {
+        let is_possible = matches!(
+            action,
+            Action::Member(_)
+                | Action::CutLinks(_)
+                | Action::CutClients(_)
+                | Action::Crash { .. }
+                | Action::Start(_)
+                | Action::Pause { .. }
+                | Action::Clock { .. }
+                | Action::WallClock { .. }
+                | Action::RestoreApart { .. }
+                | Action::Holder(_)
+        ) || matches!(action, Action::Call { call, .. } if !matches!(call.request, Request::Auth(_)));
+        if is_possible || self.forks.members.is_empty() {
+            return Ok(());
+        }
+
+        let is_of_all = matches!(action, Action::Restore(_) | Action::ForceNewCluster(_));
+        let is_concerned = |m: &&usize| is_of_all || action.members().contains(&MemberRef::Number(**m));
+        match self.forks.members.keys().find(is_concerned) {
+            Some(m) => Err(format!(
+                "m{m} has left the cluster; it only takes requests, partitions, crashes, pauses and wrong clocks"
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn perform_resolved(
         &mut self,
         number: usize,
@@ -231,7 +309,14 @@ impl World {
                 self.machines[member.number()].pending_crashes.push(pending_crash);
             }
             Action::Start(members) => {
-                members.numbers().into_iter().for_each(|m| self.machines.start_machine(&mut self.env, m))
+                for m in members.numbers() {
+                    if self.is_forked(m) {
+                        self.env.record_action(None, Action::Start(MemberGroup::one(m)));
+                        self.start_forked(m);
+                    } else {
+                        self.machines.start_machine(&mut self.env, m);
+                    }
+                }
             }
             Action::Pause { members, lasts_ns } => {
                 for m in members.numbers() {
@@ -246,6 +331,9 @@ impl World {
             Action::Wipe { member, returns_ns } => self.wipe_for(member.number(), returns_ns)?,
             Action::Restore(source) => self.restore(source.number())?,
             Action::ForceNewCluster(survivor) => self.force_new_cluster(survivor.number())?,
+            Action::Force(member) => self.force(member.number()),
+            Action::Holder(holder) => self.start_holder(holder)?,
+            Action::Unlock(name) => self.unlock(name)?,
             Action::ChangeRelease { member, state_version } => {
                 self.change_release(member.number(), state_version);
             }
@@ -290,6 +378,9 @@ impl World {
             }
             Action::DamagePart { member, part, kind } => {
                 damage_part(&mut self.env, &mut self.machines, member.number(), part, kind)?
+            }
+            Action::RestoreApart { members, backup, keeps_members } => {
+                self.restore_apart(members, backup, keeps_members)?
             }
             Action::Mishandle { member, accident } => {
                 mishandle(&mut self.env, &mut self.machines, member.number(), accident)?
@@ -366,7 +457,7 @@ impl World {
         let Some(Named::Op(op)) = self.script.names.get(name) else {
             return Err(format!("`{name}` is not a request"));
         };
-        let response = op.and_then(|op| self.env.history.ops[op as usize].response.as_ref());
+        let response = op.and_then(history_op).and_then(|op| self.env.history.ops[op].response.as_ref());
         Ok(Credentials::Token(match response.map(|response| &response.result) {
             Some(Ok(Response::Auth { answer: AuthResponse::Token { token, .. }, .. })) => token.clone(),
             _ => Secret::new("no token, since the login failed"),
@@ -380,12 +471,20 @@ impl World {
                 self.network.end_filters();
                 self.machines.iter_mut().for_each(Machine::free_disk);
                 self.faults.replies_to_lose = 0;
+                self.holders.iter_mut().for_each(|holder| holder.is_isolated = false);
+                if self.env.plan.is_like_lab() {
+                    self.end_pauses_and_slow_disks();
+                }
                 self.env.record_action(None, Action::Heal(None));
             }
             Some((_, Some(Named::Cut(cut)))) => {
                 self.faults.end_cut(&mut self.env, &mut self.machines, &mut self.network, &self.checks, *cut)
             }
             Some((_, Some(Named::Firewall))) => {}
+            Some((name, Some(Named::HolderCut(holder)))) => {
+                self.holders[*holder].is_isolated = false;
+                self.env.record_action(None, Action::Heal(Some(name.to_owned())));
+            }
             Some((_, Some(Named::Filter(number)))) => {
                 let number = *number;
                 self.network.end_filter(number);
@@ -396,46 +495,18 @@ impl World {
         Ok(())
     }
 
-    /// Sends a request from a separate client. Returns its number, or `None` if the client could not connect.
-    fn send_step_request(
-        &mut self,
-        step: usize,
-        m: usize,
-        credentials: Credentials,
-        call: &StepRequest,
-    ) -> Option<u32> {
-        let request = request_about(
-            &call.request,
-            call.subject.as_ref().map(|member| self.machines[member.number()].id),
-        );
-        self.clients.record_call(
-            &mut self.env,
-            m,
-            StepRequest { request: request.clone(), ..call.clone() },
-            &credentials,
-        );
-        if self.machines[m].process.is_none() {
-            self.check_outcome(step, &RequestOutcome::NoConnection);
-            return None;
+    fn end_pauses_and_slow_disks(&mut self) {
+        let now_ns = self.env.clock.now_ns;
+        self.holders.iter_mut().for_each(|holder| holder.paused_until_ns = 0);
+
+        // A suspended machine cannot be told from a paused one, and its clock needs the planned end.
+        let is_any_suspended = self.env.history.suspended_ns(now_ns) > 0;
+        for m in 0..self.machines.len() {
+            self.machines[m].disk.faults.sync_ns = self.env.plan.member(m).disk.sync_ns;
+            if self.machines[m].paused_until_ns > now_ns && !is_any_suspended {
+                self.machines[m].paused_until_ns = now_ns;
+                self.machines.schedule_turn_now(&mut self.env, m);
+            }
         }
-        let client = self.clients.add_scripted_client();
-        let op =
-            self.clients.send_request(&mut self.env, &mut self.machines, client, m, (request, credentials));
-        self.env.clock.schedule_after(call.timeout_ns, Event::RequestTimeout { op });
-        self.script.add_request(step, op);
-        Some(op)
-    }
-
-    /// The client received the response to a step's request.
-    pub(super) fn on_scripted_response(&mut self, op: u32) {
-        let response = self.env.history.ops[op as usize].response.as_ref();
-        let outcome = response.map(|response| RequestOutcome::Responded(response.result.clone()));
-        self.on_request_outcome(op, &outcome.expect("the response was just recorded"));
-    }
-
-    /// The client of a step's request timed out, or lost its connection.
-    pub(super) fn on_scripted_loss(&mut self, op: u32) {
-        self.env.performed.abandoned_ops.insert(op as usize);
-        self.on_request_outcome(op, &RequestOutcome::Unknown("in time".to_owned()));
     }
 }

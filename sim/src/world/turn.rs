@@ -266,6 +266,11 @@ impl World {
                 let has_write = waiting.any(|op| is_open_write(&self.env.history.ops[op as usize]));
                 self.env.marks.hit_if(Mark::LeaderChangeUnderWrite, has_write);
             }
+            Note::LostLeader { .. } => {
+                let own =
+                    self.env.history.leaderships.iter().rfind(|leadership| leadership.member == machine.id);
+                self.env.performed.step_downs_ns.extend(own.map(|own| (own.term, self.env.clock.now_ns)));
+            }
             Note::SnapshotReceiving { index, .. } => {
                 machine.directory.receiving = Some(*index);
                 machine.directory.has_received = true;

@@ -1,28 +1,34 @@
 //! The first sentences about a run: what has happened, why, and whether the guarantees allow it.
 
+mod causes;
+mod forks;
+mod locks;
+
+use std::collections::BTreeSet;
 use std::fmt;
 
 use holdfast_core::Request;
+use holdfast_core::status::Status;
 use holdfast_sim::describe;
-use holdfast_sim::history::Op;
+use holdfast_sim::history::{Leadership, Op};
 use holdfast_sim::run::{Failure, arguments, program};
-use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::{Counts, RunOutput};
 
 use crate::experiment::{Experiment, Fault, Symptom, has_random_faults};
-use crate::faults::duration;
+use crate::faults::{duration, time, with_names};
 use crate::findings::{self, Expiry, Fate};
 
 /// Limit for the faults times the turns of a run whose cause is searched without being asked for: a few seconds.
 const SEARCH_TURNS_MAX: u64 = 400_000;
 
-/// Limits for the faults, and the bytes of a key, that an answer names.
-const FAULTS_MAX: usize = 8;
+/// Limit for the bytes of a key that an answer names.
 const KEY_BYTES_MAX: usize = 80;
 
 /// Why the guarantees allow a surprise. Each begins with its heading in docs/use/guarantees.md.
 const FAST_CLOCK: &str = "Leases: the leader measures a TTL with its own clock, so a fast clock shortens it.";
 const UNRENEWED: &str = "Leases: a lease expires if no renewal succeeds within its TTL.";
-const LATE_EXPIRY: &str = "Leases: a lease can expire late, and each new leader gives it its full TTL again.";
+const LATE_EXPIRY: &str =
+    "Leases: a lease can expire late, since each leader measures the TTL anew, by its own clock.";
 const UNKNOWN_RESULT: &str =
     "Errors and timeouts: a write without a result may take effect, even later, or not.";
 const NO_LATENCY: &str = "Durability: requests need a quorum, and no latency is guaranteed.";
@@ -33,6 +39,10 @@ pub struct Answer {
     pub lines: Vec<String>,
     /// The moment that it is about.
     pub at_ns: Option<u64>,
+    /// A few words for that moment.
+    pub title: &'static str,
+    /// A later moment at which its effect can be seen.
+    shown_ns: Option<u64>,
     /// The faults that it names.
     pub cause: Vec<Fault>,
 }
@@ -48,11 +58,23 @@ impl Answer {
         Answer::within(output, failure, u64::MAX)
     }
 
+    /// The moment that shows most: that of the answer, or the last one before the faults end.
+    pub fn moment_ns(&self, output: &RunOutput) -> u64 {
+        self.shown_ns.or(self.at_ns).unwrap_or(output.history.recovery_since.at_ns.saturating_sub(1))
+    }
+
     fn within(output: &RunOutput, failure: Option<&Failure>, turns_max: u64) -> Answer {
         let Some(symptom) = Symptom::of(output, failure) else {
+            let mut draft = Draft::new(output);
+            draft.add_summary();
+            draft.add_forks();
+            draft.add_kept_locks();
+            draft.lines.push("No guarantee is broken.".to_owned());
             return Answer {
-                lines: vec!["No guarantee is broken.".to_owned()],
-                at_ns: None,
+                lines: draft.lines,
+                at_ns: draft.at_ns,
+                title: "",
+                shown_ns: None,
                 cause: Vec::new(),
             };
         };
@@ -61,35 +83,36 @@ impl Answer {
         let completed = matches!(symptom, Symptom::FailedStep(_)).then(|| experiment.complete());
         let (whole, broken) =
             completed.as_ref().map_or((output, failure), |(whole, broken)| (whole, broken.as_ref()));
-        let mut draft =
-            Draft { output: whole, lines: Vec::new(), at_ns: None, allowed_by: None, unknown_write: None };
+        let mut draft = Draft::new(whole);
         draft.add_symptom(symptom, failure, &experiment);
 
-        let fault_count = experiment.faults().len();
-        let mut cause = Vec::new();
-        if has_random_faults(&output.plan) || fault_count as u64 * output.counts.turns > turns_max {
+        let is_slow = experiment.faults().len() as u64 * output.counts.turns > turns_max;
+        let cause = if has_random_faults(&output.plan) || is_slow {
             draft.lines.push(format!(
                 "To find the cause, run `{} why {}`.",
                 program(),
                 arguments(&output.plan)
             ));
+            Vec::new()
         } else {
-            cause = experiment.cause();
-            match draft.unknown_write.filter(|_| cause.is_empty()) {
-                Some(step) => {
-                    // The write happens with or without faults. The surprise is that its client did not know.
-                    cause = Experiment::new(output, Symptom::NoResult(step)).cause();
-                    draft.add_cause("The cause of the missing result", &cause, fault_count);
-                }
-                None => draft.add_cause("The cause", &cause, fault_count),
-            }
-            if draft.unknown_write.is_none() && !cause.is_empty() && experiment.persists_without(&cause) {
-                draft.lines.push("Without that, the other faults lead to the same result.".to_owned());
-            }
-        }
+            draft.add_causes(output, &experiment)
+        };
 
+        draft.add_kept_locks();
+        if let Symptom::TwoHolders(holder) | Symptom::LostLock(holder) = symptom {
+            draft.add_further_losses(holder);
+        }
         draft.add_verdict(symptom, broken);
-        Answer { lines: draft.lines, at_ns: draft.at_ns, cause }
+        // A failed step and a lost lock may have the same background.
+        let mut said = BTreeSet::new();
+        draft.lines.retain(|line| said.insert(line.clone()));
+        Answer {
+            lines: draft.lines,
+            at_ns: draft.at_ns,
+            title: title(symptom),
+            shown_ns: shown_ns(output, symptom),
+            cause,
+        }
     }
 }
 
@@ -111,13 +134,35 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
+    fn new(output: &RunOutput) -> Draft<'_> {
+        Draft { output, lines: Vec::new(), at_ns: None, allowed_by: None, unknown_write: None }
+    }
+
     fn time(&self, at_ns: u64) -> String {
-        format!("{:.1} s", at_ns.saturating_sub(self.output.plan.duration.lead_in_ns) as f64 / 1e9)
+        time(self.output, at_ns)
     }
 
     fn add_event(&mut self, at_ns: u64, clause: &str) {
         self.at_ns.get_or_insert(at_ns);
-        self.lines.push(format!("At {}, {clause}.", self.time(at_ns)));
+        self.lines.push(with_names(self.output, format!("At {}, {clause}.", self.time(at_ns))));
+    }
+
+    /// For a run in which no single thing stands out.
+    fn add_summary(&mut self) {
+        let RunOutput { plan, counts, .. } = self.output;
+        if has_random_faults(plan) {
+            let Counts { faults, leaders, acknowledged, ops, .. } = counts;
+            self.lines.push(format!(
+                "With {faults} faults and {leaders} elections, {acknowledged} of {ops} requests succeed."
+            ));
+            self.lines.push(format!(
+                "`{} why {}` explains the first change of the leader.",
+                program(),
+                arguments(plan)
+            ));
+        } else {
+            self.lines.push("No lock, lease, result or leader is lost.".to_owned());
+        }
     }
 
     fn add_symptom(&mut self, symptom: Symptom, failure: Option<&Failure>, experiment: &Experiment<'_>) {
@@ -138,19 +183,35 @@ impl Draft<'_> {
                     &format!("{refusal}{what}{}", place(experiment.step(step).line)),
                 );
                 self.add_background(step, violation().at.at_ns);
+                self.add_forks();
+                if let Some(Symptom::TwoHolders(holder) | Symptom::LostLock(holder)) =
+                    Symptom::of(self.output, None)
+                {
+                    self.add_overlap();
+                    self.add_lost_lock(holder);
+                }
             }
-            Symptom::EarlyExpiry(id) | Symptom::Expiry(id) => {
-                let lost = findings::lost_leases(self.output);
-                let is_meant =
-                    |it: &&Expiry| it.id == id && it.is_early() == (symptom == Symptom::EarlyExpiry(id));
-                self.add_expiry(lost.iter().find(is_meant).expect("the run has the symptom"));
+            Symptom::TwoClusters | Symptom::LostWrites | Symptom::NewCluster | Symptom::StoppedMember => {
+                self.add_forks()
+            }
+            Symptom::TwoHolders(holder) | Symptom::LostLock(holder) => {
+                self.add_overlap();
+                self.add_lost_lock(holder);
+            }
+            Symptom::EarlyExpiry(_) | Symptom::Expiry(_) => {
+                self.add_expiry(&symptom.expiry(self.output).expect("the run has the symptom"));
+            }
+            Symptom::LateExpiry(..) => {
+                self.add_late_expiry(&symptom.expiry(self.output).expect("the run has the symptom"))
             }
             Symptom::NoResult(step) => {
                 self.add_unknown_result(self.output.performed.steps[step].op.expect("it has sent a request"));
                 self.add_new_leader();
             }
+            Symptom::NoLeader => {}
             Symptom::NewLeader => self.add_new_leader(),
         }
+        self.add_outage();
     }
 
     /// Adds the event that explains the result of a step's request.
@@ -160,6 +221,11 @@ impl Draft<'_> {
         let request = &output.history.ops[op].request;
         if findings::lacks_result(output, op) {
             return self.add_unknown_result(op);
+        }
+
+        let result = output.history.ops[op].response.as_ref().map(|response| &response.result);
+        if matches!(result, Some(Err(status)) if *status != Status::LeaseNotFound) {
+            return;
         }
 
         let last_change = findings::changes_before(&output.history, &output.history.ops[op]).first().copied();
@@ -179,9 +245,7 @@ impl Draft<'_> {
         if let Some(expiry) = expiries.iter().find(|it| Some(it.index) == last_change) {
             self.add_expiry(expiry);
         } else if let Some(expiry) = expiries.iter().find(is_overdue) {
-            self.add_expiry(expiry);
-            self.add_new_leader();
-            self.allowed_by = Some(LATE_EXPIRY);
+            self.add_late_expiry(expiry);
         } else if let Some((write, _)) = findings::fates(output).into_iter().rfind(matters) {
             self.add_unknown_result(write);
             self.unknown_write = output.performed.steps.iter().position(|step| step.op == Some(write));
@@ -199,8 +263,25 @@ impl Draft<'_> {
         }
     }
 
+    fn add_late_expiry(&mut self, expiry: &Expiry) {
+        self.add_expiry(expiry);
+        self.allowed_by = Some(LATE_EXPIRY);
+
+        let history = &self.output.history;
+        let is_between = |it: &&Leadership| (expiry.counted_from_ns..expiry.at_ns).contains(&it.at.at_ns);
+        let elections: Vec<&Leadership> = history.leaderships.iter().filter(is_between).collect();
+        if let Some(last) = elections.last() {
+            let others = match elections.len() {
+                1 => String::new(),
+                count => format!(", as the last of {count} new leaders"),
+            };
+            let m = history.runs[last.run].member;
+            self.add_event(last.at.at_ns, &format!("m{m} is elected and begins the TTL again{others}"));
+        }
+    }
+
     fn add_expiry(&mut self, expiry: &Expiry) {
-        let name = |key: &[u8]| key[..key.len().min(KEY_BYTES_MAX)].escape_ascii().to_string();
+        let name = |key: &[u8]| describe::readable(&key[..key.len().min(KEY_BYTES_MAX)]);
         let keys = match &expiry.keys[..] {
             [] => String::new(),
             [only] => format!(" with the key `{}`", name(only)),
@@ -209,9 +290,12 @@ impl Draft<'_> {
         // Ids are hexadecimal in all output, as in etcd, but decimal in a file.
         let id =
             if (0..10).contains(&expiry.id.0) { String::new() } else { format!(" (id = {})", expiry.id.0) };
+        let what = match self.output.holders.iter().find(|holder| holder.lease == expiry.id) {
+            Some(holder) => format!("{}: the lease expires", locks::loses(holder)),
+            None => format!("lease {:x}{id} expires{keys},", expiry.id.0),
+        };
         let clause = format!(
-            "lease {:x}{id} expires{keys}, {} after its {}, with a TTL of {}",
-            expiry.id.0,
+            "{what} {} after its {}, with a TTL of {}",
             duration(expiry.lasted_ns()),
             if expiry.is_renewed { "last renewal" } else { "grant" },
             duration(expiry.ttl_ns)
@@ -232,7 +316,7 @@ impl Draft<'_> {
         let fate = findings::fates(self.output).remove(&number);
         let end = match fate {
             Some(Fate::Applied { at_ns, .. }) if at_ns > self.output.history.recovery_since.at_ns => {
-                ". The write takes effect anyway, when the faults have ended".to_owned()
+                ". The write takes effect anyway, after the last step".to_owned()
             }
             Some(Fate::Applied { at_ns, .. }) => {
                 format!(". The write takes effect anyway, at {}", self.time(at_ns))
@@ -241,12 +325,28 @@ impl Draft<'_> {
             None => String::new(),
         };
 
+        let step = self.output.performed.steps.iter().find(|step| step.op == Some(number));
+        let until_ns = step.map(|step| findings::waited_until_ns(self.output, step, op));
+        let waited =
+            until_ns.map_or(String::new(), |until_ns| format!(" in {}", duration(until_ns - op.call.at_ns)));
+
         let request = describe::request(&op.request);
         self.add_event(
             op.call.at_ns,
-            &format!("a client sends `{request}` to m{}, and gets no result{end}", op.member),
+            &format!("a client sends `{request}` to m{}, and gets no result{waited}{end}", op.member),
         );
         self.allowed_by = Some(if fate.is_some() { UNKNOWN_RESULT } else { NO_LATENCY });
+    }
+
+    fn add_outage(&mut self) {
+        let Some(outage) = findings::outage(self.output) else { return };
+        let lasts = if outage.end == findings::end_of_script_ns(self.output) {
+            "to the end".to_owned()
+        } else {
+            format!("for {}", duration(outage.end - outage.start))
+        };
+        self.add_event(outage.start, &format!("the cluster loses its leader, and has none {lasts}"));
+        self.allowed_by = self.allowed_by.or(Some(NO_LATENCY));
     }
 
     fn add_new_leader(&mut self) {
@@ -261,38 +361,6 @@ impl Draft<'_> {
         self.add_event(new.at.at_ns, &format!("m{next} {how}, in term {}", new.term));
     }
 
-    fn add_cause(&mut self, subject: &str, cause: &[Fault], fault_count: usize) {
-        let clause = |fault: &Fault| {
-            let times =
-                if fault.steps.len() > 1 { format!(", {} times", fault.steps.len()) } else { String::new() };
-            format!("at {}, {}{times}{}", self.time(fault.at_ns), fault.text, place(fault.line))
-        };
-        let lines = match cause {
-            [] if fault_count == 0 => vec!["No step injects a fault.".to_owned()],
-            [] => vec!["The faults are not the cause: this also happens without all of them.".to_owned()],
-            [only] => vec![format!("{subject}: {}.", clause(only))],
-            several => {
-                let mut lines = vec![format!("{subject} is {} faults together:", several.len())];
-                lines.extend(several.iter().take(FAULTS_MAX).map(|fault| format!("- {}", clause(fault))));
-                lines.extend(
-                    (several.len() > FAULTS_MAX).then(|| format!("- {} more", several.len() - FAULTS_MAX)),
-                );
-                lines
-            }
-        };
-        self.lines.extend(lines);
-
-        if cause.is_empty() && self.allowed_by == Some(FAST_CLOCK) {
-            self.lines.push(
-                "With a correct clock, the lease expires later, but still before the request.".to_owned(),
-            );
-            self.allowed_by = Some(UNRENEWED);
-        }
-        if cause.len() > 1 && self.output.plan.recording.is_some() {
-            self.lines.push("Some of them may only set the timing.".to_owned());
-        }
-    }
-
     /// `broken`: the failure of a check, as opposed to one of a step.
     fn add_verdict(&mut self, symptom: Symptom, broken: Option<&Failure>) {
         let is_of_step = matches!(symptom, Symptom::FailedStep(_));
@@ -301,6 +369,10 @@ impl Draft<'_> {
                 format!("If the run continues, the check `{}` fails: {}.", later.check, later.what)
             }
             Some(_) => "A guarantee or an invariant of Holdfast is broken.".to_owned(),
+            None if self.output.forks.starts.iter().any(|start| start.served.is_some()) => {
+                "The old cluster has broken no guarantee, and none holds from one cluster to another."
+                    .to_owned()
+            }
             None if is_of_step => "No guarantee is broken, only what the scenario expects.".to_owned(),
             None => "No guarantee is broken.".to_owned(),
         });
@@ -308,7 +380,39 @@ impl Draft<'_> {
         if let Some(planted) = self.output.plan.planted {
             self.lines.push(format!("A bug is planted in this run: {}.", planted.about()));
         }
-        self.lines.extend(self.allowed_by.filter(|_| broken.is_none()).map(|rule| format!("See {rule}")));
+        self.lines.extend(
+            self.allowed_by.filter(|_| broken.is_none()).map(|rule| format!("See the guarantees, {rule}")),
+        );
+    }
+}
+
+fn shown_ns(output: &RunOutput, symptom: Symptom) -> Option<u64> {
+    let end_ns = match symptom {
+        Symptom::TwoClusters => output.forks.splits.last()?.span_ns.end.min(output.history.end.at_ns),
+        Symptom::NoResult(step) => {
+            let step = &output.performed.steps[step];
+            findings::waited_until_ns(output, step, &output.history.ops[step.op?])
+                .min(output.history.recovery_since.at_ns)
+        }
+        _ => return None,
+    };
+    end_ns.checked_sub(1)
+}
+
+fn title(symptom: Symptom) -> &'static str {
+    match symptom {
+        Symptom::FailedCheck(_) => "check fails",
+        Symptom::FailedStep(_) => "step fails",
+        Symptom::TwoClusters => "second cluster",
+        Symptom::LostWrites => "writes lost",
+        Symptom::NewCluster => "new cluster",
+        Symptom::StoppedMember => "member stops",
+        Symptom::NoLeader => "no leader",
+        Symptom::TwoHolders(_) => "two holders",
+        Symptom::LostLock(_) => "lock lost",
+        Symptom::EarlyExpiry(_) | Symptom::LateExpiry(..) | Symptom::Expiry(_) => "lease expires",
+        Symptom::NoResult(_) => "request without a result",
+        Symptom::NewLeader => "new leader",
     }
 }
 

@@ -1,19 +1,16 @@
 //! The demonstration: a split brain described line by line, and a planted bug that a search over seeds finds.
 
-use std::path::Path;
-
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{Failure, Report, arguments, program, run_plan, run_world};
-use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::{RunOutput, World};
 
-use crate::explain::{Page, Subject, Window, picture};
+use crate::explain::{Page, Subject, Window};
+use crate::guide;
 use crate::story::describe_run;
 
-/// The scenario that is shown. Its text is compiled in, so that the tool needs no file.
-pub const SCENARIO: &str = "scenarios/fast/split_brain.toml";
-const SCENARIO_TEXT: &str = include_str!("../../../scenarios/fast/split_brain.toml");
+/// The scenario of the guide that is shown.
+pub const SCENARIO: &str = "two-clusters";
 
 /// The planted bug: a follower's read uses the read index of an earlier one, as in etcd's issue #20418.
 pub const PLANTED: PlantedFault = PlantedFault::StaleReadIndex;
@@ -27,19 +24,15 @@ pub struct DemoRun {
     pub report: Report,
     pub lines: Vec<String>,
     pub page: Page,
-    /// The run until the faults end, as SVG.
-    pub picture: String,
 }
 
-/// Runs the scenario. Errors: the failure as text, or an error in the scenario file.
+/// Runs the scenario. Errors: the failure as text.
 pub fn split_brain(seed: u64) -> Result<DemoRun, String> {
-    let scenario = Scenario::parse(Path::new(SCENARIO), SCENARIO_TEXT.to_owned());
-    let scenario = scenario.map_err(|error| error.to_string())?;
+    let scenario = guide::find(SCENARIO).expect("it is in the guide");
     let (result, output, page) = run_with_page(scenario.plan(seed))?;
     let report = result.map_err(|failure| failure.to_string())?;
     let lines = describe_run(&output);
-    let picture = picture(&output, 0, output.history.recovery_since.at_ns);
-    Ok(DemoRun { about: scenario.about, report, lines, page, picture })
+    Ok(DemoRun { about: scenario.about, report, lines, page })
 }
 
 /// A planted bug that was found.

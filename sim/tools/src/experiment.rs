@@ -1,37 +1,25 @@
 //! Finds the cause of what has happened in a run, by running its script again with changes.
 
+mod symptom;
+
 use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_core::Request;
-use holdfast_core::base::LeaseId;
-use holdfast_scenarios::{Action, ScenarioStep, When};
+use holdfast_scenarios::{Action, ScenarioStep, When, member_number};
 use holdfast_sim::plan::{Plan, Profile, SECOND};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::script::{Expectations, Script};
 use holdfast_sim::world::{RunOutput, World};
 
 use crate::{faults, findings};
+pub use symptom::Symptom;
 
 /// The longest TTL that is tried.
 const TTL_S_MAX: i64 = 60;
-
-/// What an experiment looks for in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Symptom {
-    FailedCheck(&'static str),
-    FailedStep(usize),
-    /// The lease expires before its TTL has passed.
-    EarlyExpiry(LeaseId),
-    /// The lease expires before the script ends.
-    Expiry(LeaseId),
-    /// The client of this step does not learn the result of its request.
-    NoResult(usize),
-    NewLeader,
-}
+const TTL_STEP_S: usize = 5;
 
 /// A fault of the script, with all its repetitions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
     /// 0: it is in no file.
     pub line: u32,
@@ -47,64 +35,8 @@ pub struct Experiment<'a> {
     symptom: Symptom,
     /// All steps, including those that the run has not reached.
     script: Vec<ScenarioStep>,
-}
-
-impl Symptom {
-    /// The most serious one of a run.
-    pub fn of(output: &RunOutput, failure: Option<&Failure>) -> Option<Symptom> {
-        if let Some(failure) = failure {
-            let failed_step = output.performed.failed_step.map(Symptom::FailedStep);
-            return failed_step.or(Some(Symptom::FailedCheck(failure.violation.check)));
-        }
-
-        // A lease that its client has tried to keep matters most, and then one with keys.
-        let leases = findings::lost_leases(output);
-        let lease =
-            leases.iter().rev().max_by_key(|it| (it.is_early(), it.failed_renewals > 0, !it.keys.is_empty()));
-        let expiry =
-            lease.map(|it| if it.is_early() { Symptom::EarlyExpiry(it.id) } else { Symptom::Expiry(it.id) });
-
-        let mut others = (0..output.performed.steps.len()).map(Symptom::NoResult).chain([Symptom::NewLeader]);
-        expiry.or_else(|| others.find(|symptom| symptom.is_in(output)))
-    }
-
-    fn is_in(self, output: &RunOutput) -> bool {
-        let performed = &output.performed;
-        match self {
-            Symptom::FailedCheck(_) => unreachable!("only the checks at the end of a run show that"),
-            Symptom::FailedStep(step) => performed.failed_step == Some(step),
-            Symptom::EarlyExpiry(id) => {
-                findings::lost_leases(output).iter().any(|it| it.id == id && it.is_early())
-            }
-            Symptom::Expiry(id) => findings::lost_leases(output).iter().any(|it| it.id == id),
-            Symptom::NoResult(step) => performed
-                .steps
-                .get(step)
-                .and_then(|step| step.op)
-                .is_some_and(|op| findings::lacks_result(output, op)),
-            Symptom::NewLeader => findings::change_of_leader(output).is_some(),
-        }
-    }
-
-    /// Returns the run of a plan if it has this symptom. Other expectations are ignored, since a change may break them.
-    pub fn reproduce(self, plan: Plan) -> Option<RunOutput> {
-        let expectations = if let Symptom::FailedStep(step) = self {
-            Expectations::OfStep(step)
-        } else {
-            Expectations::None
-        };
-        let mut world = World::new(plan, false).with_expectations(expectations);
-
-        if let Symptom::FailedCheck(_) = self {
-            let (result, output) = run_world(world);
-            return (Symptom::of(&output, Some(&result.err()?)) == Some(self)).then_some(output);
-        }
-
-        // Most of a run is its recovery, which only the checks need.
-        world.schedule_first_events();
-        catch_unwind(AssertUnwindSafe(|| world.process_events_until(World::has_finished_script))).ok()?;
-        Some(world.into_outcome()).filter(|output| self.is_in(output))
-    }
+    /// Later steps cannot have caused the symptom.
+    horizon_ns: u64,
 }
 
 /// Whether the seed draws faults that no step contains.
@@ -115,7 +47,17 @@ pub fn has_random_faults(plan: &Plan) -> bool {
 
 impl<'a> Experiment<'a> {
     pub fn new(original: &'a RunOutput, symptom: Symptom) -> Experiment<'a> {
-        Experiment { original, symptom, script: Script::<()>::new(original.plan.script.clone()).steps }
+        // Among random faults, a later one would soon bring another new leader.
+        let is_first_of_many = symptom == Symptom::NewLeader && original.plan.recording.is_some();
+        let election = findings::change_of_leader(original).filter(|_| is_first_of_many);
+        let horizon_ns = election.map_or(original.history.end.at_ns, |[_, new]| new.at.at_ns);
+
+        Experiment {
+            original,
+            symptom,
+            script: Script::<()>::new(original.plan.script.clone()).steps,
+            horizon_ns,
+        }
     }
 
     pub fn step(&self, number: usize) -> &ScenarioStep {
@@ -126,13 +68,22 @@ impl<'a> Experiment<'a> {
     pub fn faults(&self) -> Vec<Fault> {
         let mut all: Vec<Fault> = Vec::new();
         for (number, performed) in self.original.performed.steps.iter().enumerate() {
-            let Some(text) = faults::describe(&performed.action, self.original.history.ids.len()) else {
-                continue;
-            };
+            let is_explained =
+                [Symptom::FailedStep(number), Symptom::NoResult(number)].contains(&self.symptom);
+            let intervention =
+                faults::describe_intervention(&performed.action, self.original.plan.recording.is_some());
+            let fault = faults::describe(&performed.action, self.original.history.ids.len());
+            let Some(text) = fault.or(intervention.filter(|_| !is_explained)) else { continue };
+
             let step = &self.script[number];
             let at_ns =
                 if let When::At(at_ns) = step.when { at_ns.max(performed.at_ns) } else { performed.at_ns };
 
+            if at_ns > self.horizon_ns {
+                continue;
+            }
+
+            let text = with_role(&text, findings::leader_at(&self.original.history, at_ns));
             match all.iter_mut().find(|fault| self.script[fault.steps[0]] == *step) {
                 Some(repeated) => repeated.steps.push(number),
                 None => all.push(Fault { line: step.line, at_ns, text, steps: vec![number] }),
@@ -143,8 +94,21 @@ impl<'a> Experiment<'a> {
 
     /// Faults that together produce the symptom. It removes groups of the others, down to single ones.
     pub fn cause(&self) -> Vec<Fault> {
+        self.cause_without(Vec::new())
+    }
+
+    /// Other faults that would produce the symptom without those of the cause.
+    pub fn second_cause(&self, first: &[Fault]) -> Vec<Fault> {
+        if !first.is_empty() && self.persists_without(first) {
+            self.cause_without(first.to_vec())
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn cause_without(&self, mut removed: Vec<Fault>) -> Vec<Fault> {
         let mut kept = self.faults();
-        let mut removed = Vec::new();
+        kept.retain(|fault| !removed.contains(fault));
 
         let mut length = kept.len();
         while length > 0 {
@@ -170,7 +134,8 @@ impl<'a> Experiment<'a> {
         let steps = plan.script.iter_mut().zip(&self.original.performed.steps).enumerate();
         for (number, (step, performed)) in steps.skip(removed.first().copied().unwrap_or(usize::MAX)) {
             // Without the fault, a condition may never hold, and a role may belong to another member or to none.
-            if matches!(step.when, When::Once { .. }) {
+            // And a request may take less time.
+            if matches!(step.when, When::Once { .. }) || self.original.plan.is_like_lab() {
                 step.when = When::At(performed.at_ns);
             }
             step.action = match &performed.action {
@@ -181,9 +146,9 @@ impl<'a> Experiment<'a> {
                 action => action.clone(),
             };
 
-            if let Some(name) = &step.name {
+            if let Some(name) = faults::healed_as(&step.name, &performed.action) {
                 removed_names.remove(name);
-                removed_names.extend(removed.contains(&number).then(|| name.clone()));
+                removed_names.extend(removed.contains(&number).then(|| name.to_owned()));
             }
         }
         self.symptom.reproduce(plan).is_some()
@@ -192,10 +157,20 @@ impl<'a> Experiment<'a> {
     /// The shortest TTL with which the symptom is gone, if it has to do with a lost lease.
     pub fn sufficient_ttl_s(&self) -> Option<i64> {
         let lost = findings::lost_leases(self.original);
-        let shortest_s = lost.iter().map(|expiry| (expiry.ttl_ns / SECOND).cast_signed()).min()?;
+        let shortest_s = match self.symptom {
+            Symptom::TwoHolders(holder) | Symptom::LostLock(holder) => {
+                self.original.holders[holder].holder.ttl_s
+            }
+            Symptom::LateExpiry(..) => return None,
+            _ => lost.iter().map(|expiry| expiry.ttl_ns / SECOND).min()?,
+        };
 
-        let longer: Vec<i64> = (shortest_s + 1..=TTL_S_MAX).collect();
-        longer.get(longer.partition_point(|ttl_s| self.persists_with_ttl(*ttl_s))).copied()
+        let longer: Vec<i64> = (shortest_s.cast_signed() + 1..=TTL_S_MAX).collect();
+        let enough = longer.get(longer.partition_point(|ttl_s| self.persists_with_ttl(*ttl_s))).copied();
+
+        // A longer TTL also moves the renewals, so the search can miss one that helps.
+        enough
+            .or_else(|| longer.into_iter().step_by(TTL_STEP_S).find(|ttl_s| !self.persists_with_ttl(*ttl_s)))
     }
 
     /// Gives all leases at least this TTL.
@@ -207,33 +182,64 @@ impl<'a> Experiment<'a> {
             {
                 grant.ttl = grant.ttl.max(ttl_s);
             }
+            if let Action::Holder(holder) = &mut step.action {
+                holder.ttl_s = holder.ttl_s.max(ttl_s.unsigned_abs());
+            }
+        }
+
+        // A lock that is only lost after the last step is lost all the same.
+        if !self.original.holders.is_empty() {
+            plan.script.push(ScenarioStep {
+                when: When::After(ttl_s.unsigned_abs() * SECOND),
+                ..ScenarioStep::new(0)
+            });
         }
         plan.allow_for_script();
-        self.symptom.reproduce(plan).is_some()
+        let symptom = if let Symptom::TwoHolders(holder) = self.symptom {
+            Symptom::LostLock(holder)
+        } else {
+            self.symptom
+        };
+        symptom.reproduce(plan).is_some()
     }
 
     /// Continues a run that a step has ended, so that the checks at its end apply too.
     pub fn complete(&self) -> (RunOutput, Option<Failure>) {
         let plan = self.plan_with_steps(self.original.performed.steps.len());
-        let (result, output) = run_world(World::new(plan, false).with_expectations(Expectations::None));
+        let world = World::new(plan, false).with_expectations(Expectations::None);
+        let (result, output) =
+            run_world(if self.original.record.is_some() { world.with_record() } else { world });
         (output, result.err())
     }
 
     /// The plan as far as the run has come.
     fn plan(&self) -> Plan {
         let performed = &self.original.performed;
-        self.plan_with_steps(performed.steps.len().max(performed.failed_step.map_or(0, |step| step + 1)))
+        let count = performed.steps.partition_point(|step| step.at_ns <= self.horizon_ns);
+        self.plan_with_steps(count.max(performed.failed_step.map_or(0, |step| step + 1)))
     }
 
     fn plan_with_steps(&self, count: usize) -> Plan {
         let mut script = self.script[..count].to_vec();
         if count < self.script.len() {
-            // The faults must not end before the moment of the failure.
-            script.push(ScenarioStep {
-                when: When::At(self.original.history.end.at_ns + 1),
-                ..ScenarioStep::new(0)
-            });
+            // The faults must not end before the symptom, and an election may take longer in another run.
+            let slack_ns =
+                if self.symptom == Symptom::NewLeader { 2 * self.original.plan.election_ns() } else { 1 };
+            let end_ns = self.horizon_ns + slack_ns;
+            script.push(ScenarioStep { when: When::At(end_ns), ..ScenarioStep::new(0) });
         }
         Plan { script, ..(*self.original.plan).clone() }
     }
+}
+
+/// Says so if the first member in a text is the leader.
+fn with_role(text: &str, leader: Option<usize>) -> String {
+    let mut words: Vec<&str> = text.split(' ').collect();
+    let first = words.iter().position(|word| member_number(word.trim_start_matches('(')).is_some());
+    if let Some((at, m)) = first.zip(leader)
+        && words[at] == format!("m{m}")
+    {
+        words.insert(at, "the leader");
+    }
+    words.join(" ")
 }

@@ -1,20 +1,20 @@
-//! A run as one HTML page: its story, a space-time diagram, the state of each member, and every event, step by step.
+//! A run as one HTML page: the answer, the lanes, the story, the members at any moment, and below them every message.
 //!
-//! The page is a single file that loads nothing: it contains its styles, scripts and the run. A run has about 100,000
-//! events; the page has those around the failure (`Window`), and its scripts draw only the visible ones.
+//! The page is a single file that loads nothing: it contains its styles, scripts and the run. Of a very long run, it
+//! has only the messages around the failure (`Window`).
 
 pub mod events;
+mod moments;
 mod picture;
 mod tables;
 
 pub use events::{Bound, Window};
+use holdfast_incident::page::{escape, lanes};
 use holdfast_sim::run::Failure;
 use holdfast_sim::world::RunOutput;
-pub use picture::picture;
 use tables::Tables;
 
 use crate::answer::Answer;
-use crate::story::describe_run;
 
 /// The run that a page explains.
 pub struct Subject<'a> {
@@ -32,12 +32,16 @@ pub struct Subject<'a> {
 pub struct Page {
     pub html: String,
     pub answer: Answer,
+    /// The lanes as an SVG file.
+    pub picture: String,
     pub events: usize,
     pub of: usize,
 }
 
 const FRAME: &str = include_str!("explain/page.html");
-const STYLE: &str = include_str!("explain/page.css");
+const STYLES: [&str; 3] =
+    [lanes::STYLE, include_str!("explain/page.css"), include_str!("explain/moment.css")];
+const MODULE: &str = include_str!("explain/moment.js");
 /// In the order in which they depend on each other.
 const SCRIPTS: [&str; 5] = [
     include_str!("explain/run.js"),
@@ -63,34 +67,71 @@ impl Subject<'_> {
         let events = range.len();
         let of = all.len();
         let answer = Answer::of(self.output, self.failure);
-        let mut run = Tables::new(self, record).write(&all, range);
-        run["opensAt"] = answer.at_ns.unwrap_or(self.output.history.recovery_since.at_ns).into();
-        let run = run.to_string();
+        let drawn_ns = match window {
+            Window { from: None, to: None } => picture::default_span_ns(self.output, &answer),
+            _ => all[range.start].at.at_ns..all[range.end - 1].at.at_ns,
+        };
+        let picture = picture::picture(self.output, &answer, drawn_ns);
+        let moments = moments::write(self.output, &picture, answer.moment_ns(self.output));
+        let run = Tables::new(self, record).write(&all, range);
+
         let mut failure = match self.failure {
             Some(failure) => failure.to_string(),
             None => format!("all checks passed\n run      {}\n replay   {}", self.about, self.replay),
         };
         let names = record.members.iter().enumerate().map(|(m, id)| format!("m{m} {id:x}"));
         failure.push_str(&format!("\n members  {}", names.collect::<Vec<_>>().join("  ")));
-        let html = FRAME
-            .replace("{{title}}", &escape(&self.about))
-            .replace("{{state}}", if self.failure.is_some() { "failed" } else { "passed" })
-            .replace("{{answer}}", &escape(&answer.to_string()))
-            .replace("{{failure}}", &escape(&failure))
-            .replace("{{story}}", &escape(&describe_run(self.output).join("\n")))
-            .replace("{{style}}", STYLE)
-            .replace("{{script}}", &SCRIPTS.concat())
-            // The run is inserted last, so that no placeholder in it is replaced. Without `<` it cannot close its
-            // element.
-            .replace("{{run}}", &run.replace('<', "\\u003c"));
-        Ok(Page { html, answer, events, of })
+        if !self.output.forks.starts.is_empty() {
+            failure.push_str(
+                "\nThese are the messages of the old cluster, for which a forced or restored member is down.",
+            );
+        }
+
+        let html = fill(|name| match name {
+            "title" => escape(&self.about),
+            "state" => if self.failure.is_some() { "failed" } else { "passed" }.to_owned(),
+            "answer" => answer_html(&answer),
+            "lanes" => picture.element(),
+            "failure" => escape(&failure),
+            "style" => STYLES.concat(),
+            "script" => SCRIPTS.concat(),
+            "module" => MODULE.to_owned(),
+            "run" => embedded(&run),
+            "moments" => embedded(&moments),
+            other => unreachable!("the frame has no place `{other}`"),
+        });
+        Ok(Page { html, answer, picture: picture.file(), events, of })
     }
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-        .replace("{{", "{&#123;")
+/// The first sentence and the cause are bold.
+fn answer_html(answer: &Answer) -> String {
+    let lines = answer.lines.iter().enumerate().map(|(number, line)| {
+        let is_bold = number == 0 || line.starts_with("The cause") || line.starts_with("- ");
+        let html = with_code(&escape(line));
+        if is_bold { format!("<strong>{html}</strong>") } else { html }
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Shows what stands between backticks as code.
+fn with_code(html: &str) -> String {
+    let parts = html.split('`').zip([false, true].into_iter().cycle());
+    parts
+        .map(|(part, is_code)| if is_code { format!("<code>{part}</code>") } else { part.to_owned() })
+        .collect()
+}
+
+/// Replaces each `{{name}}` of the frame. What is inserted is not searched again.
+fn fill(text_of: impl Fn(&str) -> String) -> String {
+    let parts = FRAME.split("{{").map(|part| match part.split_once("}}") {
+        Some((name, rest)) => text_of(name) + rest,
+        None => part.to_owned(),
+    });
+    parts.collect()
+}
+
+/// Without `<`, the JSON cannot close its element.
+fn embedded(json: &serde_json::Value) -> String {
+    json.to_string().replace('<', "\\u003c")
 }

@@ -1,11 +1,15 @@
 //! Puts faults into words. The `match` lists every action, so a new fault does not compile without its sentence.
 
+pub mod periods;
+
+use holdfast_core::Request;
 use holdfast_incident::words::{self, printable};
 use holdfast_scenarios::{
-    Action, Damage, DamageKind, Down, FilterAction, FlushFault, MemberGroup, MessageFilter,
+    Action, Damage, DamageKind, Down, FilterAction, FlushFault, HolderFault, MemberGroup, MessageFilter,
 };
 use holdfast_sim::describe::{cut, group, member};
 use holdfast_sim::plan::{MS, SECOND};
+use holdfast_sim::world::RunOutput;
 
 /// A clause in the present tense. `None`: the action is no fault.
 pub fn describe(action: &Action, member_count: usize) -> Option<String> {
@@ -59,14 +63,67 @@ pub fn describe(action: &Action, member_count: usize) -> Option<String> {
         }
         Action::Wipe { member: m, .. } => format!("{} loses its disk", member(m)),
         Action::Restore(source) => format!("all members are restored from a backup of {}", member(source)),
-        Action::ForceNewCluster(survivor) => format!("{} starts with --force-new-cluster", member(survivor)),
+        Action::ForceNewCluster(m) | Action::Force(m) => {
+            format!("{} is started with --force-new-cluster", member(m))
+        }
+        Action::RestoreApart { members, keeps_members, .. } => {
+            let how = if *keeps_members { "with the old list of members" } else { "as a new cluster" };
+            format!("{} restored from a backup, {how}", is(members))
+        }
 
         Action::Heal(_) | Action::Start(_) | Action::Release { .. } => return None,
+        Action::Holder(_) | Action::Unlock(_) => return None,
         Action::Wait | Action::Advance(_) | Action::Member(_) => return None,
         Action::Call { .. } | Action::CompactAll(_) | Action::Open { .. } | Action::Stream { .. } => {
             return None;
         }
     })
+}
+
+/// The same for a request with which an operator changes the cluster. `is_random`: random clients revoke and compact
+/// all the time.
+pub fn describe_intervention(action: &Action, is_random: bool) -> Option<String> {
+    let call = match action {
+        Action::Call { call, .. } => call,
+        Action::CompactAll(_) => return Some("the history is compacted".to_owned()),
+        _ => return None,
+    };
+
+    let subject = call.subject.as_ref().map_or("a member".to_owned(), member);
+    Some(match &call.request {
+        Request::MemberAdd { is_learner: false, .. } => "a voter is added".to_owned(),
+        Request::MemberRemove { .. } => format!("{subject} is removed"),
+        Request::MemberPromote { .. } => format!("{subject} is promoted"),
+        Request::MoveLeader { .. } => format!("the leadership is moved to {subject}"),
+        Request::HandOver => "the leader hands over".to_owned(),
+        Request::Compact(compact) if !is_random => {
+            format!("the history is compacted at revision {}", compact.revision)
+        }
+        Request::LeaseRevoke { id } if !is_random => format!("lease {:x} is revoked", id.0),
+        _ => return None,
+    })
+}
+
+/// The name with which `heal` ends the fault of a step: that of the step, or else that of an isolated holder.
+pub fn healed_as<'a>(name: &'a Option<String>, action: &'a Action) -> Option<&'a str> {
+    let isolation = action.as_holder_fault().filter(|(_, fault)| *fault == HolderFault::Isolate);
+    name.as_deref().or(isolation.map(|(holder, _)| holder))
+}
+
+/// Replaces the ids of members by their names.
+pub fn with_names(output: &RunOutput, mut text: String) -> String {
+    if text.contains("member ") || text.contains(" (") {
+        for (m, id) in output.history.ids.iter().enumerate() {
+            text =
+                text.replace(&format!("member {id:x}"), &format!("m{m}")).replace(&format!(" ({id:x})"), "");
+        }
+    }
+    text
+}
+
+/// A time of the run, on the clock of its scenario.
+pub fn time(output: &RunOutput, at_ns: u64) -> String {
+    format!("{:.1} s", at_ns.saturating_sub(output.plan.duration.lead_in_ns) as f64 / 1e9)
 }
 
 pub fn duration(ns: u64) -> String {
@@ -80,6 +137,12 @@ fn is(members: &MemberGroup) -> String {
 }
 
 fn partition(member_count: usize, links: &[(usize, usize)]) -> String {
+    let is_isolated = |m: &usize| {
+        links.len() == 2 * (member_count - 1) && links.iter().all(|(from, to)| from == m || to == m)
+    };
+    if let Some(m) = (0..member_count).find(is_isolated) {
+        return format!("m{m} is cut off from the other members");
+    }
     if links.iter().all(|(from, to)| links.contains(&(*to, *from))) {
         return format!("the network is cut ({})", cut(member_count, links, &[]));
     }
@@ -90,12 +153,13 @@ fn partition(member_count: usize, links: &[(usize, usize)]) -> String {
 fn crash(members: &MemberGroup, power: bool, down: Down) -> String {
     let how = if power { "switched off" } else { "killed" };
     match down {
+        Down::For(0) if !power => format!("{} restarted", is(members)),
         Down::For(ns) => format!("{} {how}, and down for {}", is(members), duration(ns)),
         Down::Random | Down::UntilStarted => format!("{} {how}", is(members)),
     }
 }
 
-fn offset(ahead_s: i64) -> String {
+pub fn offset(ahead_s: i64) -> String {
     let distance = duration(ahead_s.unsigned_abs() * SECOND);
     match ahead_s {
         ..0 => format!("{distance} behind"),

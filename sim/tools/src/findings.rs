@@ -1,15 +1,21 @@
 //! Finds what the author of a scenario may want explained: lost leases, requests without a result, and new leaders.
 
+pub mod locks;
+
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use holdfast_core::base::{KeyRange, LeaseId};
+use holdfast_core::status::Status;
 use holdfast_core::{Request, Response};
+use holdfast_scenarios::{Action, REQUEST_TIMEOUT_NS};
 use holdfast_sim::check::{AppliedLog, Checked, matching};
 use holdfast_sim::history::{History, Leadership, Op};
 use holdfast_sim::oracle::model::{ModelCommand, is_read_only};
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::RunOutput;
+use holdfast_sim::world::recorded_plan::PerformedStep;
 
 /// A lease that has expired.
 pub struct Expiry {
@@ -40,6 +46,11 @@ impl Expiry {
 
     pub fn is_early(&self) -> bool {
         self.lasted_ns() < self.ttl_ns
+    }
+
+    /// How much longer than its TTL it has lasted.
+    pub fn delay_ns(&self) -> u64 {
+        self.lasted_ns().saturating_sub(self.ttl_ns)
     }
 
     /// Whether a request names the lease or one of its keys.
@@ -95,7 +106,7 @@ fn scripted_ops(output: &RunOutput) -> impl DoubleEndedIterator<Item = &Op> {
 }
 
 /// The time of the last step, or of the last response to one.
-fn end_of_script_ns(output: &RunOutput) -> u64 {
+pub fn end_of_script_ns(output: &RunOutput) -> u64 {
     let responses = scripted_ops(output).filter_map(|op| Some(op.response.as_ref()?.at.at_ns));
     responses.chain(output.performed.steps.last().map(|step| step.at_ns)).max().unwrap_or(0)
 }
@@ -106,7 +117,7 @@ pub fn committed_ns(history: &History, index: usize) -> u64 {
     entry.led_ns.unwrap_or(entry.seen.at_ns)
 }
 
-/// The expiries of the leases that steps have granted, oldest first.
+/// The expiries of the leases that steps or holders have granted, oldest first.
 pub fn expiries(output: &RunOutput) -> Vec<Expiry> {
     let history = &output.history;
     let model = AppliedLog::of(history).model;
@@ -114,7 +125,9 @@ pub fn expiries(output: &RunOutput) -> Vec<Expiry> {
     let expiry = |(id, _, index, ttl_s): (LeaseId, usize, usize, i64)| {
         let ModelCommand::Expire { .. } = history.log[index - 1].command else { return None };
         let at_ns = committed_ns(history, index);
-        let earlier = || scripted_ops(output).filter(|op| op.call.at_ns <= at_ns);
+        let holder = output.holders.iter().find(|holder| holder.lease == id);
+        let of_holder = || holder.into_iter().flat_map(|holder| &holder.ops).map(|op| &history.ops[*op]);
+        let earlier = || scripted_ops(output).chain(of_holder()).filter(|op| op.call.at_ns <= at_ns);
         let last = earlier().rfind(|op| extends(op, id))?;
         let renewal = Request::LeaseKeepAlive { id };
 
@@ -126,7 +139,12 @@ pub fn expiries(output: &RunOutput) -> Vec<Expiry> {
             at_ns,
             counted_from_ns: last.call.at_ns,
             is_renewed: last.request == renewal,
-            failed_renewals: earlier().filter(|op| op.call > last.call && op.request == renewal).count(),
+            failed_renewals: match holder {
+                Some(holder) => {
+                    holder.renewals_ns.iter().filter(|ns| (last.call.at_ns + 1..at_ns).contains(ns)).count()
+                }
+                None => earlier().filter(|op| op.call > last.call && op.request == renewal).count(),
+            },
         })
     };
     let mut all: Vec<Expiry> = model.ended_leases().filter_map(expiry).collect();
@@ -141,7 +159,7 @@ pub fn lost_leases(output: &RunOutput) -> Vec<Expiry> {
 }
 
 /// Whether a request has granted or renewed this lease.
-fn extends(op: &Op, lease: LeaseId) -> bool {
+pub fn extends(op: &Op, lease: LeaseId) -> bool {
     match op.response.as_ref().map(|response| &response.result) {
         Some(Ok(Response::LeaseGrant { id, ttl, .. } | Response::LeaseKeepAlive { id, ttl, .. })) => {
             *id == lease && *ttl > 0
@@ -152,7 +170,21 @@ fn extends(op: &Op, lease: LeaseId) -> bool {
 
 /// Whether the client does not know what has become of a request.
 pub fn lacks_result(output: &RunOutput, op: usize) -> bool {
-    matching::is_open(&output.history.ops[op]) || output.performed.abandoned_ops.contains(&op)
+    let sent = &output.history.ops[op];
+    let status = sent.response.as_ref().and_then(|response| response.result.as_ref().err());
+    let is_refused = matches!(status, Some(Status::NoSpace | Status::Unhealthy));
+    (matching::is_open(sent) && !is_refused) || output.performed.abandoned_ops.contains(&op)
+}
+
+/// When the client of a step has had a response, a timeout or a broken connection.
+pub fn waited_until_ns(output: &RunOutput, step: &PerformedStep, op: &Op) -> u64 {
+    let timeout_ns =
+        if let Action::Call { call, .. } = &step.action { call.timeout_ns } else { REQUEST_TIMEOUT_NS };
+    // A success that has not reached its client ends no wait.
+    let is_abandoned = step.op.is_some_and(|op| output.performed.abandoned_ops.contains(&op));
+    let responded = op.response.as_ref().filter(|_| !is_abandoned).map(|response| response.at);
+    let ends = [responded, output.history.runs[op.run].until];
+    ends.iter().flatten().map(|at| at.at_ns).fold(op.call.at_ns + timeout_ns, u64::min)
 }
 
 /// By the number of the request. There are none if the log contradicts the responses.
@@ -191,4 +223,27 @@ pub fn change_of_leader(output: &RunOutput) -> Option<[Leadership; 2]> {
     let span = output.plan.duration.lead_in_ns..=end_of_script_ns(output);
     let pair = output.history.leaderships.windows(2).find(|pair| span.contains(&pair[1].at.at_ns))?;
     Some([pair[0], pair[1]])
+}
+
+/// The member that was elected last before this time, if it still ran then.
+pub fn leader_at(history: &History, at_ns: u64) -> Option<usize> {
+    let run = &history.runs[history.leaderships.iter().rfind(|it| it.at.at_ns <= at_ns)?.run];
+    run.until.is_none_or(|until| until.at_ns >= at_ns).then_some(run.member)
+}
+
+/// The first time during the script for which the cluster lacks a leader for longer than an election takes.
+pub fn outage(output: &RunOutput) -> Option<Range<u64>> {
+    let leaderships = &output.history.leaderships;
+    let end_ns = end_of_script_ns(output);
+    let mut gaps = leaderships.iter().enumerate().filter_map(|(number, leadership)| {
+        let crashed_ns = output.history.runs[leadership.run].until.map(|until| until.at_ns);
+        let from_ns = output.performed.step_downs_ns.get(&leadership.term).copied().or(crashed_ns)?;
+        Some(from_ns..leaderships.get(number + 1).map_or(end_ns, |next| next.at.at_ns.min(end_ns)))
+    });
+
+    let is_long = |gap: &Range<u64>| {
+        let timeouts = if gap.end == end_ns { 1 } else { 3 };
+        gap.end >= gap.start + timeouts * output.plan.election_ns()
+    };
+    gaps.find(is_long).filter(|_| output.forks.starts.is_empty())
 }

@@ -1,7 +1,12 @@
 //! Puts a recorded run into sentences. Stories, pages and transcripts select them by topic, and lay them out.
 
+mod unrecorded;
+
+use std::collections::BTreeSet;
+
 use holdfast_core::boundary::StreamOp;
-use holdfast_scenarios::{Action, FlushFault, is_unknown};
+use holdfast_scenarios::{Action, is_unknown};
+use holdfast_sim::check::matching::goes_through_log;
 use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
 use holdfast_sim::oracle::model::ModelCommand;
@@ -12,7 +17,6 @@ use raft::StateRole;
 
 use crate::explain::events::{Event, merge};
 use crate::faults::{self, filtered_messages};
-use crate::findings::{self, Fate};
 
 /// A request that takes longer has two sentences: one when it is sent, one when its response arrives.
 const LONG_NS: u64 = 500_000_000;
@@ -35,8 +39,10 @@ pub enum Topic {
     Fault,
     /// Votes and watch messages, and starts and faults of disks without details.
     Protocol,
-    /// A request that was sent during the faults, or its result.
+    /// The request of a step, or its result.
     Request,
+    /// The same for a client of a workload.
+    RandomRequest,
     /// How many requests during the faults have succeeded.
     RequestCount,
     Expiry,
@@ -47,6 +53,7 @@ pub enum Topic {
 /// All sentences about a run, in order. A run without a record has none.
 pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
     let Some(record) = &output.record else { return Vec::new() };
+    let client_of = |op: usize| output.history.ops[op].client;
     let mut narrator = Narrator {
         record,
         history: &output.history,
@@ -56,6 +63,14 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         filters: Vec::new(),
         held: Vec::new(),
         has_full_disk: false,
+        isolated_holders: Vec::new(),
+        of_steps: output.performed.steps.iter().filter_map(|step| step.op).map(client_of).collect(),
+        of_holders: output
+            .holders
+            .iter()
+            .flat_map(|holder| holder.ops.iter().copied())
+            .map(client_of)
+            .collect(),
         sentences: Vec::new(),
     };
     let mut actions = output.performed.done.iter().peekable();
@@ -67,7 +82,7 @@ pub fn narrate(output: &RunOutput) -> Vec<Sentence> {
         narrator.event(timed.event);
     }
     actions.for_each(|action| narrator.action(action));
-    narrator.sentences.extend(unrecorded_events(output));
+    narrator.sentences.extend(unrecorded::sentences(output));
     narrator.sentences.sort_by_key(|sentence| sentence.at.at_ns);
 
     narrator.now = output.history.end;
@@ -90,6 +105,11 @@ struct Narrator<'a> {
     /// The texts about held messages since the last action on a message filter.
     held: Vec<String>,
     has_full_disk: bool,
+    /// Each with the name of its step.
+    isolated_holders: Vec<(Option<String>, String)>,
+    /// The numbers of clients.
+    of_steps: BTreeSet<u32>,
+    of_holders: BTreeSet<u32>,
     sentences: Vec<Sentence>,
 }
 
@@ -102,10 +122,13 @@ impl<'a> Narrator<'a> {
         at < self.history.recovery_since
     }
 
-    /// Adds a sentence about a request, unless it is one of the final reads, which are only counted.
+    /// Adds a sentence about a request, unless it is that of a holder or one of the final reads.
     fn add_request(&mut self, op: &Op, text: String) {
-        if self.is_during_faults(op.call) {
-            self.add(Topic::Request, text);
+        if self.is_during_faults(op.call) && !self.of_holders.contains(&op.client) {
+            self.add(
+                if self.of_steps.contains(&op.client) { Topic::Request } else { Topic::RandomRequest },
+                text,
+            );
         }
     }
 
@@ -130,11 +153,16 @@ impl<'a> Narrator<'a> {
 
     fn response(&mut self, op: &Op) {
         let Some(response) = &op.response else { return };
-        let revision = response.revision().map_or(String::new(), |revision| format!(", revision {revision}"));
+        let revision = response
+            .revision()
+            .filter(|revision| *revision > 0)
+            .map_or(String::new(), |revision| format!(", revision {revision}"));
         let request = describe::request(&op.request);
         let result = describe::response(&response.result);
         let note = match &response.result {
-            Err(status) if is_unknown(*status) => ". It may have taken effect or not",
+            Err(status) if is_unknown(*status) && goes_through_log(&op.request) => {
+                ". It may have taken effect or not"
+            }
             _ => "",
         };
         self.add_request(op, format!("m{} answers {request}: {result}{revision}{note}", op.member));
@@ -190,6 +218,7 @@ impl<'a> Narrator<'a> {
                 self.add(Topic::Cluster, "recovery: the faults end, and the cluster must make progress");
             }
             (Class::Phase, _) => self.add(Topic::Cluster, "final reads: every member must return all data"),
+            (Class::Fork, _) => self.add(Topic::Cluster, text),
             (Class::Crash, Some(m)) => {
                 self.states[m] = None;
                 self.add(Topic::Crash, text);
@@ -270,7 +299,7 @@ impl<'a> Narrator<'a> {
         if message.result != DeliveryResult::Held {
             return;
         }
-        let kind = message.text.split([' ', '(', ':']).next().unwrap_or_default();
+        let kind = message.text.split(['(', ':']).next().unwrap_or_default();
         let text = format!("m{} => m{} {kind} is held", message.from, message.to);
         if !self.held.contains(&text) {
             self.add(Topic::Protocol, text.clone());
@@ -289,6 +318,8 @@ impl<'a> Narrator<'a> {
             self.add(Topic::Fault, "all disks have space again");
         }
 
+        self.follow_isolation(name, action);
+
         let messages_of = |name: &str| {
             let filter = self.filters.iter().find(|(filter, _)| filter == name);
             filter.map_or("messages".to_owned(), |(_, messages)| messages.clone())
@@ -306,6 +337,9 @@ impl<'a> Narrator<'a> {
             Action::Heal(None) if !self.filters.is_empty() => {
                 "all messages are delivered normally again".to_owned()
             }
+            _ if action.as_holder_fault().is_some() => {
+                faults::describe(action, self.history.ids.len()).expect("it is a fault")
+            }
             // The record has these, with their details.
             Action::CutLinks(_) | Action::CutClients(_) | Action::Clog { .. } | Action::Pause { .. } => {
                 return;
@@ -319,6 +353,22 @@ impl<'a> Narrator<'a> {
         };
         self.held.clear();
         self.add(Topic::Fault, text);
+    }
+
+    fn follow_isolation(&mut self, name: &Option<String>, action: &Action) {
+        match action {
+            Action::Cut { from, .. } => self
+                .isolated_holders
+                .push((faults::healed_as(name, action).map(str::to_owned), describe::group(from))),
+            Action::Heal(healed) => {
+                let ended =
+                    self.isolated_holders.extract_if(.., |(name, _)| healed.is_none() || name == healed);
+                for (_, holder) in ended.collect::<Vec<_>>() {
+                    self.add(Topic::Fault, format!("{holder} reaches the members again"));
+                }
+            }
+            _ => {}
+        }
     }
 
     fn request_count(&mut self) {
@@ -348,49 +398,4 @@ impl<'a> Narrator<'a> {
             self.add(Topic::Cluster, text);
         }
     }
-}
-
-/// The sentences for which the record has no event.
-fn unrecorded_events(output: &RunOutput) -> Vec<Sentence> {
-    let history = &output.history;
-    let mut sentences = Vec::new();
-    let mut add =
-        |at_ns, topic, text| sentences.push(Sentence { at: Moment { at_ns, ..history.end }, topic, text });
-
-    for step in &output.performed.steps {
-        // These steps change nothing at once.
-        let is_latent = matches!(
-            step.action,
-            Action::Firewall { .. } | Action::DisturbFlush { .. } | Action::CrashAfter { .. }
-        );
-        if is_latent && !step.action.is_prepared_early() {
-            add(
-                step.at_ns,
-                Topic::Machine,
-                faults::describe(&step.action, history.ids.len()).expect("it is a fault"),
-            );
-        }
-    }
-
-    for (m, flush_faults) in output.flush_faults.iter().enumerate() {
-        for (occurrence, fault) in flush_faults {
-            if let FlushFault::Stall(lasts_ns @ LONG_NS..) = fault {
-                let text = format!("the disk of m{m} stalls for {:.3} s", *lasts_ns as f64 / 1e9);
-                add(occurrence.at_ns, Topic::Machine, text);
-            }
-        }
-    }
-
-    let yet = if output.failed.is_some() { " yet" } else { "" };
-    for (op, fate) in findings::fates(output) {
-        let request = describe::request(&history.ops[op].request);
-        match fate {
-            Fate::Applied { at_ns, .. } => {
-                add(at_ns, Topic::Fate, format!("{request} takes effect, unknown to its client"))
-            }
-            Fate::Lost => add(history.end.at_ns, Topic::Fate, format!("{request} has not taken effect{yet}")),
-        }
-    }
-
-    sentences
 }

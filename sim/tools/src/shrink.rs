@@ -5,6 +5,7 @@
 //! can be removed, or the effort is used up. A candidate is accepted if it fails the check of the same name, and
 //! an `expect` for the same reasons.
 
+mod lines;
 mod settings;
 mod shapes;
 mod surprise;
@@ -18,6 +19,7 @@ use holdfast_sim::rng::derive;
 use holdfast_sim::run::{run_plan, run_world};
 use holdfast_sim::threads;
 use holdfast_sim::world::World;
+pub use lines::shrink_lines;
 use surprise::Surprise;
 
 /// Number of seeds that are tried for each candidate once a plan is small. The seed determines what the plan leaves
@@ -68,7 +70,11 @@ impl Size {
             matches!(step.action, Action::Call { .. } | Action::Open { .. } | Action::Stream { .. })
         };
         let is_fault = |step: &&ScenarioStep| {
-            !is_op(step) && !matches!(step.action, Action::Wait | Action::Heal(_) | Action::Start(_))
+            !is_op(step)
+                && !matches!(
+                    step.action,
+                    Action::Wait | Action::Member(_) | Action::Heal(_) | Action::Start(_)
+                )
         };
         Size {
             ops: plan.script.iter().filter(is_op).count(),

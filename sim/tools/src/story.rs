@@ -1,32 +1,60 @@
 //! Describes a run in a few lines: leaders, faults, responses to clients, and the final state.
 
+use holdfast_sim::history::Moment;
 use holdfast_sim::world::RunOutput;
 
+use crate::faults::with_names;
 use crate::narrator::{Sentence, Topic, narrate};
 
-/// If clients send more requests during the faults, the story only counts them.
-const REQUESTS_MAX: usize = 100;
+/// If steps or random clients have more sentences about requests, the story only counts those with a result.
+const REQUESTS_MAX: usize = 150;
 
-/// Describes a recorded run. That of an incident begins at its time 0.
+pub struct Line {
+    pub at_ns: u64,
+    pub text: String,
+}
+
+/// Describes a recorded run, with the time before each line.
 pub fn describe_run(output: &RunOutput) -> Vec<String> {
+    let seconds = |at_ns: u64| (at_ns - output.plan.duration.lead_in_ns) as f64 / 1e9;
+    lines(output).iter().map(|line| format!("{:>9.3} s  {}", seconds(line.at_ns), line.text)).collect()
+}
+
+/// The story of a recorded run. That of an incident begins at its time 0.
+pub fn lines(output: &RunOutput) -> Vec<Line> {
     let history = &output.history;
-    let request_count = history.ops.iter().filter(|op| op.call < history.recovery_since).count();
-    let is_selected = |sentence: &Sentence| match sentence.topic {
-        Topic::Cluster | Topic::Crash | Topic::Machine | Topic::Fault => true,
-        Topic::Request | Topic::Expiry | Topic::Fate => request_count <= REQUESTS_MAX,
-        Topic::RequestCount => request_count > REQUESTS_MAX,
-        Topic::Protocol => false,
+    let mut sentences = narrate(output);
+    let is_short =
+        |topic| sentences.iter().filter(|sentence| sentence.topic == topic).count() <= REQUESTS_MAX;
+    let [has_requests, has_random_requests] = [Topic::Request, Topic::RandomRequest].map(is_short);
+
+    // What follows the last step is the business of the checks.
+    let omits_recovery = output.plan.is_like_lab() && output.failed.is_none();
+    let is_omitted = |at: Moment| {
+        omits_recovery && at >= history.recovery_since && at.at_ns >= history.recovery_since.at_ns
     };
-    let sentences: Vec<Sentence> = narrate(output).into_iter().filter(is_selected).collect();
+    sentences.retain(|sentence| match sentence.topic {
+        _ if sentence.at.at_ns < output.plan.duration.lead_in_ns => false,
+        Topic::Cluster | Topic::Crash => !is_omitted(sentence.at),
+        Topic::Machine | Topic::Fault | Topic::Fate => true,
+        Topic::Request => has_requests,
+        Topic::RandomRequest | Topic::Expiry => has_random_requests,
+        Topic::RequestCount => !has_requests || !has_random_requests,
+        Topic::Protocol => false,
+    });
+    sentences.dedup_by(|next, one| {
+        one.topic != next.topic && one.at.at_ns == next.at.at_ns && one.text == next.text
+    });
 
     let mut lines = Vec::new();
     for group in sentences.chunk_by(is_same_crash) {
-        let Some(at_ns) = group[0].at.at_ns.checked_sub(output.plan.duration.lead_in_ns) else { continue };
-        let time = format!("{:>9.3} s", at_ns as f64 / 1e9);
+        let at_ns = group[0].at.at_ns;
         if group.len() > 1 && group.len() == history.ids.len() {
-            lines.push(format!("{time}  every member {}", without_name(&group[0])));
+            lines.push(Line { at_ns, text: format!("every member {}", without_name(&group[0])) });
         } else {
-            lines.extend(group.iter().map(|sentence| format!("{time}  {}", sentence.text)));
+            lines.extend(
+                group.iter().map(|sentence| Line { at_ns, text: with_names(output, sentence.text.clone()) }),
+            );
         }
     }
     lines

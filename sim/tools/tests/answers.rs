@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_incident::{Cause, Incident, why};
+use holdfast_incident::{Cause, Event, Incident, why};
 use holdfast_sim::plan::{Plan, PlantedFault};
 use holdfast_sim::run::{Failure, run_world};
 use holdfast_sim::scenario::Scenario;
@@ -10,7 +10,7 @@ use holdfast_sim::scenario::incident::LEASE;
 use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::experiment::{Experiment, Symptom};
-use holdfast_sim_tools::shrink::{Effort, Shrink};
+use holdfast_sim_tools::shrink::{Effort, Shrink, shrink_lines};
 use holdfast_sim_tools::story::describe_run;
 
 fn folder() -> PathBuf {
@@ -21,23 +21,36 @@ fn read(file: &str) -> Plan {
     Scenario::read(&folder().join(file)).expect("it is valid").fixed_plan(1)
 }
 
-fn parse(text: &str) -> Plan {
+pub fn parse(text: &str) -> Plan {
     Scenario::parse(Path::new("test.toml"), format!("about = 'x'\n{text}"))
         .expect("it is valid")
         .fixed_plan(1)
 }
 
-fn run(plan: Plan) -> (RunOutput, Option<Failure>) {
+/// Steps as texts, with semicolons between them. Each has the line after its number.
+pub fn steps(texts: &str) -> Plan {
+    let lines: String = texts.split(';').map(|step| format!("'{}',\n", step.trim())).collect();
+    Scenario::parse(Path::new("test.toml"), format!("step = [\n{lines}]")).expect("it is valid").plan(1)
+}
+
+#[track_caller]
+pub fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is missing in\n{text}");
+    }
+}
+
+pub fn run(plan: Plan) -> (RunOutput, Option<Failure>) {
     let (result, output) = run_world(World::new(plan, false).with_record());
     (output, result.err())
 }
 
-fn answer(plan: Plan) -> String {
+pub fn answer(plan: Plan) -> String {
     let (output, failure) = run(plan);
     Answer::of(&output, failure.as_ref()).to_string()
 }
 
-fn story(plan: Plan) -> String {
+pub fn story(plan: Plan) -> String {
     let (output, _) = run(plan);
     describe_run(&output).join("\n")
 }
@@ -125,7 +138,7 @@ fn story_has_each_fault_at_its_time() {
 #[test]
 fn story_has_the_fate_of_writes_without_a_result() {
     assert!(story(read("timed_out_write.toml")).contains("put k = new takes effect, unknown to its client"));
-    assert!(story(read("isolated_leader.toml")).contains("put k = minority has not taken effect"));
+    assert!(story(read("isolated_leader.toml")).contains("put k = minority never takes effect"));
 }
 
 #[test]
@@ -157,4 +170,116 @@ fn end_of_a_leader_that_was_seen_is_not_called_unknown() {
     );
     let text = why::leader(&incident, i64::MAX).sentences.join(" ");
     assert!(text.contains("its port was closed") && !text.contains("unknown whether"), "{text}");
+}
+
+#[test]
+fn pause_counts_against_the_shortest_election_timeout() {
+    let mut incident = incident(
+        "step = [{ at = '2s', pause = { member = 0, lasts = '3s' } }]\n[incident]\ncause = 'paused'",
+    );
+    for entry in &mut incident.timelines[2].entries {
+        if let Event::Started(run) = &mut entry.event {
+            run.election_ms = 20_000;
+        }
+    }
+
+    let answer = why::leader(&incident, i64::MAX);
+    assert_eq!(answer.causes, [Cause::Paused], "{answer:?}");
+    assert_has(&answer.sentences.join(" "), &["should be equal, but are 1 s on m0 and m1, and up to 20 s"]);
+}
+
+#[test]
+fn settings_that_look_like_lost_messages_are_named() {
+    let cut = "step = [{ at = '2s', cut = { between = 0, and = 'rest' } }]\n[incident]\ncause = 'partition'";
+    let text = |incident| why::leader(&incident, i64::MAX).sentences.join(" ");
+
+    let mut with_rare_heartbeats = incident(cut);
+    for entry in &mut with_rare_heartbeats.timelines[0].entries {
+        if let Event::Started(run) = &mut entry.event {
+            (run.heartbeat_ms, run.election_ms) = (1500, 7500);
+        }
+    }
+    assert_has(&text(with_rare_heartbeats), &["a heartbeat every 1.5 s, but another member waits only 1 s"]);
+
+    let mut with_certificate = incident(cut);
+    let member = with_certificate.timelines[1].member;
+    let entries = &mut with_certificate.timelines[0].entries;
+    let silent =
+        entries.iter().rposition(|it| matches!(it.event, Event::Silent { .. })).expect("it is cut off");
+    entries.insert(silent, entries[silent].clone());
+    entries[silent].event = Event::Disconnected { member, why: "certificate expired".to_owned() };
+    assert_has(&text(with_certificate), &["A certificate was refused between m0 and m1"]);
+}
+
+#[test]
+fn only_version_2_has_the_settings_of_the_server() {
+    let orders_elections = |text| parse(text).settings.orders_elections;
+    assert!(!orders_elections("step = [{ kill = 'm1' }]"));
+    assert!(orders_elections("version = 2\nstep = [{ kill = 'm1' }]"));
+    assert!(orders_elections("step = ['kill m1']"));
+}
+
+#[test]
+fn words_of_the_lab_have_its_meaning() {
+    for texts in [
+        "kill n1; put m0 k v expect=no_connection; restart n1; after 2s put m0 k v expect=ok",
+        "slow disk all 5s; heal; put leader k v timeout=1s expect=ok",
+        "pause m1 1m; after 1s heal; get m1 k timeout=3s expect=ok",
+        "move leader to m1; when leads=m1; move leader; when leader_other_than=m1",
+        "grant leader 60 id=0x1f; revoke lease 1f; keep alive leader 31 expect.ttl=0",
+    ] {
+        let (_, failure) = run(steps(texts));
+        assert!(failure.is_none(), "{texts}: {}", failure.expect("there is one"));
+    }
+}
+
+#[test]
+fn answers_name_operators_outages_and_second_causes() {
+    let cases: [(&str, &[&str]); 4] = [
+        (
+            "move leader m0; at 8s member remove m0 m2; kill m1; after 9s",
+            &["m2 is removed (line 3)", "has none to the end"],
+        ),
+        (
+            "put m0 k a; put m0 k b; compact; after 1s get m0 k revision=2 expect=ok",
+            &["is compacted (line 4)"],
+        ),
+        (
+            "holder ann ttl=2; after 1s pause ann 9s; isolate ann",
+            &["The cause: ", "A second cause", "(line 4)"],
+        ),
+        ("kill follower", &["No lock, lease, result or leader is lost."]),
+    ];
+    for (texts, parts) in cases {
+        assert_has(&answer(steps(texts)), parts);
+    }
+}
+
+#[test]
+fn shrinking_a_file_removes_its_needless_lines() {
+    let text = "step = [
+        'put m0 k v',
+        'kill m1,m2',
+        'wall clock m0 ahead=1h',
+        'when leads=m1 within=5s',
+    ]";
+    let scenario = Scenario::parse(Path::new("test.toml"), text.to_owned()).expect("it is valid");
+    let (shorter, _) = shrink_lines(&scenario, &scenario.plan(1)).expect("a step fails");
+    assert!(shorter.text().contains("when leads") && !shorter.text().contains("put"), "{}", shorter.text());
+
+    let scenario = Scenario::read(&folder().join("fast_clock.toml")).expect("it is valid");
+    let (shorter, _) = shrink_lines(&scenario, &scenario.plan(1)).expect("a step fails");
+    assert!(
+        shorter.text().contains("rate = 1.9") && !shorter.text().contains("wall_clock"),
+        "{}",
+        shorter.text()
+    );
+}
+
+#[test]
+fn step_waits_for_a_leader_that_can_respond_as_in_a_lab() {
+    for fault in ["kill leader", "isolate leader", "pause leader 20s", "restart all"] {
+        let (_, failure) = run(steps(&format!("{fault}; put leader k v timeout=1s expect=ok")));
+        assert!(failure.is_none(), "{fault}: {}", failure.expect("there is one"));
+    }
 }

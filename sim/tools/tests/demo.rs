@@ -21,28 +21,21 @@ fn split_brain_is_described_in_order() {
         &run.lines,
         &[
             "leads in term",
-            "answers put k = before: ok, revision 2",
             "network partition: m",
-            "request to m0: put k = minority",
-            " still considers itself the leader of term ",
-            " answers put k = majority: ok, revision 3",
-            " has received nothing from a majority for an election timeout and steps down",
-            "It may have taken effect or not",
+            "answers put owner = alice: ok, revision 3",
+            "is started with --force-new-cluster",
+            "leads a cluster of its own",
+            "`put owner = bob` returns `ok` at revision 3",
             "the partition ends",
-            " follows m",
-            " overwrites its log from entry",
-            "answers get k: k = majority, revision 3",
-            "every member loses power",
-            "60 of 60 final requests are answered",
-            "all 5 members have applied entry",
+            "answers get owner: owner = alice, revision 3",
         ],
     );
     assert!(run.lines.len() <= 30, "{} lines", run.lines.len());
     assert!(run.report.checked.reads > 0);
-    let svg = run.picture;
+    let svg = run.page.picture;
     assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"));
     assert!(svg.len() < 64 << 10, "{} bytes", svg.len());
-    for word in ["cut 0: m", "leader, term ", ">m4<"] {
+    for word in ["two clusters", "leads a new cluster", ">m2<"] {
         assert!(svg.contains(word), "{word}");
     }
 }

@@ -2,6 +2,7 @@
 //! written from the timelines. The shares in a sample vary more, so it has lower thresholds than the full run.
 
 mod missing_evidence;
+mod random_seeds;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

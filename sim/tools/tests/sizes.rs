@@ -10,7 +10,10 @@ use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
 const CONSTANTS: [(&str, &[&str]); 9] = [
-    ("It bounds what members tell and keep of each other.", &["EARLIER_RUNS_MAX", "UNKNOWN_MEMBERS_MAX"]),
+    (
+        "It bounds what members tell and keep of each other.",
+        &["DISTANCE_MAX", "EARLIER_RUNS_MAX", "FINGERPRINTS_MAX", "UNKNOWN_MEMBERS_MAX"],
+    ),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (
         "All members must agree on it, since it decides which requests, entries and files are valid.",

@@ -11,7 +11,8 @@ use holdfast_sim::world::{RunOutput, World};
 use holdfast_sim_tools::narrator::{Topic, narrate};
 
 const SEED: u64 = 1;
-const TOPICS: [Topic; 5] = [Topic::Fault, Topic::Cluster, Topic::Crash, Topic::Protocol, Topic::Request];
+const TOPICS: [Topic; 6] =
+    [Topic::Fault, Topic::Cluster, Topic::Crash, Topic::Protocol, Topic::Request, Topic::RandomRequest];
 
 /// Runs a scenario without random values, and returns its transcript.
 fn transcript_of(scenario: &str) -> String {

@@ -5,7 +5,7 @@ use holdfast_sim::record::{Record, What};
 use holdfast_sim::world::RunOutput;
 
 /// Number of events on a page before a failure, and after it.
-const BEFORE_MAX: usize = 30_000;
+const BEFORE_MAX: usize = 120_000;
 const AFTER_MAX: usize = 3_000;
 
 /// One event: its kind, and its index in the tables of record and history.
@@ -162,18 +162,18 @@ mod tests {
 
     #[test]
     fn window_surrounds_the_failure() {
-        let all = moments(60_000, Some(40_000));
+        let all = moments(160_000, Some(140_000));
         let window = Window::default().of(&all);
-        assert_eq!(window, 40_000 - BEFORE_MAX..40_001 + AFTER_MAX);
+        assert_eq!(window, 140_000 - BEFORE_MAX..140_001 + AFTER_MAX);
         let to_the_end = Window { from: Some(Bound::Turn(14_000)), to: None }.of(&all);
-        assert_eq!(to_the_end, 28_000..40_001 + AFTER_MAX);
+        assert_eq!(to_the_end, 28_000..140_001 + AFTER_MAX);
         let early = Window { from: None, to: Some(Bound::Time(5_000_000)) }.of(&all);
         assert_eq!(early, 0..5);
     }
 
     #[test]
     fn window_without_failure_starts_with_the_run() {
-        let all = moments(40_000, None);
+        let all = moments(140_000, None);
         assert_eq!(Window::default().of(&all), 0..BEFORE_MAX);
         let nothing = Window { from: Some(Bound::Turn(9)), to: Some(Bound::Turn(3)) }.of(&all);
         assert!(nothing.is_empty());

@@ -2,13 +2,14 @@
 
 const filter = { members: run.members.map(() => true), clients: true, families: FAMILIES.map(() => true) };
 let shown = Int32Array.from({ length: count }, (_, i) => i);
+const messagesPanel = document.getElementById("messages");
 let position = 0;
 let isDrawing = false;
 
 const selectedEvent = () => (shown.length ? shown[position] : -1);
 
 function refresh() {
-  if (isDrawing) return;
+  if (isDrawing || !messagesPanel.open) return;
   isDrawing = true;
   requestAnimationFrame(() => {
     isDrawing = false;
@@ -91,7 +92,8 @@ const KEYS = {
 };
 
 document.addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || !messagesPanel.open) return;
+  if (event.target.closest?.("#lanes, #columns")) return;
   if (event.target instanceof HTMLInputElement && event.target.type === "search") return;
   if (event.target.id === "failure" && event.key.startsWith("Arrow")) return;
   const act = KEYS[event.key];
@@ -189,6 +191,7 @@ FAMILIES.forEach((family, k) =>
   checkbox("kinds", family, k < run.kinds.length ? family : "", (on) => (filter.families[k] = on)));
 
 function resize() {
+  if (!messagesPanel.open) return;
   const box = document.getElementById("diagram").getBoundingClientRect();
   [view.width, view.height] = [box.width, box.height];
   clampView();
@@ -201,7 +204,19 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
   refresh();
 });
 
+// The diagram follows the moment that the tables above it show.
+let momentAt = 0;
+function followMoment() {
+  if (!messagesPanel.open) return;
+  resize();
+  const isAtFailure = failureEvent >= 0 && times[failureEvent] === momentAt;
+  select(positionOf(isAtFailure ? failureEvent : lowerBound(times, momentAt)));
+}
+messagesPanel.addEventListener("toggle", followMoment);
+document.addEventListener("moment", (event) => {
+  momentAt = event.detail;
+  followMoment();
+});
+
 readColours();
 showPart();
-resize();
-select(positionOf(failureEvent >= 0 ? failureEvent : lowerBound(times, run.opensAt)));

@@ -108,7 +108,7 @@ function showPart() {
   const part = before || after
     ? `This page has ${(from / 1e9).toFixed(3)} s to ${(to / 1e9).toFixed(3)} s `
       + `(turns ${fromTurn} to ${toTurn}) of ${whole}; `
-      + "--from and --to of cargo sim explain choose another part."
+      + "--from and --to of explain choose another part."
     : `This page has the whole run: ${whole}.`;
   document.getElementById("part").textContent = part;
 }

@@ -1,185 +1,256 @@
-//! A part of a run as a small SVG for documents: one row for each member, with time from left to right.
-//!
-//! Heartbeats, queries and appends without entries are left out, so that votes and replication are visible.
+//! The lanes of a run: members with their roles and faults, holders, leases, and the requests of steps.
 
-use std::fmt::Write;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
-use holdfast_sim::history::Op;
-use holdfast_sim::record::{DeliveryResult, MessageKind, MessageRecord, Record, SpanKind, What};
+use holdfast_core::Response;
+use holdfast_core::base::LeaseId;
+use holdfast_incident::page::lanes::{Bar, Lane, Picture, Tone};
+use holdfast_incident::words::printable;
+use holdfast_scenarios::{MemberRef, RequestOutcome};
+use holdfast_sim::check::AppliedLog;
+use holdfast_sim::describe;
+use holdfast_sim::plan::{MS, SECOND};
+use holdfast_sim::record::views::{MemberViews, ONGOING, Role};
 use holdfast_sim::world::RunOutput;
-use raft::StateRole;
+use holdfast_sim::world::holders::HolderRecord;
 
-const WIDTH: f64 = 900.0;
-const LEFT: f64 = 60.0;
-const RIGHT: f64 = 20.0;
-const TOP: f64 = 34.0;
-const ROW_HEIGHT: f64 = 44.0;
-/// Colours of terms, readable on white and on black.
-const TERMS: [&str; 6] = ["#3d7dd8", "#d07a00", "#17936a", "#a855c8", "#0b98ab", "#d0527a"];
-const VOTE: &str = "#8a2fb0";
-const APPEND: &str = "#0062b1";
-const FAILURE: &str = "#d0103a";
-const SUCCESS: &str = "#0b8a4a";
-const AXIS_COLOUR: &str = "#7a8490";
+use crate::answer::Answer;
+use crate::facts::{HolderStage, holder_stages, role_text};
+use crate::faults::periods::{FaultPeriod, periods};
+use crate::faults::with_names;
+use crate::findings::{self, Expiry, Fate, locks};
 
-/// Draws a recorded run between two moments of virtual time.
-pub fn picture(output: &RunOutput, from_ns: u64, to_ns: u64) -> String {
-    let Some(record) = &output.record else { return String::new() };
-    let members = record.members.len();
-    let mut picture =
-        Picture { from_ns, to_ns, bottom: TOP + ROW_HEIGHT * members as f64, svg: String::new() };
-    picture.frame(members);
-    picture.cuts(record);
-    for m in 0..members {
-        picture.member_row(record, m);
+/// Limits for the rows of faults in a lane, for the rows and the number of requests, and for the lanes of leases.
+const FAULT_ROWS_MAX: usize = 2;
+const REQUEST_ROWS_MAX: usize = 4;
+const REQUESTS_MAX: usize = 200;
+const LEASES_MAX: usize = 4;
+
+/// The picture goes on for this part of its time, so that the last events have room for their labels.
+const MARGIN_PER_SPAN: u64 = 6;
+
+/// Of a longer run, the picture has only so much before and after the moment of the answer.
+const WHOLE_RUN_NS_MAX: u64 = 90 * SECOND;
+const FOCUS_NS: u64 = 30 * SECOND;
+
+/// The part of a run that is drawn by default: until its faults end, or until the moment of its answer.
+pub fn default_span_ns(output: &RunOutput, answer: &Answer) -> Range<u64> {
+    let zero_ns = output.plan.duration.lead_in_ns;
+    let faults_end_ns = output.history.recovery_since.at_ns;
+    let end_ns = if faults_end_ns == 0 { output.history.end.at_ns } else { faults_end_ns };
+
+    let Some(at_ns) = answer.at_ns else { return zero_ns..end_ns };
+    if end_ns <= zero_ns + WHOLE_RUN_NS_MAX {
+        return zero_ns..end_ns.max(at_ns);
     }
-    for message in &record.sent_messages {
-        picture.message(message);
-    }
-    let ops = output.history.ops.iter().filter(|op| (from_ns..to_ns).contains(&op.call.at_ns));
-    for op in ops {
-        picture.op(op);
-    }
-    picture.svg.push_str("</svg>\n");
-    picture.svg
+    let trigger_ns = answer.cause.last().map_or(at_ns, |fault| fault.at_ns.min(at_ns));
+    trigger_ns.saturating_sub(FOCUS_NS).max(zero_ns)..end_ns.clamp(at_ns, at_ns + FOCUS_NS)
 }
 
-struct Picture {
-    from_ns: u64,
-    to_ns: u64,
-    bottom: f64,
-    svg: String,
+pub fn picture(output: &RunOutput, answer: &Answer, span_ns: Range<u64>) -> Picture {
+    let end_ns = span_ns.end;
+    let from_ms = (span_ns.start.saturating_sub(output.plan.duration.lead_in_ns) / MS).cast_signed();
+    let lasts_ns = end_ns.saturating_sub(span_ns.start).max(SECOND);
+
+    let span_ms = from_ms..from_ms + ((lasts_ns + lasts_ns / MARGIN_PER_SPAN) / MS).cast_signed();
+    let picture = Picture { span_ms, lanes: Vec::new(), bands: Vec::new(), moment: None };
+    let mut painter =
+        Painter { output, end_ns, faults: periods(output), expiries: findings::expiries(output), picture };
+
+    for (m, views) in output.record.iter().flat_map(|record| &record.views).enumerate() {
+        painter.add_member(m, views);
+    }
+    output.holders.iter().for_each(|holder| painter.add_holder(holder));
+    painter.add_leases();
+    painter.add_requests();
+    painter.add_bands();
+
+    Picture {
+        moment: answer
+            .at_ns
+            .filter(|at_ns| (span_ns.start..=end_ns).contains(at_ns))
+            .map(|at_ns| (painter.ms(at_ns), answer.title.to_owned())),
+        ..painter.picture
+    }
 }
 
-impl Picture {
-    fn x(&self, at_ns: u64) -> f64 {
-        let at_ns = at_ns.clamp(self.from_ns, self.to_ns);
-        let fraction = (at_ns - self.from_ns) as f64 / (self.to_ns - self.from_ns).max(1) as f64;
-        LEFT + fraction * (WIDTH - LEFT - RIGHT)
+struct Painter<'a> {
+    output: &'a RunOutput,
+    end_ns: u64,
+    faults: Vec<FaultPeriod>,
+    expiries: Vec<Expiry>,
+    picture: Picture,
+}
+
+impl Painter<'_> {
+    fn ms(&self, at_ns: u64) -> i64 {
+        (at_ns.min(self.end_ns) / MS).cast_signed()
+            - (self.output.plan.duration.lead_in_ns / MS).cast_signed()
     }
 
-    fn y(m: usize) -> f64 {
-        TOP + ROW_HEIGHT * (m as f64 + 0.5)
+    /// `None`: it is outside of the picture.
+    fn bar(&self, tone: Tone, span_ns: Range<u64>, label: impl Into<String>) -> Option<Bar> {
+        let span_ms = self.ms(span_ns.start)..self.ms(span_ns.end);
+        let is_inside = span_ns.start <= self.end_ns && span_ms.end >= self.picture.span_ms.start;
+        is_inside.then(|| Bar::new(tone, span_ms, with_names(self.output, label.into())))
     }
 
-    fn overlaps(&self, from_ns: u64, until_ns: u64) -> bool {
-        from_ns < self.to_ns && until_ns > self.from_ns
-    }
-
-    fn put(&mut self, element: std::fmt::Arguments<'_>) {
-        writeln!(self.svg, "{element}").expect("writing to a string cannot fail");
-    }
-
-    fn text(&mut self, x: f64, y: f64, colour: &str, text: &str) {
-        self.put(format_args!(r#"<text x="{x:.0}" y="{y:.0}" fill="{colour}">{text}</text>"#));
-    }
-
-    fn line(&mut self, (x0, y0): (f64, f64), (x1, y1): (f64, f64), style: &str) {
-        self.put(format_args!(r#"<path d="M{x0:.1} {y0:.1}L{x1:.1} {y1:.1}" {style}/>"#));
-    }
-
-    fn frame(&mut self, members: usize) {
-        let height = self.bottom + 24.0;
-        let font = r#"font-family="monospace" font-size="12""#;
-        self.put(format_args!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH:.0} {height:.0}" {font}>"#
-        ));
-        self.put(format_args!(r#"<rect width="{WIDTH:.0}" height="{height:.0}" fill="white"/>"#));
-        let seconds = self.from_ns.div_ceil(1_000_000_000)..=self.to_ns / 1_000_000_000;
-        for second in seconds {
-            let x = self.x(second * 1_000_000_000);
-            let (top, bottom) = (TOP - 6.0, self.bottom);
-            self.line((x, top), (x, bottom), r##"stroke="#e2e6ea""##);
-            self.text(x - 6.0, bottom + 16.0, AXIS_COLOUR, &format!("{second} s"));
-        }
-        for m in 0..members {
-            self.text(12.0, Picture::y(m) + 4.0, "black", &format!("m{m}"));
+    fn add_lane(&mut self, name: String, mut rows: Vec<Vec<Bar>>) {
+        rows.retain(|row| !row.is_empty());
+        if !rows.is_empty() {
+            self.picture.lanes.push(Lane { name, rows });
         }
     }
 
-    fn cuts(&mut self, record: &Record) {
-        for span in record.spans.iter().filter(|span| span.kind == SpanKind::Cut) {
-            let until_ns = span.until_ns.unwrap_or(self.to_ns);
-            if !self.overlaps(span.from_ns, until_ns) {
-                continue;
-            }
-            let (x0, x1) = (self.x(span.from_ns), self.x(until_ns));
-            let top = TOP - 22.0;
-            let height = self.bottom - TOP + 22.0;
-            let width = x1 - x0;
-            let style = format!(r#"fill="{FAILURE}" opacity="0.08""#);
-            self.put(format_args!(
-                r#"<rect x="{x0:.1}" y="{top:.0}" width="{width:.1}" height="{height:.0}" {style}/>"#
-            ));
-            self.text(x0 + 6.0, TOP - 8.0, FAILURE, &span.text);
-        }
+    fn fault_bars(&self, victim: &MemberRef) -> Vec<Bar> {
+        let own = self.faults.iter().filter(|fault| fault.strikes(victim));
+        own.filter_map(|fault| self.bar(Tone::Bad, fault.span_ns.clone(), &fault.text)).collect()
     }
 
-    /// Draws the row of a member: its role as line width, its term as colour.
-    fn member_row(&mut self, record: &Record, m: usize) {
-        let states = record.frames.iter().filter_map(|frame| match &frame.what {
-            What::MemberState(state) if state.member == m => Some((frame.at.at_ns, state.role, state.term)),
+    fn add_member(&mut self, m: usize, views: &MemberViews) {
+        let mut running =
+            views.status.all.iter().filter(|it| it.value.role != Role::Down).map(|it| &it.span_ns);
+        let Some(first_ns) = running.next() else { return };
+        let last_ns = running.next_back().unwrap_or(first_ns);
+
+        // Random faults also strike machines that have not joined yet, or are gone.
+        let mut faults = self.fault_bars(&MemberRef::Number(m));
+        faults.retain(|bar| {
+            bar.span_ms.end >= self.ms(first_ns.start) && bar.span_ms.start <= self.ms(last_ns.end)
+        });
+
+        let roles =
+            views.status.all.chunk_by(|one, next| one.value.role == next.value.role).filter_map(|periods| {
+                let status = &periods[0].value;
+                let span_ns = periods[0].span_ns.start..periods[periods.len() - 1].span_ns.end;
+                let (tone, label) = match status.role {
+                    Role::Leads => (Tone::Good, format!("{}, term {}", role_text(status), status.term)),
+                    Role::Follows(_) => (Tone::Plain, role_text(status)),
+                    Role::Leaderless => (Tone::Doubtful, role_text(status)),
+                    Role::Down => (Tone::Absent, role_text(status)),
+                };
+                self.bar(tone, span_ns, label).filter(|bar| !bar.span_ms.is_empty())
+            });
+
+        let mut rows = vec![roles.collect()];
+        rows.extend(self.picture.stack(faults, FAULT_ROWS_MAX));
+        self.add_lane(format!("m{m}"), rows);
+    }
+
+    fn add_holder(&mut self, record: &HolderRecord) {
+        let stages = holder_stages(self.output, record).into_iter().filter_map(|(span_ns, stage)| {
+            let tone = match stage {
+                HolderStage::Waits => Tone::Plain,
+                HolderStage::Holds => Tone::Good,
+                HolderStage::OnlyBelieves => Tone::Bad,
+            };
+            self.bar(tone, span_ns, stage.text(&printable(&record.holder.lock)))
+        });
+        let mut rows = vec![stages.collect(), self.lease_bars(record.lease)];
+
+        let mut troubles = self.fault_bars(&MemberRef::Named(record.holder.name.clone()));
+        troubles.extend(locks::stale_writes(self.output, record).iter().filter_map(|write| {
+            let (tone, label) = if write.is_accepted {
+                (Tone::Bad, "writes without the lock")
+            } else {
+                (Tone::Good, "the fence holds")
+            };
+            self.bar(tone, write.at_ns..write.at_ns, label)
+        }));
+        rows.extend(self.picture.stack(troubles, FAULT_ROWS_MAX));
+        self.add_lane(printable(&record.holder.name), rows);
+    }
+
+    /// Those that steps have granted.
+    fn add_leases(&mut self) {
+        let ops =
+            self.output.performed.steps.iter().filter_map(|step| Some(&self.output.history.ops[step.op?]));
+        let granted = ops.filter_map(|op| match op.response.as_ref()?.result {
+            Ok(Response::LeaseGrant { id, .. }) => Some(id),
             _ => None,
         });
-        let mut periods: Vec<(u64, StateRole, u64)> = Vec::new();
-        for (at_ns, role, term) in states {
-            if periods.last().is_none_or(|(_, known, at)| (*known, *at) != (role, term)) {
-                periods.push((at_ns, role, term));
-            }
-        }
-        for (index, (at_ns, role, term)) in periods.iter().enumerate() {
-            let until_ns = periods.get(index + 1).map_or(self.to_ns, |next| next.0);
-            if !self.overlaps(*at_ns, until_ns) {
-                continue;
-            }
-            let width = match role {
-                StateRole::Leader => 12,
-                StateRole::Candidate | StateRole::PreCandidate => 6,
-                StateRole::Follower => 3,
-            };
-            let x0 = self.x(*at_ns);
-            let x1 = self.x(until_ns);
-            let y = Picture::y(m);
-            let colour = TERMS[*term as usize % TERMS.len()];
-            self.line((x0, y), (x1, y), &format!(r#"stroke="{colour}" stroke-width="{width}""#));
-            if *role == StateRole::Leader {
-                self.text(x0 + 2.0, y - 10.0, "black", &format!("leader, term {term}"));
-            }
+        for id in granted.collect::<BTreeSet<_>>().into_iter().take(LEASES_MAX) {
+            self.add_lane(format!("lease {:x}", id.0), vec![self.lease_bars(id)]);
         }
     }
 
-    fn message(&mut self, message: &MessageRecord) {
-        let has_entries = !message.text.contains("entries 0") && message.text.contains("MsgAppend ");
-        let colour = match message.kind {
-            MessageKind::Vote => VOTE,
-            MessageKind::Append if has_entries => APPEND,
-            _ => return,
+    /// A bar from each grant or renewal to the next one, or to the end of the lease.
+    fn lease_bars(&self, id: LeaseId) -> Vec<Bar> {
+        let history = &self.output.history;
+        let model = AppliedLog::of(history).model;
+        let ends = model.ended_leases().filter(|(ended, ..)| *ended == id);
+        let ends_ns: BTreeSet<u64> =
+            ends.map(|(_, _, index, _)| findings::committed_ns(history, index)).collect();
+        let renewals_ns: BTreeSet<u64> =
+            history.ops.iter().filter(|op| findings::extends(op, id)).map(|op| op.call.at_ns).collect();
+
+        let bar = |&from_ns: &u64| {
+            let next = [&renewals_ns, &ends_ns]
+                .map(|times| times.range(from_ns + 1..).next().map_or(ONGOING, |ns| *ns));
+            let until_ns = next[0].min(next[1]);
+            let expires =
+                until_ns <= self.end_ns && self.expiries.iter().any(|it| it.id == id && it.at_ns == until_ns);
+            let (tone, label) =
+                if expires { (Tone::Doubtful, "lease runs out") } else { (Tone::Plain, "renewed") };
+            self.bar(tone, from_ns..until_ns, label)
         };
-        if message.sent_ns >= self.to_ns || message.sent_ns < self.from_ns {
-            return;
-        }
-        let (y0, y1) = (Picture::y(message.from), Picture::y(message.to));
-        let start = (self.x(message.sent_ns), y0);
-        let style = format!(r#"stroke="{colour}" stroke-width="1" opacity="0.8""#);
-        match (message.result, message.ended_ns) {
-            (DeliveryResult::Arrived, Some(ended_ns)) => self.line(start, (self.x(ended_ns), y1), &style),
-            _ => {
-                let (x, y) = (start.0, y0 + (y1 - y0).signum() * 12.0);
-                self.line(start, (x, y), &style);
-                let cross = format!(r#"stroke="{FAILURE}" stroke-width="1.5""#);
-                self.line((x - 3.0, y - 3.0), (x + 3.0, y + 3.0), &cross);
-                self.line((x - 3.0, y + 3.0), (x + 3.0, y - 3.0), &cross);
-            }
-        }
+        renewals_ns.iter().filter_map(bar).collect()
     }
 
-    /// Draws a request when it was sent: filled if it succeeded, a ring if it was refused or its result is unknown.
-    fn op(&mut self, op: &Op) {
-        let (x, y) = (self.x(op.call.at_ns), Picture::y(op.member));
-        let has_succeeded = op.response.as_ref().is_some_and(|response| response.result.is_ok());
-        let fill = if has_succeeded { SUCCESS } else { "white" };
-        self.put(format_args!(
-            r#"<circle cx="{x:.1}" cy="{y:.1}" r="5" fill="{fill}" stroke="{SUCCESS}" stroke-width="2"/>"#
-        ));
+    fn add_requests(&mut self) {
+        let RunOutput { history, forks, performed, .. } = self.output;
+        let fates = findings::fates(self.output);
+        let mut bars = Vec::new();
+
+        for (step, number) in
+            performed.steps.iter().filter_map(|step| Some((step, step.op?))).take(REQUESTS_MAX)
+        {
+            let op = &history.ops[number];
+            let (tone, result) = match (fates.get(&number), &op.response) {
+                (Some(Fate::Applied { .. }), _) => {
+                    (Tone::Doubtful, "no result, but it takes effect".to_owned())
+                }
+                (Some(Fate::Lost), _) => (Tone::Doubtful, "no result, and no effect".to_owned()),
+                (None, Some(response)) if !findings::lacks_result(self.output, number) => (
+                    if response.result.is_ok() { Tone::Good } else { Tone::Bad },
+                    describe::response(&response.result),
+                ),
+                (None, _) => (Tone::Doubtful, "no result".to_owned()),
+            };
+
+            let until_ns = findings::waited_until_ns(self.output, step, op);
+            let label = format!("m{}: {} → {result}", op.member, describe::request(&op.request));
+            bars.extend(self.bar(tone, op.call.at_ns..until_ns, label));
+        }
+
+        for request in
+            performed.steps.iter().filter_map(|step| Some(&forks.requests[step.fork_op?])).take(REQUESTS_MAX)
+        {
+            let (tone, result) = match &request.outcome {
+                Some((_, RequestOutcome::Responded(result))) => {
+                    (if result.is_ok() { Tone::Good } else { Tone::Bad }, describe::response(result))
+                }
+                _ => (Tone::Doubtful, "no result".to_owned()),
+            };
+
+            let until_ns = request.outcome.as_ref().map_or(ONGOING, |(at_ns, _)| *at_ns);
+            let label = format!("m{}: {} → {result}", request.member, describe::request(&request.request));
+            bars.extend(self.bar(tone, request.sent_ns..until_ns, label));
+        }
+        self.add_lane("requests".to_owned(), self.picture.stack(bars, REQUEST_ROWS_MAX));
+    }
+
+    fn add_bands(&mut self) {
+        for overlap in locks::overlaps(self.output) {
+            let [first, second] =
+                overlap.holders.map(|number| printable(&self.output.holders[number].holder.name));
+            let band = self.bar(Tone::Bad, overlap.span_ns, format!("two holders: {first} and {second}"));
+            self.picture.bands.extend(band);
+        }
+        for split in &self.output.forks.splits {
+            let band = self.bar(Tone::Bad, split.span_ns.clone(), "two clusters");
+            self.picture.bands.extend(band);
+        }
     }
 }

@@ -210,14 +210,7 @@ function isUnsent(row) {
 
 // Shortens the text of a message.
 function shortText(text) {
-  const raftMessage = /^Msg(\w+) term (\d+) index (\d+) log term \d+ commit (\d+) entries (\d+)( refused)?$/.exec(text);
-  const query = /^(\w+) \{ epoch: \d+, number: (\d+), \w+: (.*) \}$/.exec(text);
-  if (query) return `${query[1]} ${query[2]}: ${query[3]}`;
-  if (!raftMessage) return text.length > 40 ? text.slice(0, 38) + ".." : text;
-  const [, kind, term, index, commit, entries, refused] = raftMessage;
-  const more = entries !== "0" ? ` +${entries}` : "";
-  return `${kind} t${term}${index !== "0" ? " i" + index : ""}${more}`
-    + `${commit !== "0" ? " c" + commit : ""}${refused ?? ""}`;
+  return text.length > 40 ? text.slice(0, 38) + ".." : text;
 }
 
 function describeMessage(row, isSent, show) {

@@ -18,13 +18,13 @@ use super::events::{Event, TimedEvent, last_member_states};
 
 /// Texts, each stored once.
 #[derive(Default)]
-struct Texts {
+pub struct Texts {
     numbers: BTreeMap<String, usize>,
-    texts: Vec<String>,
+    pub texts: Vec<String>,
 }
 
 impl Texts {
-    fn number(&mut self, text: String) -> usize {
+    pub fn number(&mut self, text: String) -> usize {
         if let Some(number) = self.numbers.get(&text) {
             return *number;
         }
@@ -298,7 +298,7 @@ impl<'a> Tables<'a> {
             Class::Start => 1,
             Class::Disk => 2,
             Class::Phase => 3,
-            Class::Node => 4,
+            Class::Node | Class::Fork => 4,
             Class::Step => 5,
         };
         let text = self.texts.number(note.text.clone());

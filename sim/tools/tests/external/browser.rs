@@ -12,6 +12,9 @@ use holdfast_sim::scenario::Scenario;
 use holdfast_sim::world::World;
 use holdfast_sim_tools::explain::{Page, Subject, Window};
 
+use crate::answers::{assert_has, steps};
+use crate::guide;
+
 /// The document of a page after a browser has loaded it.
 fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
     let file = folder.join("page.html");
@@ -29,6 +32,12 @@ fn loaded(chromium: &Path, folder: &Path, html: &str) -> String {
         .expect("the browser starts");
     assert!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A page that runs this script after its own ones.
+fn with_script(html: &str, script: &str) -> String {
+    let pause = "const pause = () => new Promise((resume) => setTimeout(resume, 100));";
+    html.replace("</body>", &format!("<script type=\"module\">{pause}{script}</script></body>"))
 }
 
 /// A run whose planted fault is detected after some partitions and elections.
@@ -66,13 +75,13 @@ fn browser_shows_the_failure_and_reacts_to_keys() {
         |key: &str| format!("document.dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}));");
     let pressed = |keys: &[&str]| {
         let keys: String = keys.iter().map(|name| key(name)).collect();
-        html.replace("</body>", &format!("<script>{keys}</script></body>"))
+        with_script(&html, &format!("messagesPanel.open = true; await pause(); {keys}"))
     };
     let at = |dom: &str| -> usize {
         let (_, from) = dom.split_once("data-event=\"").expect("the page has selected an event");
         from.split('"').next().expect("a number").parse().expect("a number")
     };
-    let fresh = loaded(&chromium, folder, &html);
+    let fresh = loaded(&chromium, folder, &pressed(&[]));
     let stepped = loaded(&chromium, folder, &pressed(&["ArrowLeft", "ArrowLeft", "ArrowUp", "ArrowRight"]));
     let home = loaded(&chromium, folder, &pressed(&["Home", "ArrowDown"]));
     let on_failure = loaded(&chromium, folder, &pressed(&["Home", "f"]));
@@ -108,4 +117,39 @@ fn browser_shows_the_answer_and_the_lanes_and_keeps_names_as_text() {
     let position = |part: &str| dom.find(part).unwrap_or_else(|| panic!("{part} is missing in {dom}"));
     let parts = ["&lt;script&gt;", "The network cut m", "<svg", "<details"];
     assert!(parts.map(position).is_sorted(), "{dom}");
+}
+
+#[test]
+fn browser_shows_the_moment_of_a_click_and_keeps_keys_as_text() {
+    let Some(chromium) = holdfast_report::or_skip(chromium()) else { return };
+    let scratch = tempfile::tempdir().expect("a folder for the browser");
+    let plan = steps(
+        "holder <u>ann lock=</script><u>; move leader m0; at 3s isolate m0; put m0 <u>{{run}} lost waits=false;
+        at 12s heal; at 14s get m0 last",
+    );
+    let html = guide::page(plan).html;
+    let moment_after = |script: &str| {
+        let dom = loaded(&chromium, scratch.path(), &with_script(&html, script));
+        assert!(!dom.contains("<u>"));
+        let (_, from) = dom.split_once("id=\"general\"").expect("the page has a moment");
+        from.split_once("id=\"legend\"").expect("that is its end").0.to_owned()
+    };
+
+    let in_the_middle = moment_after(
+        "const lanes = document.querySelector('svg'), box = lanes.getBoundingClientRect();
+        lanes.dispatchEvent(new MouseEvent('click', { clientX: box.left + box.width / 2 }));",
+    );
+    let parts = [
+        "&lt;u&gt;ann holds",
+        "cannot reach",
+        "class=\"overwritten\"",
+        "&lt;u&gt;{{run}} = lost",
+        "diverges",
+    ];
+    assert_has(&in_the_middle, &parts);
+
+    let at_the_end = moment_after(
+        "[...document.querySelectorAll('#story button')].find((it) => it.textContent.includes('get last')).click();",
+    );
+    assert!(at_the_end.contains("committed") && !at_the_end.contains("diverges"), "{at_the_end}");
 }

@@ -249,6 +249,10 @@ impl ScenarioRun {
                 cluster.heal_all();
                 cluster.open_firewalls(|_| true);
                 cluster.members.iter().for_each(|member| member.disk.free());
+                for member in cluster.members.iter().filter(|_| self.plan.is_like_lab()) {
+                    member.disk.lock().faults.sync_ns = self.plan.member(member.number).disk.sync_ns;
+                    cluster.resume(member.number);
+                }
             }
         }
     }

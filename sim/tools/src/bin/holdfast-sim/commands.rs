@@ -9,7 +9,9 @@ mod explain;
 mod failures;
 mod history;
 mod incident;
+mod inspect;
 mod mutants;
+mod new;
 mod recording;
 mod replay;
 mod run;
@@ -28,7 +30,7 @@ use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
 use holdfast_sim::scenario::Scenario;
 
-/// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/internals/simulator.md.
+/// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/use/replay.md.
 #[derive(Parser)]
 #[command(name = "holdfast-sim", version)]
 struct Cli {
@@ -38,8 +40,10 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show a network partition step by step, then find, replay and shrink a planted bug.
+    /// Explain a split brain, then find, replay and shrink a planted bug.
     Demo(demo::Demo),
+    /// Write out a short scenario to begin with.
+    New(new::New),
     /// Replay an incident of a real cluster, as it was or with other settings.
     Incident(incident::IncidentArgs),
     /// Run a real member again with its recorded inputs, and compare each turn.
@@ -48,6 +52,8 @@ enum Command {
     Story(story::Story),
     /// Find the cause of what happens in a run, by running it without each fault.
     Why(why::Why),
+    /// Print the logs, keys, leases, clocks and links of all members at a moment of a run.
+    Inspect(inspect::Inspect),
     /// Run many seeds with random faults, or with the given scenario files.
     Run(run::Many),
     /// Run many seeds in two processes and check that their traces are equal.
@@ -58,7 +64,7 @@ enum Command {
     Traces(run::Many),
     /// Run one seed and print its trace.
     Replay(replay::Replay),
-    /// Run one seed and write an HTML page that shows what happened, turn by turn.
+    /// Run one seed and write an HTML page with the answer, the lanes, and any moment.
     Explain(explain::Explain),
     /// Reduce a failing run to a short scenario file that fails the same check.
     Shrink(shrink::ShrinkArgs),
@@ -93,6 +99,8 @@ pub fn main() -> ExitCode {
         Command::Recording(recording) => recording.run(),
         Command::Story(story) => story.run(),
         Command::Why(why) => why.run(),
+        Command::New(new) => new.run(),
+        Command::Inspect(inspect) => inspect.run(),
         Command::Run(many) => many.run(),
         Command::CheckDeterminism(check) => check.run(),
         Command::Traces(many) => check_determinism::print_traces(&many),
@@ -159,6 +167,15 @@ impl Seed {
                 holdfast_sim::run::draw(seed, profile, self.members)
             }
         };
+        if plan.scenario.is_some()
+            && plan.recording.is_none()
+            && !plan.is_like_lab()
+            && !plan.settings.orders_elections
+        {
+            eprintln!(
+                "note: the members elect as earlier releases did; `version = 2` gives them the server's settings"
+            );
+        }
         Ok(Plan { planted: self.plant.or(plan.planted), ..plan })
     }
 }

@@ -55,8 +55,9 @@ impl Demo {
              {} turns, {} messages.",
             counts.ops, checked.writes, checked.reads, counts.turns, counts.messages,
         );
-        println!(" picture  {}", self.write("split_brain.svg", &run.picture)?);
+        println!(" picture  {}", self.write("split_brain.svg", &run.page.picture)?);
         println!(" page     {}", self.write("split_brain.html", &run.page.html)?);
+        println!(" file     {} new {SCENARIO}", program());
         Ok(())
     }
 

@@ -14,13 +14,13 @@ use super::{Seed, refuse};
 pub struct Explain {
     #[command(flatten)]
     seed: Seed,
-    /// Path of the page; default: a file in target/sim.
+    /// Path of the page, or of only its lanes if it ends in .svg; default: a file in target/sim.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// First turn (48100) or time (12.7s, 300ms) on the page; default: some time before the failure.
+    /// First turn (48100) or time (12.7s, 300ms) of the lanes and messages; default: some time before the failure.
     #[arg(long, value_name = "TURN|TIME", value_parser = Bound::parse)]
     from: Option<Bound>,
-    /// Last turn or time on the page; default: shortly after the failure.
+    /// Last turn or time of the lanes and messages; default: shortly after the failure.
     #[arg(long, value_name = "TURN|TIME", value_parser = Bound::parse)]
     to: Option<Bound>,
 }
@@ -32,6 +32,11 @@ impl Explain {
             Ok(plan) => plan,
             Err(error) => return refuse(&error),
         };
+        let real_path = |path: &Option<PathBuf>| path.as_ref()?.canonicalize().ok();
+        if real_path(&self.output).is_some_and(|output| Some(output) == real_path(&self.seed.scenario)) {
+            return refuse("the page would overwrite its scenario; choose another --output");
+        }
+
         let seed = plan.seed;
         let arguments = arguments(&plan);
         let (result, output) = run_world(World::new(plan, false).with_record());
@@ -45,7 +50,9 @@ impl Explain {
         let path = self.output.clone();
         let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/explain.html")));
         let written = subject.page(Window { from: self.from, to: self.to }).and_then(|page| {
-            write(&path, &page.html).map_err(|error| format!("{}: {error}", path.display()))?;
+            let is_picture = path.extension().is_some_and(|kind| kind == "svg");
+            write(&path, if is_picture { &page.picture } else { &page.html })
+                .map_err(|error| format!("{}: {error}", path.display()))?;
             Ok(page)
         });
         match (written, failure) {

@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::run_plan;
+use holdfast_sim::run::{arguments, program, run_world};
+use holdfast_sim::world::World;
+use holdfast_sim_tools::answer::Answer;
 
 use super::{Seed, refuse};
 
@@ -24,7 +26,11 @@ impl Replay {
             Ok(plan) => plan,
             Err(why) => return refuse(&why),
         };
-        let (result, lines) = run_plan(plan, true);
+        let (result, output) = run_world(World::new(plan, true));
+        let answer = Answer::of(&output, result.as_ref().err());
+        let hint =
+            format!("`{} story {}` tells this run in a few lines.", program(), arguments(&output.plan));
+        let lines = output.trace.into_lines();
         let skipped = match (self.from, self.last) {
             (Some(turn), _) => {
                 lines.iter().position(|line| turn_of(line) >= Some(turn)).unwrap_or(lines.len())
@@ -35,6 +41,8 @@ impl Replay {
         for line in &lines[skipped..] {
             println!("{line}");
         }
+        // On a terminal, only the end of a trace is seen.
+        eprintln!("\n{answer}\n{hint}\n");
         match result {
             Ok(report) => {
                 println!("{report:?}");

@@ -3,9 +3,11 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use holdfast_sim::run::SeedResults;
+use holdfast_sim::run::{SeedResults, run_world};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::scenario::runner::ScenarioRunner;
+use holdfast_sim::world::World;
+use holdfast_sim_tools::answer::Answer;
 
 use super::run::Many;
 use super::{corpus, failures, refuse};
@@ -36,6 +38,10 @@ pub fn run(many: &Many, is_repeated: bool) -> ExitCode {
         };
         failures::warn_about_commit(scenario);
         let results = runner.run();
+        if let Some(first) = results.failures.first() {
+            let (result, output) = run_world(World::new(scenario.plan(first.seed), false));
+            result.err().iter().for_each(|failure| println!("{}\n", Answer::of(&output, Some(failure))));
+        }
         for failure in &results.failures {
             failures::report(failure);
             code = if code == 0 { failure.exit_code() } else { code };

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use holdfast_sim::run::{program, run_plan};
-use holdfast_sim_tools::shrink::{Effort, Shrink, Size};
+use holdfast_sim::plan::Plan;
+use holdfast_sim::run::{Failure, program, run_plan};
+use holdfast_sim::scenario::Scenario;
+use holdfast_sim_tools::shrink::{Effort, Shrink, Size, shrink_lines};
 
 use super::failures::{folder, plan_text};
 use super::{Seed, refuse};
@@ -22,55 +24,42 @@ pub struct ShrinkArgs {
     #[arg(long, default_value_t = 60)]
     seconds: u64,
     /// Path of the reduced scenario file; default: `target/sim/SEED/shrunk.toml`.
-    #[arg(long)]
+    #[arg(short, long)]
     out: Option<PathBuf>,
+}
+
+/// A smaller scenario.
+struct Shrunk {
+    text: String,
+    before: Size,
+    after: Size,
+    tried: u64,
 }
 
 impl ShrinkArgs {
     /// Exit code 0: a plan was written; 2: the run does not fail.
     pub fn run(&self) -> ExitCode {
-        let plan = match self.seed.plan() {
-            Ok(plan) => plan,
-            Err(why) => return refuse(&why),
-        };
-        let seed = plan.seed;
-        let (result, _) = run_plan(plan, false);
-        let Err(failure) = result else {
-            return refuse("the run passes all checks, so there is nothing to shrink");
-        };
-        let check = failure.violation.check;
-        let Some(recorded) = failure.recorded_plan.clone() else {
-            return refuse("the run has no recorded plan");
-        };
+        self.shrink().map_or_else(|why| refuse(&why), |()| ExitCode::SUCCESS)
+    }
+
+    fn shrink(&self) -> Result<(), String> {
+        let plan = self.seed.plan()?;
+        let (result, _) = run_plan(plan.clone(), false);
+        let failure = result.err().ok_or("the run passes all checks, so there is nothing to shrink")?;
+
         let start = Instant::now();
-        let before = Size::of(&recorded);
-        let on_terminal = std::io::stderr().is_terminal();
-        let mut report = |size: &Size, tried: u64| {
-            if on_terminal {
-                let Size { ops, faults, .. } = size;
-                eprint!("\r{ops} operations, {faults} faults, {tried} tried   ");
-                std::io::stderr().flush().unwrap_or(());
-            }
+        let Shrunk { text, before, after, tried } = match self.shrink_file(&plan) {
+            Some(shrunk) => shrunk,
+            None => self.shrink_recorded_plan(&failure)?,
         };
-        let effort = Effort::lasting(Duration::from_secs(self.seconds));
-        let (plan, tried) = match Shrink::new(*recorded, check, self.jobs, effort, &mut report).run() {
-            Ok(shrunk) => shrunk,
-            Err(why) => return refuse(&why),
-        };
-        if on_terminal {
-            eprintln!();
-        }
-        let after = Size::of(&plan);
-        let text = plan_text(&plan, &failure);
-        let path = self.out.clone().unwrap_or_else(|| folder(seed).join("shrunk.toml"));
-        let written = text.and_then(|text| {
-            let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-            folder.and_then(|()| std::fs::write(&path, text)).map_err(|error| error.to_string())
-        });
-        if let Err(why) = written {
-            return refuse(&format!("{}: {why}", path.display()));
-        }
-        println!("{} fails {check}: {program} run {}", path.display(), path.display(), program = program());
+
+        let path = self.out.clone().unwrap_or_else(|| folder(plan.seed).join("shrunk.toml"));
+        let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+        created
+            .and_then(|()| std::fs::write(&path, text))
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+
+        println!("{0} fails {1}: {2} run {0}", path.display(), failure.violation.check, program());
         println!(
             "ops={} of={} faults={} of={} members={} of={} tried={tried} wall_s={:.1}",
             after.ops,
@@ -81,6 +70,33 @@ impl ShrinkArgs {
             before.members,
             start.elapsed().as_secs_f64()
         );
-        ExitCode::SUCCESS
+        Ok(())
+    }
+
+    fn shrink_file(&self, plan: &Plan) -> Option<Shrunk> {
+        let (shorter, tried) = shrink_lines(&Scenario::read(self.seed.scenario.as_ref()?).ok()?, plan)?;
+        let after = Size::of(&shorter.plan(plan.seed));
+        Some(Shrunk { text: shorter.text().to_owned(), before: Size::of(plan), after, tried })
+    }
+
+    fn shrink_recorded_plan(&self, failure: &Failure) -> Result<Shrunk, String> {
+        let recorded = failure.recorded_plan.clone().ok_or("the run has no recorded plan")?;
+        let before = Size::of(&recorded);
+
+        let on_terminal = std::io::stderr().is_terminal();
+        let mut report = |size: &Size, tried: u64| {
+            if on_terminal {
+                let Size { ops, faults, .. } = size;
+                eprint!("\r{ops} operations, {faults} faults, {tried} tried   ");
+                std::io::stderr().flush().unwrap_or(());
+            }
+        };
+        let effort = Effort::lasting(Duration::from_secs(self.seconds));
+        let (plan, tried) =
+            Shrink::new(*recorded, failure.violation.check, self.jobs, effort, &mut report).run()?;
+        if on_terminal {
+            eprintln!();
+        }
+        Ok(Shrunk { text: plan_text(&plan, failure)?, before, after: Size::of(&plan), tried })
     }
 }

@@ -11,6 +11,7 @@ use holdfast_sim::world::World;
 use holdfast_sim::world::recorded_plan::recorded_plan;
 use holdfast_sim_tools::answer::Answer;
 use holdfast_sim_tools::experiment::{Experiment, Fault, Symptom, has_random_faults};
+use holdfast_sim_tools::incident::ask_members;
 
 use super::{Seed, refuse};
 
@@ -40,7 +41,7 @@ impl Why {
 
     fn print_answer(&self) -> Result<(), String> {
         let (mut result, mut output) = run_world(World::new(self.seed.plan()?, false));
-        if has_random_faults(&output.plan) && Symptom::of(&output, result.as_ref().err()).is_some() {
+        if has_random_faults(&output.plan) {
             // Only a fault that has a step can be left out.
             let original = result;
             (result, output) = run_world(World::new(recorded_plan(&output), false));
@@ -55,9 +56,13 @@ impl Why {
         let answer = Answer::thorough(&output, failure);
         println!("{answer}");
         let Some(symptom) = Symptom::of(&output, failure) else {
-            println!("No step loses a lease, a result or its leader, so there is nothing to explain.");
             return Ok(());
         };
+
+        if let Some(of_members) = ask_members(&output, symptom) {
+            println!("\nFrom what the members have recorded, `holdfastctl why` would answer:");
+            of_members.sentences.iter().for_each(|sentence| println!("  {sentence}"));
+        }
 
         // A recorded plan means something else with another seed.
         let Some(path) = self.seed.scenario.as_ref().filter(|_| output.plan.recording.is_none()) else {
@@ -87,7 +92,7 @@ impl Why {
         let results: Vec<Vec<bool>> =
             map(processor_count(), seeds, try_changes).into_iter().flatten().collect();
 
-        println!("\nThis happens with {} of {} seeds.", results.len(), self.seeds);
+        println!("\nWhat the first sentence says happens with {} of {} seeds.", results.len(), self.seeds);
         for (column, change) in changes.iter().enumerate() {
             let count = results.iter().filter(|persists| persists[column]).count();
             match change {
