@@ -58,7 +58,8 @@ pub fn compare(overview: &Overview, past: &Past) -> Findings {
             .map(|(value, members)| format!("{value} on {}", members.join(" and ")))
             .collect();
         let text = format!(
-            "The members differ in {flag}: {}. {harm}. Give all the same value, and restart one at a time.",
+            "The members differ in {flag}: {}. {harm}. Give all the same value. Restart one member at a time, \
+             and only while all others are healthy.",
             values.join(", ")
         );
         (values.len() > 1).then_some(Problem { kind: "settings", member_id: 0, text })
