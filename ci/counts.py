@@ -166,7 +166,7 @@ def main() -> None:
 
     stored = Table.parse(TABLE.read_text() if TABLE.exists() else "")
     measured = measure()
-    print(measured.text().expandtabs(14), end="")
+    print(measured.text().expandtabs(18), end="")
 
     if arguments.write:
         TABLE.write_text(updated(stored, measured).text())

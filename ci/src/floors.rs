@@ -17,6 +17,7 @@ const CORE: Floors = &[
         "footprint",
         "holdings",
         "memory",
+        "quotas",
         "sizes",
         "status",
         "url",

@@ -39,6 +39,7 @@ use crate::entry_report::EntryReport;
 use crate::introduction::Introduction;
 use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
+use crate::quotas::{GroupUse, QuotaRules};
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
 use crate::status::Status;
 
@@ -201,6 +202,9 @@ pub enum FurtherInput {
     /// A member of this cluster has expected another one at this address, and has introduced itself to that one. A turn
     /// should follow.
     MistakenForAnother(Box<Introduction>),
+    /// Replaces the [`quotas`](crate::quotas) for prefixes. The next turns count the groups, and until then the earlier
+    /// rules apply. A turn should follow.
+    PrefixQuotas(Arc<QuotaRules>),
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
@@ -267,6 +271,13 @@ pub enum FurtherOutput {
     },
     /// The reclaim of this turn removes the damage that [`FurtherInput::DamagedLog`] has reported.
     LogRepaired,
+    /// A response or a revision waits for this many bytes. The program should disconnect a client that holds more.
+    MemoryWanted(u64),
+    /// This reply keeps a compaction waiting, which the data needs. The program should drop it, even if it is being
+    /// read.
+    ObstructingResponse(WaiterId),
+    /// This turn refuses the waiter with [`Status::TooManyRequests`], because of the quota of this group.
+    QuotaExceeded(WaiterId, Box<GroupUse>),
 }
 
 /// How long a client may hold memory without reading while others wait for it. Their requests outlast this time.

@@ -34,8 +34,8 @@ pub(crate) const DEADLINE_BYTES: u64 = 104;
 /// What any member may need for it later: a deadline, and a copy each for a checkpoint, two snapshots and a backup.
 pub(crate) const LEASE_RESERVE_BYTES: u64 =
     DEADLINE_BYTES + HOLDER_BYTES + 4 * size_of::<LeaseRecord>() as u64;
-/// What the program's timeline keeps about the client that renews a lease.
-const HOLDER_BYTES: u64 = 176;
+/// What the program keeps about the clients that have granted and renewed a lease.
+const HOLDER_BYTES: u64 = 216;
 /// The first node of a set of keys, without the entry of its first key.
 const KEY_SET_BYTES: u64 = 168;
 

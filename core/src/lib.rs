@@ -72,6 +72,7 @@ pub mod ledger;
 pub mod memory;
 pub mod node;
 pub mod peer;
+pub mod quotas;
 pub mod recover;
 pub mod request;
 pub mod status;

@@ -1,8 +1,65 @@
 //! The account of a member's memory, and how a limit is divided.
 //!
-//! What stays may take three quarters of the limit: the data, and the connections and watchers of clients. The last
-//! quarter is for the program, the log, and requests and responses on their way. The data includes a reserve, so that
-//! deleting it needs no further memory. Only writes that the member can refuse make this sum grow.
+//! There are three rules. The data has its quota. A reserve keeps the way out open. Clients share all the rest, and
+//! when that is used up, the one that holds most is refused.
+
+/// A client that holds no more than this is not refused for the memory of others.
+pub const MODEST_BYTES: u64 = 64 << 10;
+
+/// The parts of a memory limit, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shares {
+    /// Two thirds, for the data. What is left lets a full member serve its clients.
+    pub data_bytes: u64,
+    /// An eighth, which is given to nobody in advance. Half of it serves small clients while a large one gives way. The
+    /// other half is for the growth of one turn, and for freed memory that the process has not returned yet.
+    pub reserve_bytes: u64,
+    /// A sixteenth. Clients have this much even if the data was written under a higher limit, so that they can delete
+    /// it.
+    pub client_bytes_min: u64,
+    /// A sixteenth, for each part that no alarm stops: users with their roles, the writes in flight, and the log for a
+    /// follower that lags.
+    pub backlog_bytes: u64,
+    /// A thirty-second, for each part that drops or delays what does not fit: tokens, the end of the log, and the
+    /// queues between members.
+    pub queue_bytes: u64,
+}
+
+impl Shares {
+    /// Divides a limit.
+    pub fn of(limit_bytes: u64) -> Shares {
+        Shares {
+            data_bytes: limit_bytes / 3 * 2,
+            reserve_bytes: limit_bytes / 8,
+            client_bytes_min: limit_bytes / 16,
+            backlog_bytes: limit_bytes / 16,
+            queue_bytes: limit_bytes / 32,
+        }
+    }
+
+    /// What clients may take from the reserve before the largest one is disconnected, and again until it is gone.
+    pub fn overdraft_bytes(&self) -> u64 {
+        self.reserve_bytes / 4
+    }
+}
+
+/// What the responses or the events of clients may have in a turn.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    pub bytes: u64,
+    pub largest_client_bytes: u64,
+}
+
+impl Room {
+    pub const UNLIMITED: Room = Room { bytes: u64::MAX, largest_client_bytes: 0 };
+
+    /// The memory to ask of the largest client, for something that has reached this size and does not fit. `None`: no
+    /// client is clearly larger.
+    pub fn claim(&self, reached_bytes: u64) -> Option<u64> {
+        Some(2 * reached_bytes).filter(|bytes| *bytes < self.largest_client_bytes)
+    }
+}
 
 /// The memory of a member by its use, in bytes, as the allocator counts it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +101,8 @@ pub struct ProgramMemory {
     pub buffer_bytes: u64,
     /// What the process has had for some seconds beyond all other parts of the account.
     pub other_bytes: u64,
+    /// All that the largest client holds, or 0 if the program cannot disconnect clients.
+    pub largest_client_bytes: u64,
 }
 
 impl MemoryAccount {
@@ -78,10 +137,24 @@ impl MemoryAccount {
         self.key_bytes + self.history_bytes + self.lease_bytes + self.metadata_bytes + self.reserve_bytes
     }
 
-    /// The `data_bytes` at which a member with this limit raises NOSPACE.
+    /// The `data_bytes` at which a member with this limit raises NOSPACE. Clients do not lower it, but much memory that
+    /// nothing explains does.
     pub fn data_bytes_max(&self, limit_bytes: u64) -> u64 {
-        let client_bytes = self.watcher_bytes + self.program.connection_bytes;
-        self.lasting_bytes_max(limit_bytes).saturating_sub(client_bytes).min(limit_bytes / 3 * 2)
+        let shares = Shares::of(limit_bytes);
+        let needed_bytes = shares.reserve_bytes + shares.queue_bytes + self.program.other_bytes;
+        limit_bytes.saturating_sub(needed_bytes).min(shares.data_bytes)
+    }
+
+    /// What clients hold: connections, streams, watchers, requests and responses.
+    pub fn client_bytes(&self) -> u64 {
+        self.program.connection_bytes + self.program.buffer_bytes + self.watcher_bytes + self.response_bytes
+    }
+
+    /// What clients share under this limit: all that the data, the reserve and the member itself leave.
+    pub fn client_bytes_max(&self, limit_bytes: u64) -> u64 {
+        let shares = Shares::of(limit_bytes);
+        let own_bytes = self.used_bytes() + self.reserve_bytes - self.client_bytes();
+        limit_bytes.saturating_sub(shares.reserve_bytes + own_bytes).max(shares.client_bytes_min)
     }
 
     /// The memory that connections and their streams may have under this limit.
@@ -89,38 +162,14 @@ impl MemoryAccount {
         self.client_bytes_max(limit_bytes).saturating_sub(self.watcher_bytes)
     }
 
-    /// Watchers are refused before connections are, so that leaked watchers cost no client its leases.
-    pub(crate) fn watcher_bytes_max(&self, limit_bytes: u64) -> u64 {
-        (self.client_bytes_max(limit_bytes) / 8 * 7).saturating_sub(self.program.connection_bytes)
-    }
-
-    /// The memory that no other part needs, which responses and watch events may have for a moment.
-    pub(crate) fn spare_bytes(&self, limit_bytes: u64) -> u64 {
-        let needed_bytes = self.used_bytes() - self.response_bytes + self.reserve_bytes;
-        peak_bytes_max(limit_bytes).saturating_sub(needed_bytes)
-    }
-
-    /// The memory that tombstones can have. It is less than the reserve only if the data was written under a higher
+    /// The memory that tombstones can have. It is less than their reserve only if the data was written under a higher
     /// limit.
     pub(crate) fn free_bytes(&self, limit_bytes: u64) -> u64 {
-        peak_bytes_max(limit_bytes).saturating_sub(self.used_bytes() - self.response_bytes)
-    }
-
-    /// Connections and watchers leave a quarter of what the data has left, so that they never cause NOSPACE alone.
-    fn client_bytes_max(&self, limit_bytes: u64) -> u64 {
-        let left_bytes = self.lasting_bytes_max(limit_bytes).saturating_sub(self.data_bytes());
-        (left_bytes / 4 * 3).max(limit_bytes / 16)
-    }
-
-    /// What the data, connections and watchers share. It shrinks if the process has much memory that nothing explains.
-    fn lasting_bytes_max(&self, limit_bytes: u64) -> u64 {
-        let rest_bytes = self.token_bytes + self.program.other_bytes;
-        (limit_bytes / 6 * 5).saturating_sub(rest_bytes).min(limit_bytes / 4 * 3)
+        peak_bytes_max(limit_bytes).saturating_sub(self.used_bytes() - self.client_bytes())
     }
 }
 
-/// The most memory that a member plans to use. The rest of the limit is for the growth of one turn, and for freed
-/// memory that the process has not returned yet.
+/// The most memory that a member plans to use.
 pub fn peak_bytes_max(limit_bytes: u64) -> u64 {
-    limit_bytes / 16 * 15
+    limit_bytes - Shares::of(limit_bytes).reserve_bytes / 2
 }

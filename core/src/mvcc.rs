@@ -15,6 +15,7 @@ mod compaction;
 mod compaction_hashes;
 mod deletion;
 mod estimate;
+mod groups;
 mod hash;
 mod history;
 mod index;
@@ -38,13 +39,14 @@ use changes::Change;
 use compaction::Compaction;
 pub use compaction_hashes::{CompactionHash, CompactionHashes};
 use deletion::Deletion;
+pub(crate) use groups::GroupSizes;
 pub use hash::HashRun;
 use history::History;
 use index::{Index, IndexPosition};
 pub(crate) use record::Point;
 use record::Rev;
 pub use record::{Record, RecordRef, ValueRef};
-pub(crate) use usage::{copy_bytes, put_bytes};
+pub(crate) use usage::{copy_bytes, put_bytes, put_size};
 use walk::{Walk, WalkItem};
 
 /// The store.
@@ -58,6 +60,7 @@ pub struct Mvcc {
     compaction: Compaction,
     deletion: Option<Deletion>,
     usage: usage::Usage,
+    groups: groups::Groups,
     /// The last finished main revision.
     revision: Revision,
     /// Number of changes in the open revision; `None` if none is open.
@@ -92,6 +95,7 @@ impl Mvcc {
             compaction: Compaction::finished(Revision(compact_revision)),
             deletion: None,
             usage: usage::Usage::default(),
+            groups: groups::Groups::default(),
             revision: Revision(revision),
             open: None,
         }
@@ -336,6 +340,9 @@ impl Mvcc {
         }
         let before = before.map(|before| self.history.get(before.rev()).expect("the key had a record"));
         self.usage.add(record, before.as_ref());
+        if self.groups.is_used() {
+            self.groups.add(record, before.as_ref());
+        }
         before
     }
 

@@ -50,6 +50,8 @@ mod open;
 mod origin;
 mod peers;
 mod pending;
+mod prefix_quotas;
+mod promises;
 mod proposals;
 mod publish;
 mod quota;
@@ -97,6 +99,7 @@ pub struct Node {
     auto_compactor: Option<AutoCompactor>,
     etcd_move: EtcdMove,
     memory: memory::Memory,
+    prefix_quotas: prefix_quotas::PrefixQuotas,
     relief: Option<relief::Relief>,
     /// Of the last turn, until the program takes them.
     outputs: VecDeque<FurtherOutput>,
@@ -147,9 +150,10 @@ impl Node {
             self.read(turn);
             // 9. Deliver watch events.
             self.deliver(turn);
-            // 10. Write the tombstones of a large deletion, and remove compacted history.
+            // 10. Write the tombstones of a large deletion, remove compacted history, and count groups of keys.
             self.write_tombstones();
             self.compact(turn);
+            self.count_groups();
             // 11. Write a checkpoint, of this member's state or of one that a leader sends. It may replace a damaged
             //     log.
             self.repair_log(turn);
@@ -271,10 +275,8 @@ impl Node {
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
-        self.outputs.extend(self.watch.unread_streams(turn.now).into_iter().map(FurtherOutput::UnreadStream));
+        self.report_holders(turn.now);
         self.watch.resume_waiting();
-        self.outputs
-            .extend(self.requests.reads.jobs.unread_responses(turn.now).map(FurtherOutput::UnreadResponse));
         self.requests.expire(turn, &View::new(&self.config, &self.machine, &self.consensus), &self.cluster);
         self.transfer_from_stalled_disk(turn);
         if let Some(leadership) = &mut self.leadership {
@@ -341,9 +343,12 @@ impl Node {
             return;
         }
         let may_remove = self.may_remove_history();
+        let retired_before = self.machine.state.kv.retired_bytes();
         work::count(&mut self.work.maintaining, self.config.limits.work_max, |work| {
             self.machine.compact(turn, work, may_remove);
         });
+        self.requests.reads.jobs.on_retired(self.machine.state.kv.retired_bytes() - retired_before);
+
         if !self.machine.state.kv.is_compacting() {
             self.requests.pending.on_event(turn, Event::Compacted);
             if self.requests.pending.on_event(turn, Event::Defragmented) {
@@ -357,6 +362,7 @@ impl Node {
         let kv = &self.machine.state.kv;
         kv.is_compacting()
             && !self.checkpoint.reads_state()
+            && !self.requests.reads.jobs.delays_compaction()
             && !self.leadership.as_ref().is_some_and(|leadership| leadership.snapshots.reads_state())
             && self.watch.pinned_revision(kv).is_none_or(|revision| revision > kv.compact_revision())
             && self.requests.reads.pinned_revision().is_none_or(|revision| revision >= kv.compact_revision())

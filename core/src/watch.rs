@@ -65,7 +65,9 @@ pub struct WatchHub {
     next_watcher: u64,
     /// The memory of the watchers, and that beyond which new ones are refused.
     watcher_bytes: u64,
-    pub(crate) watcher_bytes_max: u64,
+    watcher_bytes_max: u64,
+    /// What the streams of smaller clients may take beyond that.
+    watcher_overdraft_bytes: u64,
     /// The synced watchers, and the events of the revision at `position` that have been found so far.
     groups: Groups,
     /// The next change that has to be matched with the synced watchers.
@@ -95,6 +97,8 @@ struct Stream {
     unread_since: Option<Instant>,
     /// Internal ids of the watchers, by the client's ids.
     ids: BTreeMap<i64, u64>,
+    /// The memory of these watchers.
+    watcher_bytes: u64,
     next_auto_id: i64,
     /// Lagging watchers that wait for credit.
     blocked: BTreeSet<u64>,
@@ -141,6 +145,7 @@ impl WatchHub {
             next_watcher: 0,
             watcher_bytes: 0,
             watcher_bytes_max: u64::MAX,
+            watcher_overdraft_bytes: 0,
             groups: Groups::default(),
             position: (Revision(0), 0),
             future: BTreeSet::new(),
@@ -184,6 +189,7 @@ impl WatchHub {
             unread_bytes: 0,
             unread_since: None,
             ids: BTreeMap::new(),
+            watcher_bytes: 0,
             next_auto_id: 0,
             blocked: BTreeSet::new(),
             progress_at: None,
@@ -378,7 +384,9 @@ impl WatchHub {
     /// Removes a watcher everywhere.
     fn forget(&mut self, id: u64) {
         let watcher = self.watchers.remove(&id).expect("the watcher exists");
-        self.watcher_bytes -= memory::watcher_bytes(&watcher.key.start, &watcher.key.range_end);
+        let bytes = memory::watcher_bytes(&watcher.key.start, &watcher.key.range_end);
+        self.watcher_bytes -= bytes;
+        self.streams.entry(watcher.stream).and_modify(|stream| stream.watcher_bytes -= bytes);
         match watcher.state {
             WatcherState::Synced => self.groups.leave(id, &watcher.key),
             WatcherState::Compacted => {}

@@ -221,6 +221,8 @@ marks! {
     FalseEvidence,
     /// An operator deleted leaked keys during NOSPACE.
     LeakDeleted,
+    /// A member refused a write for the quota of its prefix.
+    PrefixFull,
     /// A member compacted because it was nearly full.
     SpaceFreed,
     /// A member installed a snapshot while it had partly applied an entry, was reading, or was compacting.

@@ -53,6 +53,7 @@ fn has_effect(feature: Feature, plan: &Plan, marks: &Marks) -> bool {
         Feature::Users => has_hit(&[Mark::LoginDone, Mark::PutDenied, Mark::RangeDenied]),
         Feature::Budgets => has_hit(&[Mark::ReadWaitedForMemory, Mark::WatcherWaitedForMemory]),
         Feature::Quotas => has_hit(&[Mark::QuotaReached]),
+        Feature::PrefixQuotas => has_hit(&[Mark::PrefixFull]),
         Feature::MemoryLimits => has_hit(&[Mark::LeakDeleted]),
         Feature::TinyLimits => plan.members.iter().any(|member| member.sizes != Sizes::default()),
     }

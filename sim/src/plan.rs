@@ -86,6 +86,8 @@ pub struct MemberPlan {
     pub memory_limit_bytes: Option<u64>,
     /// The history that it keeps when it frees space by itself. `None`: it does not.
     pub free_space_ns: Option<u64>,
+    /// The quota of the prefix `leak/`.
+    pub prefix_quota_bytes: Option<u64>,
     /// Whether its program reads received snapshots from their files, as the server does.
     pub reads_checkpoints: bool,
     pub disk: DiskFaults,
@@ -516,6 +518,7 @@ fn draw_members(
             client_memory_bytes: None,
             memory_limit_bytes: None,
             free_space_ns: None,
+            prefix_quota_bytes: None,
             reads_checkpoints: false,
             disk,
             state_version,

@@ -14,6 +14,11 @@ pub(super) enum Subject {
     None,
     User(String),
     Role(String),
+    /// One role of a user, who may have thousands.
+    Grant {
+        user: String,
+        role: String,
+    },
 }
 
 impl Subject {
@@ -22,9 +27,10 @@ impl Subject {
             AuthChange::Enable | AuthChange::Disable => Subject::None,
             AuthChange::UserAdd { name, .. }
             | AuthChange::UserDelete { name }
-            | AuthChange::UserChangePassword { name, .. }
-            | AuthChange::UserGrantRole { name, .. }
-            | AuthChange::UserRevokeRole { name, .. } => Subject::User(name.clone()),
+            | AuthChange::UserChangePassword { name, .. } => Subject::User(name.clone()),
+            AuthChange::UserGrantRole { name, role } | AuthChange::UserRevokeRole { name, role } => {
+                Subject::Grant { user: name.clone(), role: role.clone() }
+            }
             AuthChange::RoleAdd { role }
             | AuthChange::RoleDelete { role }
             | AuthChange::RoleGrantPermission { role, .. }
@@ -57,6 +63,10 @@ impl Auth {
         match subject {
             Subject::None => 0,
             Subject::User(name) => self.users.get(name).map_or(0, |user| self.bytes_with_roles(name, user)),
+            Subject::Grant { user, role } => {
+                let is_granted = self.users.get(user).is_some_and(|user| user.roles.contains(role));
+                if is_granted { self.grant_bytes(role) } else { 0 }
+            }
             Subject::Role(role) => {
                 let own_bytes = self.roles.get(role).map_or(0, |permissions| role_bytes(role, permissions));
                 own_bytes + self.holder_count(role) * self.grant_bytes(role)

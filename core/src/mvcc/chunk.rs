@@ -1,4 +1,12 @@
 //! A chunk of history: consecutive records, one after the other in one allocation.
+//!
+//! While a chunk is *open*, it receives records, and each long value has an allocation of its own. Closing it moves
+//! them all into one block. Allocators keep the gaps between small blocks for others of the same size, so a compaction
+//! would otherwise free nothing for longer values.
+
+use std::ops::Deref;
+
+use bytes::Bytes;
 
 use super::record::{RecordRef, Rev};
 use super::slot::{Distance, Slot, SlotState};
@@ -6,19 +14,26 @@ use super::{estimate, packed};
 use crate::base::Value;
 use crate::footprint::{SHARING_BYTES, block_bytes, list_bytes};
 
-/// Maximum length of the encoded records in a chunk. Only a longer record has a chunk of its own. The allocator has a
-/// size class for it, so that nothing is lost to rounding.
-pub(super) const CHUNK_BYTES_MAX: usize = 64 << 10;
+/// When a chunk is full. Its last record may exceed this, and joined chunks may do so by half.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ChunkSize {
+    bytes: usize,
+    records: usize,
+}
 
-/// Maximum number of records in a chunk.
-const CHUNK_RECORDS_MAX: usize = 1024;
+impl ChunkSize {
+    pub const SMALL: ChunkSize = ChunkSize { bytes: 64 << 10, records: 1 << 10 };
+    /// mimalloc gives a block of more than half this size its own pages, which anything can use when it is freed.
+    pub const LARGE: ChunkSize = ChunkSize { bytes: 1 << 20, records: 1 << 15 };
+}
 
 /// Slots for which capacity is added at least. Doubling it would leave a third of them unused.
 const SLOTS_GROWTH_MIN: usize = 8;
 
-/// Removed bytes and removed records before a chunk is packed: at most an eighth of the history is unused.
-const REMOVED_BYTES_MAX: usize = CHUNK_BYTES_MAX / 8;
-const REMOVED_RECORDS_MAX: usize = CHUNK_RECORDS_MAX / 8;
+/// A chunk is packed when one in so many of its bytes or records is removed, but not for less than the minimum.
+const PARTS_PER_REMOVED: usize = 16;
+const REMOVED_BYTES_MIN: usize = 4 << 10;
+const REMOVED_RECORDS_MIN: usize = 128;
 
 /// Estimated memory of a record besides its encoding and a shared value: its slot, its part of the index, and unused
 /// capacity.
@@ -29,42 +44,77 @@ pub(super) const RECORD_OVERHEAD_BYTES: usize = 48;
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
     slots: Vec<Slot>,
-    bytes: Vec<u8>,
+    bytes: Encodings,
     /// Long values, which readers share.
     shared: Vec<Value>,
-    /// Their memory.
+    /// Their lengths, including those of removed ones.
+    shared_len: usize,
+    /// Their memory while the chunk is open, and afterwards that of its block.
     shared_bytes: u64,
     removed_count: usize,
+    /// The length of the removed encodings and values.
     removed_bytes: usize,
     /// Revisions of the first and the last slot, stored here to find a chunk without reading its slots.
     ends: Option<(Rev, Rev)>,
 }
 
+#[derive(Debug)]
+enum Encodings {
+    Open(Vec<u8>),
+    /// The beginning of the block. The long values follow.
+    Closed(Bytes),
+}
+
 impl Chunk {
     /// An empty chunk with the capacity for records like these. Growing to it would copy each of them once more.
-    pub fn successor(&self) -> Chunk {
-        let bytes = if self.bytes.len() > CHUNK_BYTES_MAX / 2 { CHUNK_BYTES_MAX } else { 0 };
+    pub fn successor(&self, size: ChunkSize) -> Chunk {
+        let bytes = if self.bytes.len() > size.bytes / 2 { size.bytes } else { 0 };
         Chunk {
             slots: Vec::with_capacity(self.slots.len()),
-            bytes: Vec::with_capacity(bytes),
+            bytes: Encodings::Open(Vec::with_capacity(bytes)),
             ..Chunk::default()
         }
     }
 
-    /// Frees the capacity of a chunk that receives no more records, if that is worth a copy.
+    /// Moves the records into one block, without room for more.
     pub fn close(&mut self) {
-        if self.bytes.capacity() - self.bytes.len() > REMOVED_BYTES_MAX {
-            // With `shrink_to_fit`, the allocator would keep a block whose greater half is still used.
-            self.bytes = self.bytes.clone();
-        }
+        let Encodings::Open(encodings) = &mut self.bytes else { return };
+        let mut end = encodings.len();
+        let is_tight = encodings.capacity() - end <= end / (2 * PARTS_PER_REMOVED);
+        let block = if self.shared.is_empty() && is_tight {
+            std::mem::take(encodings)
+        } else {
+            let values = self.shared.iter().map(|value| &value[..]);
+            std::iter::once(&encodings[..]).chain(values).collect::<Vec<_>>().concat()
+        };
+
+        self.shared_bytes = block_bytes(block.capacity());
+        let block = Bytes::from(block);
+        self.bytes = Encodings::Closed(block.slice(..end));
+        let in_block = |value: &Value| {
+            end += value.len();
+            block.slice(end - value.len()..end)
+        };
+        self.shared = self.shared.iter().map(in_block).collect();
     }
 
     /// The memory of its allocations.
     pub fn allocated_bytes(&self) -> u64 {
+        let open_bytes =
+            if let Encodings::Open(bytes) = &self.bytes { block_bytes(bytes.capacity()) } else { 0 };
         list_bytes::<Slot>(self.slots.capacity())
-            + block_bytes(self.bytes.capacity())
+            + open_bytes
             + list_bytes::<Value>(self.shared.capacity())
             + self.shared_bytes
+    }
+
+    /// The memory that a reader of one long value keeps when the chunk is packed.
+    pub fn shared_block_bytes(&self) -> u64 {
+        if self.is_open() || self.shared.is_empty() { 0 } else { self.shared_bytes }
+    }
+
+    pub fn is_open(&self) -> bool {
+        matches!(self.bytes, Encodings::Open(_))
     }
 
     /// Number of records that have not been removed.
@@ -73,8 +123,13 @@ impl Chunk {
     }
 
     /// Length of the records that have not been removed.
-    fn record_bytes(&self) -> usize {
-        self.bytes.len() - self.removed_bytes
+    pub fn record_bytes(&self) -> usize {
+        self.len() - self.removed_bytes
+    }
+
+    /// Length of all records.
+    fn len(&self) -> usize {
+        self.bytes.len() + self.shared_len
     }
 
     pub fn first(&self) -> Option<Rev> {
@@ -86,23 +141,23 @@ impl Chunk {
     }
 
     /// Whether a record after all others fits in.
-    pub fn has_space(&self, record: &RecordRef) -> bool {
+    pub fn has_space(&self, size: ChunkSize, record: &RecordRef) -> bool {
         self.slots.is_empty()
-            || (self.slots.len() < CHUNK_RECORDS_MAX
-                && self.bytes.len() + packed::len_max(record) <= CHUNK_BYTES_MAX
+            || (self.slots.len() < size.records
+                && self.len() + packed::len_max(record) <= size.bytes
                 && self.spans_to(record.rev()))
     }
 
     /// Whether the records of `tail`, which follow these, fit in as well.
-    pub fn has_space_for(&self, tail: &Chunk) -> bool {
-        self.record_count() + tail.record_count() <= CHUNK_RECORDS_MAX
-            && self.record_bytes() + tail.record_bytes() <= CHUNK_BYTES_MAX
+    pub fn has_space_for(&self, size: ChunkSize, tail: &Chunk) -> bool {
+        self.record_count() + tail.record_count() <= size.records / 2 * 3
+            && self.record_bytes() + tail.record_bytes() <= size.bytes / 2 * 3
             && (0..tail.slots.len()).all(|at| self.spans_to(tail.rev(at)))
     }
 
     /// Whether less than half of the chunk is used.
-    pub fn is_small(&self) -> bool {
-        self.record_count() <= CHUNK_RECORDS_MAX / 2 && self.record_bytes() <= CHUNK_BYTES_MAX / 2
+    pub fn is_small(&self, size: ChunkSize) -> bool {
+        self.record_count() <= size.records / 2 && self.record_bytes() <= size.bytes / 2
     }
 
     fn spans_to(&self, rev: Rev) -> bool {
@@ -110,20 +165,21 @@ impl Chunk {
     }
 
     /// Whether `push` may change `allocated_bytes`.
-    pub fn allocates_for(&self, record: &RecordRef) -> bool {
+    pub fn allocates_for(&mut self, record: &RecordRef) -> bool {
         packed::is_shared(record)
             || self.slots.len() == self.slots.capacity()
-            || self.bytes.len() + packed::len_max(record) > self.bytes.capacity()
+            || self.bytes.len() + packed::len_max(record) > self.bytes.open().capacity()
     }
 
-    pub fn push(&mut self, record: &RecordRef) {
-        assert!(self.has_space(record), "a full chunk accepts no record");
-        self.reserve(packed::len_max(record));
+    pub fn push(&mut self, size: ChunkSize, record: &RecordRef) {
+        assert!(self.has_space(size, record), "a full chunk accepts no record");
+        self.reserve(size, packed::len_max(record));
         let state = if packed::is_shared(record) { SlotState::Shared } else { SlotState::Packed };
         self.push_slot(record.rev(), state);
         let end_max = self.bytes.len() + packed::len_max(record);
-        packed::encode(record, &mut self.bytes, &mut self.shared);
+        packed::encode(record, self.bytes.open(), &mut self.shared);
         if state == SlotState::Shared {
+            self.shared_len += record.value.len();
             self.shared_bytes += value_bytes(&record.value);
         }
         assert!(self.bytes.len() <= end_max, "a record fits into the space that was reserved for it");
@@ -144,11 +200,12 @@ impl Chunk {
     }
 
     /// Doubles the capacity if necessary, up to the maximum.
-    fn reserve(&mut self, len: usize) {
-        let needed = self.bytes.len() + len;
-        if needed > self.bytes.capacity() {
-            let capacity = (2 * self.bytes.capacity()).min(CHUNK_BYTES_MAX).max(needed);
-            self.bytes.reserve_exact(capacity - self.bytes.len());
+    fn reserve(&mut self, size: ChunkSize, len: usize) {
+        let bytes = self.bytes.open();
+        let needed = bytes.len() + len;
+        if needed > bytes.capacity() {
+            let capacity = (2 * bytes.capacity()).min(size.bytes).max(needed);
+            bytes.reserve_exact(capacity - bytes.len());
         }
     }
 
@@ -157,11 +214,10 @@ impl Chunk {
         let first = self.first().unwrap_or(rev);
         self.ends = Some((first, rev));
         let distance = Distance::between(first, rev).expect("a full chunk accepts no record");
-        let start = u16::try_from(self.bytes.len()).expect("a full chunk accepts no record");
         if self.slots.len() == self.slots.capacity() {
             self.slots.reserve_exact(SLOTS_GROWTH_MIN.max(self.slots.len() / 8));
         }
-        self.slots.push(Slot::new(distance, state, start));
+        self.slots.push(Slot::new(distance, state, self.bytes.len()));
     }
 
     pub fn get(&self, rev: Rev) -> Option<RecordRef<'_>> {
@@ -172,7 +228,14 @@ impl Chunk {
     pub fn drop_lease(&mut self, rev: Rev) {
         let at = self.find(rev).expect("the record exists");
         let encoded = self.encoded_range(at);
-        packed::drop_lease(&mut self.bytes[encoded]);
+
+        // The values stay in their block. Closing the chunk again would copy it for each key.
+        if let Encodings::Closed(bytes) = &self.bytes {
+            self.bytes = Encodings::Open(bytes.to_vec());
+            self.shared_bytes =
+                self.shared.iter().filter(|value| !value.is_empty()).map(|value| value_bytes(value)).sum();
+        }
+        packed::drop_lease(&mut self.bytes.open()[encoded]);
     }
 
     /// Removes the record at `rev`, and returns its estimated memory; `None` if there is none. Reads the record only if
@@ -191,7 +254,10 @@ impl Chunk {
             let number = packed::shared_number(self.encoded(at));
             let value = std::mem::take(&mut self.shared[number]);
             memory_bytes += value.len() as u64;
-            self.shared_bytes -= value_bytes(&value);
+            self.removed_bytes += value.len();
+            if self.is_open() {
+                self.shared_bytes -= value_bytes(&value);
+            }
         }
         Some(memory_bytes)
     }
@@ -203,15 +269,17 @@ impl Chunk {
 
     /// Whether enough has been removed to pack the chunk.
     pub fn is_sparse(&self) -> bool {
-        self.removed_bytes >= REMOVED_BYTES_MAX || self.removed_count >= REMOVED_RECORDS_MAX
+        self.removed_bytes >= REMOVED_BYTES_MIN.max(self.len() / PARTS_PER_REMOVED)
+            || self.removed_count >= REMOVED_RECORDS_MIN.max(self.slots.len() / PARTS_PER_REMOVED)
     }
 
-    /// Removes the unused parts and appends the records of `tail`. Afterwards no memory is reserved for more.
+    /// Removes the unused parts and appends the records of `tail`. Afterwards it is open, without room for more.
     pub fn pack(&mut self, tail: Chunk) {
-        assert!(self.has_space_for(&tail), "chunks are joined only if they fit in one");
+        let encoded_bytes =
+            |chunk: &Chunk| chunk.record_bytes() - chunk.shared.iter().map(Value::len).sum::<usize>();
         let mut packed = Chunk {
             slots: Vec::with_capacity(self.record_count() + tail.record_count()),
-            bytes: Vec::with_capacity(self.record_bytes() + tail.record_bytes()),
+            bytes: Encodings::Open(Vec::with_capacity(encoded_bytes(self) + encoded_bytes(&tail))),
             ..Chunk::default()
         };
         packed.take_records(std::mem::take(self));
@@ -220,7 +288,6 @@ impl Chunk {
     }
 
     fn take_records(&mut self, mut from: Chunk) {
-        self.shared_bytes += from.shared_bytes;
         for at in 0..from.slots.len() {
             let state = from.slots[at].state();
             if state == SlotState::Removed {
@@ -228,10 +295,12 @@ impl Chunk {
             }
             self.push_slot(from.rev(at), state);
             let start = self.bytes.len();
-            self.bytes.extend_from_slice(from.encoded(at));
+            self.bytes.open().extend_from_slice(from.encoded(at));
             if state == SlotState::Shared {
                 let number = packed::shared_number(from.encoded(at));
-                packed::set_shared_number(&mut self.bytes[start..], self.shared.len());
+                packed::set_shared_number(&mut self.bytes.open()[start..], self.shared.len());
+                self.shared_len += from.shared[number].len();
+                self.shared_bytes += value_bytes(&from.shared[number]);
                 self.shared.push(std::mem::take(&mut from.shared[number]));
             }
         }
@@ -241,13 +310,13 @@ impl Chunk {
     pub fn check(&self) -> u64 {
         let kept = || (0..self.slots.len()).filter(|at| self.slots[*at].state() != SlotState::Removed);
         assert_eq!(kept().count(), self.record_count(), "each removed record is counted");
-        assert_eq!(kept().map(|at| self.encoded(at).len()).sum::<usize>(), self.record_bytes());
-        assert!(self.slots.len() <= CHUNK_RECORDS_MAX, "a chunk has a limited number of records");
-        assert!(self.slots.len() == 1 || self.bytes.capacity() <= CHUNK_BYTES_MAX, "a long record is alone");
+        assert!(self.slots.len() <= 2 * ChunkSize::LARGE.records, "a chunk has a limited number of records");
         let shared_count = kept().filter(|at| self.slots[*at].state() == SlotState::Shared).count();
         let held = || self.shared.iter().filter(|value| !value.is_empty());
         assert_eq!(held().count(), shared_count, "a long value is freed with its record");
-        assert_eq!(held().map(|value| value_bytes(value)).sum::<u64>(), self.shared_bytes);
+        assert!(!self.is_open() || held().map(|value| value_bytes(value)).sum::<u64>() == self.shared_bytes);
+        let lengths = kept().map(|at| self.encoded(at).len()).chain(held().map(Value::len));
+        assert_eq!(lengths.sum::<usize>(), self.record_bytes());
         kept().map(|at| self.memory_bytes(at)).sum()
     }
 
@@ -301,6 +370,32 @@ impl Chunk {
     }
 }
 
+impl Encodings {
+    fn open(&mut self) -> &mut Vec<u8> {
+        match self {
+            Encodings::Open(bytes) => bytes,
+            Encodings::Closed(_) => unreachable!("a closed chunk receives no record"),
+        }
+    }
+}
+
+impl Default for Encodings {
+    fn default() -> Encodings {
+        Encodings::Open(Vec::new())
+    }
+}
+
+impl Deref for Encodings {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Encodings::Open(bytes) => bytes,
+            Encodings::Closed(bytes) => bytes,
+        }
+    }
+}
+
 /// The memory of a value that readers share.
 fn value_bytes(value: &[u8]) -> u64 {
     block_bytes(value.len()) + SHARING_BYTES
@@ -328,95 +423,4 @@ impl<'a> Iterator for Records<'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::record::ValueRef;
-    use super::super::slot::{SPAN_MAX, SUB_MAX};
-    use super::*;
-    use crate::base::{LeaseId, Revision};
-
-    const LONG: &[u8] = &[b'v'; 1000];
-
-    fn record(main: i64, sub: u32) -> RecordRef<'static> {
-        let value = ValueRef::Copied(if main % 3 == 0 { LONG } else { b"v" });
-        RecordRef { main, sub, key: b"k", value, create: main, version: 1, lease: LeaseId(main % 2) }
-    }
-
-    fn chunk(revs: &[(i64, u32)]) -> Chunk {
-        let mut chunk = Chunk::default();
-        revs.iter().for_each(|&(main, sub)| chunk.push(&record(main, sub)));
-        chunk
-    }
-
-    #[test]
-    fn search_finds_every_revision_of_uneven_chunks() {
-        let even: Vec<_> = (0..CHUNK_RECORDS_MAX as i64).map(|n| (2 * n + 4, 0)).collect();
-        let skewed: Vec<_> = (0..200).map(|n| (n * n * n + 1, 0)).collect();
-        let one_main: Vec<_> = (0..300).map(|n| (7, 3 * n)).collect();
-        let mixed: Vec<_> = (0..500).map(|n| (n / 60 * 1000 + 5, n as u32 % 60)).collect();
-        let late: Vec<_> =
-            (0..100).map(|n| (n + if n > 50 { SPAN_MAX - 100 } else { 9 }, n as u32 % 2)).collect();
-        let high_subs = vec![(7, 3 * SUB_MAX), (7, 4 * SUB_MAX), (8, SUB_MAX), (9, 0)];
-        for revs in [even, skewed, one_main, mixed, late, high_subs] {
-            let chunk = chunk(&revs);
-            for (at, &(main, sub)) in revs.iter().enumerate() {
-                assert_eq!(chunk.position(Rev { main: Revision(main), sub }), at);
-                assert_eq!(chunk.position(Rev { main: Revision(main), sub: sub + 1 }), at + 1);
-                assert_eq!(chunk.get(Rev { main: Revision(main), sub }), Some(record(main, sub)));
-            }
-            assert_eq!(chunk.position(Rev { main: Revision(0), sub: 0 }), 0);
-            assert_eq!(chunk.position(Rev { main: Revision::MAX, sub: 0 }), revs.len());
-        }
-    }
-
-    #[test]
-    fn chunk_is_full_when_a_distance_would_overflow() {
-        let mut front = chunk(&[(5, 0)]);
-        assert!(front.has_space(&record(5 + SPAN_MAX, 0)));
-        assert!(!front.has_space(&record(6 + SPAN_MAX, 0)));
-        assert!(!front.has_space_for(&chunk(&[(7, 0), (6 + SPAN_MAX, 0)])));
-        assert!(front.has_space(&record(6, SUB_MAX)) && !front.has_space(&record(6, SUB_MAX + 1)));
-        assert!(!front.has_space_for(&chunk(&[(7, SUB_MAX), (7, SUB_MAX + 1), (8, 0)])));
-        front.pack(chunk(&[(7, 0), (5 + SPAN_MAX, 0)]));
-        assert_eq!(front.get(Rev { main: Revision(5 + SPAN_MAX), sub: 0 }), Some(record(5 + SPAN_MAX, 0)));
-    }
-
-    #[test]
-    fn chunk_is_full_when_its_bytes_are_used() {
-        let mut chunk = Chunk::default();
-        let key = vec![b'k'; CHUNK_BYTES_MAX];
-        let long = RecordRef { key: &key, ..record(5, 0) };
-        chunk.push(&long);
-        assert!(!chunk.has_space(&record(6, 0)) && !chunk.is_small());
-        assert_eq!(chunk.get(long.rev()), Some(long));
-
-        let mut chunk = Chunk::default();
-        let middle = |main| RecordRef { key: &key[..300], ..record(main, 0) };
-        let count = (5..).find(|&main| {
-            let has_space = chunk.has_space(&middle(main));
-            has_space.then(|| chunk.push(&middle(main)));
-            !has_space
-        });
-        assert!(count > Some(200) && chunk.bytes.len() > CHUNK_BYTES_MAX - 400);
-        assert_eq!(chunk.bytes.capacity(), CHUNK_BYTES_MAX);
-    }
-
-    #[test]
-    fn space_of_removed_records_is_freed_by_packing() {
-        let mut front = chunk(&[(2, 0), (3, 0), (3, 1), (9, 0)]);
-        let shared = LONG.len() as u64;
-        let before = front.memory_bytes(2);
-        assert!(before > shared);
-        assert_eq!(front.remove(Rev { main: Revision(3), sub: 1 }), Some(before));
-        assert!(front.shared[1].is_empty());
-        assert_eq!(front.remove(Rev { main: Revision(3), sub: 1 }), None);
-        assert_eq!(front.get(Rev { main: Revision(3), sub: 1 }), None);
-        assert_eq!((front.slots.len(), front.record_count()), (4, 3));
-        front.drop_lease(Rev { main: Revision(3), sub: 0 });
-        front.pack(chunk(&[(10, 0), (12, 0)]));
-        assert_eq!((front.slots.len(), front.slots.capacity()), (5, 5));
-        assert_eq!((front.bytes.len(), front.shared.len()), (front.bytes.capacity(), 3));
-        let detached = RecordRef { lease: LeaseId(0), ..record(3, 0) };
-        let expected = [record(2, 0), detached, record(9, 0), record(10, 0), record(12, 0)];
-        assert_eq!(front.records_from(Rev::default()).collect::<Vec<_>>(), expected);
-    }
-}
+mod tests;

@@ -157,7 +157,7 @@ impl Mvcc {
         target: Revision,
         work: &mut u32,
     ) -> Resume {
-        let Mvcc { index, history, compaction, .. } = self;
+        let Mvcc { index, history, compaction, groups, .. } = self;
         let mut removed: Vec<Rev> = Vec::new();
         let mut emptied = Vec::new();
         let mut freed_bytes = 0;
@@ -186,6 +186,11 @@ impl Mvcc {
         index.allocated_bytes -= freed_bytes;
         index.remove(position, &emptied, history);
         for rev in &removed {
+            if groups.is_used()
+                && let Some(record) = history.get(*rev)
+            {
+                groups.remove(&record);
+            }
             assert!(history.remove(*rev), "each change in the index has a record in the history");
         }
         compaction.removed += removed.len() as u64;

@@ -78,7 +78,11 @@ impl Mvcc {
             }
             *work -= count;
             deletion.missing_count -= count;
-            self.deletion = (deletion.missing_count > 0).then_some(deletion);
+            if deletion.missing_count > 0 {
+                self.deletion = Some(deletion);
+            } else {
+                self.history.close_gap(Rev { sub: deletion.next.sub - 1, ..deletion.next });
+            }
         }
     }
 

@@ -1,23 +1,27 @@
 //! The history: all changes in the order of their revisions.
 //!
-//! Cost: a record takes about 16 bytes besides its key and value, in a chunk of 64 KiB. An append writes into a chunk
+//! Cost: a record takes about 16 bytes besides its key and value, in a chunk of 1 MiB. An append writes into a chunk
 //! that is usually in the cache. A look-up estimates the chunk and the slot from the revision, looks at a few
-//! neighbors, and then reads the record. A long value is freed when its record is removed, and a chunk with its last
-//! record. After a compaction, each chunk of which an eighth is unused is packed, by copying its other records.
+//! neighbors, and then reads the record. A chunk is freed with its last record. After a compaction, each chunk of which
+//! a sixteenth is unused is packed, by copying its other records.
 
 use std::collections::BTreeSet;
 
 use super::changes::Changes;
-use super::chunk::{Chunk, Records};
+use super::chunk::{Chunk, ChunkSize, Records};
 use super::estimate;
 use super::record::{RecordRef, Rev};
 use crate::footprint::list_bytes;
+use crate::work::spend_bytes;
 
 /// How far away a chunk can be that is joined with another one. There are only empty ones between them.
 const JOIN_DISTANCE_MAX: usize = 8;
 
-/// Units of work for packing a chunk.
-const PACK_WORK: u32 = 100;
+/// Units of work for packing a chunk, besides those for its bytes.
+const PACK_WORK: u32 = 40;
+
+/// A smaller history has small chunks, since the room in a large one would matter.
+const LARGE_HISTORY_BYTES: u64 = 4 << 20;
 
 /// All changes that have not been compacted.
 /// Shape: revisions are strictly ascending over all chunks.
@@ -36,6 +40,8 @@ pub(super) struct History {
     bytes: u64,
     /// The sum of `Chunk::allocated_bytes`.
     chunk_bytes: u64,
+    /// The sum of `Chunk::shared_block_bytes` of all chunks that were packed.
+    pub retired_bytes: u64,
 }
 
 impl History {
@@ -47,6 +53,10 @@ impl History {
     /// The memory of its allocations.
     pub fn allocated_bytes(&self) -> u64 {
         self.chunk_bytes + list_bytes::<(Chunk, Rev)>(self.chunks.capacity())
+    }
+
+    fn chunk_size(&self) -> ChunkSize {
+        if self.bytes < LARGE_HISTORY_BYTES { ChunkSize::SMALL } else { ChunkSize::LARGE }
     }
 
     /// Changes a chunk, and counts its memory again.
@@ -61,16 +71,17 @@ impl History {
     /// Adds the newest record, or the next one in a gap.
     pub fn push(&mut self, record: &RecordRef) {
         let rev = record.rev();
+        let size = self.chunk_size();
         let mut end = match self.starts.last() {
             Some(last) if rev < *last => self.chunk_at(rev).expect("a gap follows a chunk") + 1,
             _ => self.chunks.len(),
         };
         let newest = self.chunks[..end].iter().rev().find_map(Chunk::last);
         assert!(newest.is_none_or(|newest| newest < rev), "revisions ascend");
-        if !self.chunks[..end].last().is_some_and(|last| last.has_space(record)) {
+        if !self.chunks[..end].last().is_some_and(|last| last.has_space(size, record)) {
             self.chunks.insert(end, Chunk::default());
             if let Some(full) = end.checked_sub(1) {
-                let successor = self.chunks[full].successor();
+                let successor = self.chunks[full].successor(size);
                 self.change(full, Chunk::close);
                 self.change(end, |chunk| *chunk = successor);
             }
@@ -79,9 +90,9 @@ impl History {
         }
         // Counting the memory of a chunk twice takes half as long as adding a record, which rarely changes it.
         if self.chunks[end - 1].allocates_for(record) {
-            self.change(end - 1, |chunk| chunk.push(record));
+            self.change(end - 1, |chunk| chunk.push(size, record));
         } else {
-            self.chunks[end - 1].push(record);
+            self.chunks[end - 1].push(size, record);
         }
         self.bytes += self.chunks[end - 1].last_memory_bytes();
     }
@@ -91,6 +102,23 @@ impl History {
     pub fn leave_gap_before(&mut self, rev: Rev) {
         self.chunks.push(Chunk::default());
         self.starts.push(rev);
+    }
+
+    /// `last`: the last record in the gap.
+    pub fn close_gap(&mut self, last: Rev) {
+        self.close(self.chunk_at(last).expect("the record exists"));
+    }
+
+    /// Closes a chunk, unless it is the last one.
+    fn close(&mut self, at: usize) {
+        if at + 1 < self.chunks.len() {
+            self.change(at, Chunk::close);
+        }
+    }
+
+    /// Whether a long value at `rev` has an allocation of its own.
+    pub fn is_open_at(&self, rev: Rev) -> bool {
+        self.starts.last().is_some_and(|start| *start <= rev)
     }
 
     /// The record at `rev`.
@@ -106,7 +134,7 @@ impl History {
     /// Detaches the record at `rev`, which must exist, from its lease.
     pub fn drop_lease(&mut self, rev: Rev) {
         let at = self.chunk_at(rev).expect("the record exists");
-        self.chunks[at].drop_lease(rev);
+        self.change(at, |chunk| chunk.drop_lease(rev));
     }
 
     /// Removes the record at `rev`. Returns false if there is none.
@@ -131,16 +159,25 @@ impl History {
         {
             // The chunk may have been emptied, or joined with another one.
             if let Some(at) = self.chunk_at(rev).filter(|at| self.chunks[*at].is_sparse()) {
-                self.pack_chunk(at);
+                spend_bytes(work, self.pack_chunk(at));
                 *work = work.saturating_sub(PACK_WORK);
             }
         }
         self.sparse.is_empty()
     }
 
-    fn pack_chunk(&mut self, at: usize) {
+    /// Returns how many bytes it has copied.
+    fn pack_chunk(&mut self, at: usize) -> u64 {
+        self.retired_bytes += self.chunks[at].shared_block_bytes();
         self.change(at, |chunk| chunk.pack(Chunk::default()));
-        self.join(at);
+        let at = self.join(at).unwrap_or(at);
+        self.close(at);
+
+        let copied_bytes = self.chunks[at].record_bytes() as u64;
+        if self.empty_count > JOIN_DISTANCE_MAX.max(self.chunks.len() / 8) {
+            self.drop_empty_chunks();
+        }
+        copied_bytes
     }
 
     /// Records from `rev` on, in order.
@@ -162,29 +199,35 @@ impl History {
     }
 
     /// Joins a chunk that has become small with a neighbor if both fit in one, so that the number of chunks falls with
-    /// that of the records. The last one stays as it is.
-    fn join(&mut self, at: usize) {
+    /// that of the records. The last one stays as it is. Returns the position of the joined chunk.
+    fn join(&mut self, at: usize) -> Option<usize> {
+        let size = self.chunk_size();
         let last = self.chunks.len() - 1;
-        if at == last || !self.chunks[at].is_small() {
-            return;
+        if at == last || !self.chunks[at].is_small(size) {
+            return None;
         }
-        if self.chunks[at].record_count() > 0 {
-            let is_used = |other: &usize| self.chunks[*other].record_count() > 0;
-            let before = (at.saturating_sub(JOIN_DISTANCE_MAX)..at).rev().find(is_used);
-            let after = (at + 1..last.min(at + 1 + JOIN_DISTANCE_MAX)).find(is_used);
-            let pairs = [before.map(|before| (before, at)), after.map(|after| (at, after))];
-            let fit = |(front, back): &(usize, usize)| self.chunks[*front].has_space_for(&self.chunks[*back]);
-            let Some((front, back)) = pairs.into_iter().flatten().find(fit) else { return };
-            let mut joined = self.change(front, std::mem::take);
-            joined.pack(self.change(back, std::mem::take));
-            self.change(back, |chunk| *chunk = joined);
-            let start = self.starts[front];
-            self.starts[front..=back].fill(start);
+        if self.chunks[at].record_count() == 0 {
+            self.empty_count += 1;
+            return None;
         }
+
+        let is_used = |other: &usize| self.chunks[*other].record_count() > 0;
+        let before = (at.saturating_sub(JOIN_DISTANCE_MAX)..at).rev().find(is_used);
+        let after = (at + 1..last.min(at + 1 + JOIN_DISTANCE_MAX)).find(is_used);
+        let pairs = [before.map(|before| (before, at)), after.map(|after| (at, after))];
+        let fit =
+            |(front, back): &(usize, usize)| self.chunks[*front].has_space_for(size, &self.chunks[*back]);
+        let (front, back) = pairs.into_iter().flatten().find(fit)?;
+
+        self.retired_bytes +=
+            self.chunks[front].shared_block_bytes() + self.chunks[back].shared_block_bytes();
+        let mut joined = self.change(front, std::mem::take);
+        joined.pack(self.change(back, std::mem::take));
+        self.change(back, |chunk| *chunk = joined);
+        let start = self.starts[front];
+        self.starts[front..=back].fill(start);
         self.empty_count += 1;
-        if self.empty_count > JOIN_DISTANCE_MAX.max(self.chunks.len() / 8) {
-            self.drop_empty_chunks();
-        }
+        Some(back)
     }
 
     fn drop_empty_chunks(&mut self) {
@@ -286,7 +329,7 @@ mod tests {
         while !history.pack(&mut 1) {}
         let (chunks, records) = history.check();
         assert_eq!(records as i64, count / 64);
-        assert!(before > 90 && chunks <= 6, "{chunks} of {before} chunks for the records of two");
+        assert!(before > 50 && chunks <= 6, "{chunks} of {before} chunks for the records of two");
         assert_eq!(mains_from(&history, 100), (2..=count / 64).map(|n| 64 * n).collect::<Vec<_>>());
     }
 

@@ -12,6 +12,7 @@ impl Mvcc {
     /// it.
     pub fn assert_invariants(&self) {
         check_index(&self.index, &self.history, self.compact_revision());
+        self.assert_group_sizes();
         // The history has a gap until the tombstones of a large deletion are written.
         if !self.is_deleting() {
             self.history.check();

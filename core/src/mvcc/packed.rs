@@ -6,8 +6,8 @@
 use super::record::{RecordRef, Rev, ValueRef};
 use crate::base::{LeaseId, Value};
 
-/// Values up to this size are part of the encoding, and are copied for readers. Longer ones have an allocation that
-/// readers share: `Bytes` then adds a counter of 32 bytes that lasts as long as the value.
+/// Values up to this size are part of the encoding, and are copied for readers. Readers share longer ones, each of
+/// which has a handle of 32 bytes.
 pub(super) const PACKED_VALUE_MAX: usize = 512;
 
 /// Maximum length of everything except the key and the value: lease, three numbers, and that of a shared value.

@@ -3,8 +3,9 @@
 use super::record::Rev;
 use crate::base::Revision;
 
-const SUB_BITS: u32 = 22;
-const STATE_SHIFT: u32 = u16::BITS;
+const SUB_BITS: u32 = 17;
+const STATE_SHIFT: u32 = 21;
+const START_MASK: usize = (1 << STATE_SHIFT) - 1;
 const DISTANCE_SHIFT: u32 = STATE_SHIFT + 2;
 
 /// Maximum difference between the main revisions of a chunk.
@@ -35,8 +36,9 @@ pub(super) struct Distance(u64);
 
 impl Slot {
     /// `start`: where the encoding starts in the chunk. It ends where the next one starts.
-    pub fn new(distance: Distance, state: SlotState, start: u16) -> Slot {
-        Slot(distance.0 << DISTANCE_SHIFT | (state as u64) << STATE_SHIFT | u64::from(start))
+    pub fn new(distance: Distance, state: SlotState, start: usize) -> Slot {
+        assert!(start <= START_MASK, "a full chunk accepts no record");
+        Slot(distance.0 << DISTANCE_SHIFT | (state as u64) << STATE_SHIFT | start as u64)
     }
 
     pub fn distance(self) -> Distance {
@@ -52,11 +54,11 @@ impl Slot {
     }
 
     pub fn start(self) -> usize {
-        usize::from(self.0 as u16)
+        self.0 as usize & START_MASK
     }
 
     pub fn removed(self) -> Slot {
-        Slot::new(self.distance(), SlotState::Removed, self.0 as u16)
+        Slot::new(self.distance(), SlotState::Removed, self.start())
     }
 }
 
@@ -105,11 +107,11 @@ mod tests {
         let distances = revs.map(|rev| Distance::between(first, rev).expect("it fits"));
         assert!(distances.is_sorted_by(|earlier, later| earlier < later));
         for (rev, distance) in revs.into_iter().zip(distances) {
-            for (state, start) in [(SlotState::Packed, u16::MAX), (SlotState::Shared, 0)] {
+            for (state, start) in [(SlotState::Packed, START_MASK), (SlotState::Shared, 0)] {
                 let slot = Slot::new(distance, state, start);
                 for (slot, state) in [(slot, state), (slot.removed(), SlotState::Removed)] {
                     assert_eq!((slot.distance().after(first), slot.state()), (rev, state));
-                    assert_eq!(slot.start(), usize::from(start));
+                    assert_eq!(slot.start(), start);
                 }
             }
         }

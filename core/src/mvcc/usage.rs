@@ -1,7 +1,8 @@
 //! The memory of the store: what its keys take, what a compaction would free, and what a deletion would add.
 
 use super::chunk::RECORD_OVERHEAD_BYTES;
-use super::{Mvcc, RecordRef, packed};
+use super::{Mvcc, RecordRef, ValueRef, packed};
+use crate::base::KeyValue;
 use crate::footprint::{self, block_bytes};
 
 /// The memory of a tombstone besides its key: its record, and the list that the index needs for a second change.
@@ -20,7 +21,6 @@ pub(super) struct Usage {
 impl Usage {
     /// Counts the newest record of a key. `before`: the previous one, if the key existed.
     pub fn add(&mut self, record: &RecordRef, before: Option<&RecordRef>) {
-        let size = |record| (packed::len(record) + RECORD_OVERHEAD_BYTES) as u64;
         if record.is_tombstone() {
             self.superseded_bytes += size(record);
         } else {
@@ -39,7 +39,22 @@ impl Usage {
 impl Mvcc {
     /// The memory of the index and the history. Unlike `bytes`, it differs between members.
     pub fn allocated_bytes(&self) -> u64 {
-        self.history.allocated_bytes() + self.index.allocated_bytes
+        self.history.allocated_bytes() + self.index.allocated_bytes + self.groups.allocated_bytes()
+    }
+
+    /// The blocks that compactions have replaced. Each one stays in memory while a reader has one of its values.
+    pub(crate) fn retired_bytes(&self) -> u64 {
+        self.history.retired_bytes
+    }
+
+    /// Like `RecordRef::to_kv`, but the result keeps no block of the history in memory. Adds the length of a long value
+    /// to `copied_bytes` if it has to be copied for that.
+    pub(crate) fn detached_kv(&self, mut record: RecordRef, copied_bytes: &mut u64) -> KeyValue {
+        if packed::is_shared(&record) && !self.history.is_open_at(record.rev()) {
+            *copied_bytes += block_bytes(record.value.len());
+            record.value = ValueRef::Copied(record.value.as_slice());
+        }
+        record.to_kv()
     }
 
     /// The part of `bytes` that consists of older values and tombstones.
@@ -63,6 +78,16 @@ impl Mvcc {
         let missing_count = self.index.live() - self.live_keys();
         self.tombstone_bytes() / self.index.live().max(1) * (count.min(self.live_keys()) + missing_count)
     }
+}
+
+/// What a record adds to `Mvcc::bytes`.
+pub(super) fn size(record: &RecordRef) -> u64 {
+    (packed::len(record) + RECORD_OVERHEAD_BYTES) as u64
+}
+
+/// About what a put adds to `Mvcc::bytes`.
+pub(crate) fn put_size(key: &[u8], value_len: usize) -> u64 {
+    (key.len() + value_len + RECORD_OVERHEAD_BYTES) as u64
 }
 
 /// A chunk has few long keys, so the rounding of its size matters for each of them.

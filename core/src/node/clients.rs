@@ -7,7 +7,7 @@ use super::{Node, Turn, View};
 use crate::admit::Admitted;
 use crate::auth::Identity;
 use crate::base::{Instant, StreamId, WaiterId};
-use crate::boundary::{Input, StreamOp};
+use crate::boundary::{FurtherOutput, Input, StreamOp};
 use crate::peer::Caller;
 use crate::read::{Query, Read};
 use crate::request::{Credentials, Request, Response};
@@ -33,6 +33,10 @@ impl Node {
             }
             Err(Refusal::Full) => return requests.refuse_for_space(turn, view, caller),
             Err(Refusal::OfRequest(status)) => return turn.reply(caller, Err(status)),
+            Err(Refusal::OfGroup(group)) => {
+                self.outputs.push_back(FurtherOutput::QuotaExceeded(waiter, group));
+                return turn.reply(caller, Err(Status::TooManyRequests));
+            }
         };
         if let Err(status) = self.etcd_move.check(turn.now, view, &admitted, identity.as_ref()) {
             return turn.reply(caller, Err(status));
@@ -78,11 +82,17 @@ impl Node {
         request: Request,
     ) -> Result<(Admitted, Option<Identity>), Refusal> {
         let view = &View::new(&self.config, &self.machine, &self.consensus);
-        match self.requests.admit(turn, view, credentials, request) {
-            Ok(admitted) => self.promise_memory(turn.now, &admitted.0).map(|()| admitted),
-            Err(Status::NoSpace) => Err(Refusal::Full),
-            Err(status) => Err(Refusal::OfRequest(status)),
-        }
+        let (admitted, identity) = match self.requests.admit(turn, view, credentials, request) {
+            Ok(admitted) => admitted,
+            Err(Status::NoSpace) => return Err(Refusal::Full),
+            Err(status) => return Err(Refusal::OfRequest(status)),
+        };
+
+        let promise_count = self.prefix_quotas.promises.count();
+        self.promise_quotas(turn.now, &admitted, identity.as_ref())
+            .and_then(|()| self.promise_memory(turn.now, &admitted))
+            .inspect_err(|_| self.prefix_quotas.promises.truncate(promise_count))?;
+        Ok((admitted, identity))
     }
 
     /// Handles an operation on a watch stream.

@@ -22,6 +22,7 @@ impl Node {
             FurtherInput::EventBudget(bytes) => self.watch.limit_memory(bytes),
             FurtherInput::MemoryLimit(bytes) => self.memory.limit_bytes = Some(bytes),
             FurtherInput::ProgramMemory(program) => self.memory.program = program,
+            FurtherInput::PrefixQuotas(rules) => self.prefix_quotas.rules = Some(rules),
             FurtherInput::FreeSpace { retention_ns } => self.relief = Some(Relief::new(retention_ns)),
             FurtherInput::OrderedElections { round_trip_ns } => {
                 self.consensus.order_elections(self.config.heartbeat_ns, round_trip_ns)

@@ -31,6 +31,7 @@ impl Node {
             relief: _,
             // Its promises end with the proposals.
             memory: _,
+            prefix_quotas: _,
             outputs: _,
         } = self;
         let mut held = Holdings::default();

@@ -3,17 +3,17 @@
 //! All decisions are made before an entry is proposed, so members with different limits apply the same entries. A
 //! member that another one's entries fill raises NOSPACE (`quota`).
 
-use std::collections::VecDeque;
-
 use super::Node;
-use super::proposals::Proposals;
+use super::promises::{Promise, Promises};
 use crate::admit::Admitted;
-use crate::base::{Instant, KeyRange};
+use crate::base::{Instant, KeyRange, StreamId, WaiterId};
+use crate::boundary::FurtherOutput;
 use crate::command::Action;
 use crate::footprint::block_bytes;
 use crate::lease::{DEADLINE_BYTES, LEASE_BYTES, LEASE_RESERVE_BYTES};
-use crate::memory::{MemoryAccount, ProgramMemory};
+use crate::memory::{MemoryAccount, ProgramMemory, Room, Shares};
 use crate::mvcc::{self, Mvcc};
+use crate::quotas::GroupUse;
 use crate::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use crate::state::{ALARM_BYTES, METADATA_COPIES, State};
 use crate::status::Status;
@@ -21,41 +21,17 @@ use crate::status::Status;
 /// A share of the limit is never smaller than this, so that even a tiny limit leaves a member usable.
 const SMALL_SHARE_BYTES: u64 = 2 << 20;
 
+/// Such a write still gets through when larger ones have all the memory for writes in flight.
+const SMALL_WRITE_BYTES: u64 = 4 << 10;
+
 /// The memory limit, and what the node cannot count by itself.
 #[derive(Default)]
 pub(super) struct Memory {
     pub limit_bytes: Option<u64>,
     pub program: ProgramMemory,
-    /// Oldest first, and the sum of their bytes.
-    promises: VecDeque<Promise>,
-    promised_bytes: u64,
+    promises: Promises,
     /// The highest counter of an applied proposal of this run.
     pub applied_counter: u64,
-}
-
-/// What a proposal of this member will add when it is applied.
-struct Promise {
-    counter: u64,
-    bytes: u64,
-    at: Instant,
-}
-
-impl Memory {
-    /// Forgets the proposals that have ended. They do so in order, unless one is lost. One whose client has left may
-    /// still be on its way to the leader, so it counts until a later one is applied, or until its timeout.
-    fn end_promises(&mut self, proposals: &Proposals, now: Instant, timeout_ns: u64) {
-        let has_ended = |promise: &Promise| {
-            !proposals.contains(promise.counter)
-                && (promise.counter <= self.applied_counter || now.since_ns(promise.at) >= timeout_ns)
-        };
-        while let Some(promise) = self.promises.pop_front_if(|promise| has_ended(promise)) {
-            self.promised_bytes -= promise.bytes;
-        }
-        if self.promises.front().is_some_and(|lost| lost.counter < self.applied_counter) {
-            self.promises.retain(|promise| !has_ended(promise));
-            self.promised_bytes = self.promises.iter().map(|promise| promise.bytes).sum();
-        }
-    }
 }
 
 /// Why a request is not admitted.
@@ -64,6 +40,8 @@ pub(super) enum Refusal {
     Full,
     /// Other requests may still be admitted.
     OfRequest(Status),
+    /// A put does not fit into the quota of this group.
+    OfGroup(Box<GroupUse>),
 }
 
 impl Node {
@@ -88,20 +66,75 @@ impl Node {
         account
     }
 
+    /// A sum that changes by about as much as the node allocates, frees or moves. It is cheaper than `memory`.
+    #[doc(hidden)]
+    pub fn memory_turnover_bytes(&self) -> u64 {
+        let State { kv, leases, .. } = &self.machine.state;
+        let lease_bytes = leases.len() as u64 * LEASE_RESERVE_BYTES;
+        kv.allocated_bytes() + 2 * kv.retired_bytes() + lease_bytes + self.watch.watcher_bytes()
+    }
+
+    /// Each watch stream with the number of its watchers, and the memory of these and of its unread events.
+    #[doc(hidden)]
+    pub fn stream_memory(&self) -> impl Iterator<Item = (StreamId, u64, u64)> {
+        self.watch.stream_memory()
+    }
+
+    /// The memory of each large response that the program holds.
+    #[doc(hidden)]
+    pub fn held_responses(&self) -> impl Iterator<Item = (WaiterId, u64)> {
+        self.requests.reads.jobs.held_responses()
+    }
+
     /// Tells each part how much memory the others leave it in this turn.
     pub(super) fn divide_memory(&mut self, now: Instant) {
+        self.end_promises(now);
         let Some(limit_bytes) = self.memory.limit_bytes else { return };
+        let shares = Shares::of(limit_bytes);
         let account = self.memory();
         self.machine.quota.data_bytes_max = Some(account.data_bytes_max(limit_bytes));
-        self.requests.authentication.tokens.limit(share(limit_bytes, 32));
-        self.watch.watcher_bytes_max = account.watcher_bytes_max(limit_bytes);
+        self.requests.authentication.tokens.limit(shares.queue_bytes.max(SMALL_SHARE_BYTES));
 
+        let ProgramMemory { connection_bytes, buffer_bytes, largest_client_bytes, .. } = account.program;
+        let left_bytes = account.client_bytes_max(limit_bytes).saturating_sub(connection_bytes);
+
+        // Buffers come and go, so they take room only from the watchers of the largest client.
+        let passing_bytes = buffer_bytes.min(left_bytes);
+        self.watch.limit_watchers(left_bytes - passing_bytes, passing_bytes + 2 * shares.overdraft_bytes());
+
+        let spare_bytes =
+            left_bytes.saturating_sub(buffer_bytes + account.watcher_bytes) + shares.overdraft_bytes();
+        let room = Room { bytes: spare_bytes.max(SMALL_SHARE_BYTES), largest_client_bytes };
         let jobs = &mut self.requests.reads.jobs;
-        let spare_bytes = account.spare_bytes(limit_bytes).max(share(limit_bytes, 16));
-        jobs.spare_bytes = Some(spare_bytes.saturating_sub(self.watch.event_bytes()));
-        self.watch.set_spare_memory(spare_bytes, jobs.allocated_bytes());
+        let response_bytes = room.bytes.saturating_sub(self.watch.event_bytes()).max(room.bytes / 2);
+        jobs.set_room(Room { bytes: response_bytes, ..room });
+        self.watch.set_room(room, jobs.allocated_bytes());
+    }
 
-        self.memory.end_promises(&self.requests.proposals, now, self.config.request_timeout_ns());
+    /// A proposal whose client has left may still be on its way to the leader, so it counts until a later one is
+    /// applied, or until its timeout.
+    fn end_promises(&mut self, now: Instant) {
+        let applied_counter = self.memory.applied_counter;
+        let has_ended = |promise: &Promise| {
+            !self.requests.proposals.contains(promise.counter)
+                && (promise.counter <= applied_counter
+                    || now.since_ns(promise.at) >= self.config.request_timeout_ns())
+        };
+        self.memory.promises.end(applied_counter, has_ended);
+        self.prefix_quotas.promises.end(applied_counter, has_ended);
+    }
+
+    /// On each tick: names the clients that have to give way.
+    pub(super) fn report_holders(&mut self, now: Instant) {
+        let state = &self.machine.state;
+        let jobs = &mut self.requests.reads.jobs;
+        self.outputs.extend(self.watch.unread_streams(now).into_iter().map(FurtherOutput::UnreadStream));
+        self.outputs.extend(jobs.unread_responses(now).map(FurtherOutput::UnreadResponse));
+        self.outputs.extend(jobs.take_claim().max(self.watch.take_claim()).map(FurtherOutput::MemoryWanted));
+
+        if state.kv.is_compacting() && jobs.delays_compaction() && self.machine.quota.is_nearly_full(state) {
+            self.outputs.extend(jobs.obstructing_responses(now).map(FurtherOutput::ObstructingResponse));
+        }
     }
 
     /// Sets aside the memory that a request will add.
@@ -116,29 +149,23 @@ impl Node {
             Admitted::HashPassword { change, .. } => growth.metadata_bytes = state.auth.growth_bytes(change),
             _ => return Ok(()),
         }
-        let promised_bytes = self.memory.promised_bytes;
+        let promised_bytes = self.memory.promises.total_bytes();
         let bytes = if !self.is_replaying() {
             growth.check(&self.memory(), limit_bytes, promised_bytes, &state.kv)?
-        } else if growth.added_bytes() == 0 || promised_bytes + growth.added_bytes() <= limit_bytes / 64 {
+        } else if growth.added_bytes() == 0
+            || promised_bytes + growth.added_bytes() <= Shares::of(limit_bytes).queue_bytes / 2
+        {
             // Only the end of the replay shows how much room there is, so little is admitted until then.
             growth.added_bytes()
         } else {
             return Err(Refusal::OfRequest(Status::TooManyRequests));
         };
         if bytes > 0 {
-            self.memory.promises.push_back(Promise {
-                counter: self.requests.proposals.next_counter(),
-                bytes,
-                at: now,
-            });
-            self.memory.promised_bytes += bytes;
+            let counter = self.requests.proposals.next_counter();
+            self.memory.promises.add(Promise { counter, at: now, bytes, tag: 0 });
         }
         Ok(())
     }
-}
-
-fn share(limit_bytes: u64, divisor: u64) -> u64 {
-    SMALL_SHARE_BYTES.max(limit_bytes / divisor)
 }
 
 /// What a command may add to the state. Both branches of a txn count.
@@ -197,13 +224,14 @@ impl<'a> Growth<'a> {
         promised_bytes: u64,
         store: &Mvcc,
     ) -> Result<u64, Refusal> {
+        let shares = Shares::of(limit_bytes);
         let room_bytes = account.data_bytes_max(limit_bytes).saturating_sub(account.data_bytes());
         if self.data_bytes > 0 && self.data_bytes >= room_bytes {
             return Err(Refusal::Full);
         }
         // No alarm stops changes of users. A few always fit, so that an operator can make them during NOSPACE.
         let metadata_bytes_max =
-            (account.metadata_bytes + room_bytes / (1 + METADATA_COPIES)).min(limit_bytes / 16);
+            (account.metadata_bytes + room_bytes / (1 + METADATA_COPIES)).min(shares.backlog_bytes);
         let metadata_room_bytes =
             metadata_bytes_max.max(SMALL_SHARE_BYTES).saturating_sub(account.metadata_bytes);
         if self.metadata_bytes > metadata_room_bytes || self.copied_bytes > room_bytes + SMALL_SHARE_BYTES {
@@ -211,11 +239,9 @@ impl<'a> Growth<'a> {
         }
         let added_bytes = self.added_bytes();
         // The other members promise the same room, and without a leader all promises pile up.
-        check_promise(
-            added_bytes,
-            promised_bytes,
-            (room_bytes / 2 + limit_bytes / 32).min(limit_bytes / 16),
-        )?;
+        let in_flight_bytes_max = (room_bytes / 2 + shares.queue_bytes).min(shares.backlog_bytes);
+        let overdraft_bytes = if added_bytes <= SMALL_WRITE_BYTES { shares.overdraft_bytes() / 2 } else { 0 };
+        check_promise(added_bytes, promised_bytes, in_flight_bytes_max + overdraft_bytes)?;
 
         // Only data that was written under a higher limit lacks its reserve. It has to be deleted in parts.
         let free_bytes = account.free_bytes(limit_bytes).max(SMALL_SHARE_BYTES);

@@ -249,6 +249,7 @@ impl Node {
             auto_compactor,
             etcd_move: Default::default(),
             memory: Default::default(),
+            prefix_quotas: Default::default(),
             relief: None,
             outputs: VecDeque::new(),
             config,

@@ -67,7 +67,11 @@ impl Quota {
 
     /// Whether the state is so far beyond its memory that the entries in flight before an alarm do not explain it.
     pub fn is_overfull(&self, state: &State) -> bool {
-        self.data_bytes_max.is_some_and(|bytes_max| state.memory().data_bytes() >= bytes_max + bytes_max / 8)
+        self.data_bytes_max.is_some_and(|bytes_max| state.memory().data_bytes() >= bytes_max + bytes_max / 16)
+    }
+
+    pub fn is_nearly_full(&self, state: &State) -> bool {
+        self.data_bytes_max.is_some_and(|bytes_max| state.memory().data_bytes() >= bytes_max - bytes_max / 8)
     }
 
     fn lacks_memory(&self, state: &State) -> bool {

@@ -11,6 +11,7 @@ use super::view::View;
 use crate::base::{Instant, Revision};
 use crate::boundary::FurtherOutput;
 use crate::command::Action;
+use crate::quotas::{GroupUse, WARNING_PERCENT};
 use crate::request::Alarm;
 
 /// Decisions in the time for which history is kept.
@@ -76,14 +77,25 @@ impl Relief {
         };
         let oldest = self.samples.front().filter(is_old)?;
         let freed_bytes = kv.history_bytes().saturating_sub(kv.superseded_bytes() - oldest.superseded_bytes);
-        let is_useful = oldest.revision > kv.compacted() && 100 * freed_bytes >= FREED_PERCENT * kv.bytes();
-        if !is_pressed || !is_useful || kv.is_compacting() {
+        let helps_store = is_pressed && 100 * freed_bytes >= FREED_PERCENT * kv.bytes();
+        let is_useful = helps_store || view.consensus.is_leader() && has_pressed_group(view);
+        if !is_useful || oldest.revision <= kv.compacted() || kv.is_compacting() {
             return None;
         }
         let counter = proposals.next_counter();
         proposals.propose_own(turn, Action::Compact { revision: oldest.revision.0 });
         Some(FurtherOutput::FreeingSpace { revision: oldest.revision, freed_bytes, counter })
     }
+}
+
+/// Whether history takes space that a group is about to need.
+fn has_pressed_group(view: &View<'_>) -> bool {
+    let is_pressed = |group: GroupUse| {
+        group.is_enforced
+            && group.percent() >= WARNING_PERCENT
+            && 100 * group.history_bytes >= FREED_PERCENT * group.bytes
+    };
+    view.state.kv.group_sizes().is_some_and(|sizes| sizes.uses(view.config.admit.quota_bytes).any(is_pressed))
 }
 
 /// How much of its quota or of its memory the data has, whichever is more.

@@ -106,9 +106,9 @@ impl StateMachine {
         ReadContext { now, state: &self.state, hashes: &self.hashes, is_applying: self.is_applying() }
     }
 
-    /// Whether a deletion or the hash of a compaction is incomplete.
+    /// Whether a deletion, the hash of a compaction or a count of groups is incomplete.
     pub fn has_work(&self) -> bool {
-        self.hashes.is_running() || self.state.kv.is_deleting()
+        self.hashes.is_running() || self.state.kv.is_deleting() || self.state.kv.is_counting()
     }
 
     /// Continues to write the tombstones of a large deletion.

@@ -9,8 +9,10 @@ use super::job::{Job, Progress};
 use super::memory::{Hold, Memory, MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use super::{Query, Read, ReadContext, ReadReply, ReadResult};
 use crate::base::{Instant, Revision, WaiterId};
+use crate::boundary::UNREAD_NS;
 use crate::holdings::Holdings;
 use crate::lease::Deadlines;
+use crate::memory::Room;
 use crate::peer::Caller;
 use crate::request::Response;
 use crate::sizes::Sizes;
@@ -28,8 +30,12 @@ pub(crate) struct Jobs {
     work_done: u64,
     /// `None`: responses may take any amount of memory.
     memory: Option<Memory>,
-    /// The memory that the rest of the member leaves for responses. `None`: it has no limit.
-    pub spare_bytes: Option<u64>,
+    /// Whether a read has found no room since the last tick. The waiting ones then do not try again.
+    lacks_room: bool,
+    /// Since when that has been so, without a tick at which no read has waited for memory.
+    short_since: Option<Instant>,
+    /// What such a read asks of the largest client.
+    claim_bytes: Option<u64>,
     /// Reads that wait for memory.
     waiting: FairQueue<Waiting>,
     /// How long a read waits for memory while no other one receives any.
@@ -50,7 +56,7 @@ struct Waiting {
     waiter: WaiterId,
     since: Instant,
     /// The size of the response when it was dropped.
-    reached_bytes: u64,
+    reached: Hold,
 }
 
 impl Jobs {
@@ -85,7 +91,7 @@ impl Jobs {
     }
 
     pub fn has_work(&self) -> bool {
-        let may_resume = self.memory.as_ref().is_some_and(|memory| !memory.has_exempt());
+        let may_resume = !self.lacks_room && self.memory.as_ref().is_some_and(|memory| !memory.has_exempt());
         self.queues.iter().any(|queue| !queue.is_empty()) || (may_resume && !self.waiting.is_empty())
     }
 
@@ -104,7 +110,43 @@ impl Jobs {
 
     /// The responses that keep others waiting, because their clients do not read them.
     pub fn unread_responses(&self, now: Instant) -> impl Iterator<Item = WaiterId> {
-        self.memory.iter().filter(|_| !self.waiting.is_empty()).flat_map(move |memory| memory.unread(now))
+        let is_needed = !self.waiting.is_empty() || self.delays_compaction();
+        let held = self.memory.iter().filter(move |_| is_needed).flat_map(Memory::returned);
+        held.filter(move |(_, hold)| now.since_ns(hold.since) >= UNREAD_NS).map(|(waiter, _)| waiter)
+    }
+
+    /// The responses that keep replaced blocks, and have had as much time as a request may take.
+    pub fn obstructing_responses(&self, now: Instant) -> impl Iterator<Item = WaiterId> {
+        let is_obstructing =
+            move |hold: &Hold| hold.retired_bytes > 0 && now.since_ns(hold.since) >= self.patience_ns;
+        self.memory
+            .iter()
+            .flat_map(Memory::returned)
+            .filter(move |(_, hold)| is_obstructing(hold))
+            .map(|(waiter, _)| waiter)
+    }
+
+    pub fn held_responses(&self) -> impl Iterator<Item = (WaiterId, u64)> {
+        self.memory
+            .iter()
+            .flat_map(Memory::returned)
+            .map(|(waiter, hold)| (waiter, hold.own_bytes() + hold.retired_bytes))
+    }
+
+    pub fn set_room(&mut self, room: Room) {
+        self.memory.iter_mut().for_each(|memory| memory.room = room);
+    }
+
+    pub fn take_claim(&mut self) -> Option<u64> {
+        self.claim_bytes.take()
+    }
+
+    pub fn on_retired(&mut self, bytes: u64) {
+        self.memory.iter_mut().filter(|_| bytes > 0).for_each(|memory| memory.on_retired(bytes));
+    }
+
+    pub fn delays_compaction(&self) -> bool {
+        self.memory.as_ref().is_some_and(Memory::delays_compaction)
     }
 
     /// Whether the response to this waiter has been returned, and still counts against the budget.
@@ -114,7 +156,7 @@ impl Jobs {
 
     /// Frees the memory of a response.
     pub fn release(&mut self, waiter: WaiterId) {
-        self.memory.iter_mut().for_each(|memory| memory.release(waiter));
+        self.memory.as_mut().and_then(|memory| memory.release(waiter));
     }
 
     pub fn on_state_replaced(&mut self) {
@@ -128,7 +170,7 @@ impl Jobs {
         for queue in &mut self.queues {
             queue.retain(|job| match job.caller() {
                 Caller::Local(waiter) if is_gone(waiter) => {
-                    self.memory.iter_mut().for_each(|memory| memory.release(waiter));
+                    self.memory.as_mut().and_then(|memory| memory.release(waiter));
                     false
                 }
                 _ => true,
@@ -140,7 +182,9 @@ impl Jobs {
     /// have waited too long.
     pub fn on_tick(&mut self, now: Instant, results: &mut Vec<ReadReply>) {
         let Some(memory) = &self.memory else { return };
-        if let Some(waiting) = self.waiting.pop_where(|waiting| memory.fits(2 * waiting.reached_bytes)) {
+        self.lacks_room = false;
+        self.short_since.take_if(|_| self.waiting.is_empty() && !memory.has_exempt());
+        if let Some(waiting) = self.waiting.pop_where(|waiting| memory.fits(&waiting.reached, 2)) {
             self.push(Class::Long, waiting.job);
         }
         self.waiting.retain(|Waiting { job, since, .. }| {
@@ -177,7 +221,7 @@ impl Jobs {
                 let progress = job.step(ctx, &self.sizes, deadlines.as_deref_mut(), &mut remaining);
                 work -= (slice - remaining).max(1);
                 work::spend_bytes(&mut work, job.copied_bytes());
-                if let Some((job, progress)) = self.requeue(job, progress, ctx.now) {
+                if let Some((job, progress)) = self.requeue(job, progress, ctx) {
                     on_end(job, progress);
                 }
                 self.resume_waiting(ctx.now);
@@ -187,22 +231,40 @@ impl Jobs {
     }
 
     /// Counts the memory of a job after a slice, and queues it again. Returns it if it has ended.
-    fn requeue(&mut self, mut job: Job, progress: Progress, now: Instant) -> Option<(Job, Progress)> {
+    fn requeue(
+        &mut self,
+        mut job: Job,
+        progress: Progress,
+        ctx: &ReadContext<'_>,
+    ) -> Option<(Job, Progress)> {
         if let (Some(memory), Caller::Local(waiter)) = (&mut self.memory, job.caller()) {
             let (bytes, largest_bytes) = job.held_bytes();
             let is_returned = matches!(progress, Progress::Done(Ok(_)));
             let allocated_bytes = job.allocated_bytes();
-            let exceeds_spare =
-                self.spare_bytes.is_some_and(|spare| memory.exceeds_spare(allocated_bytes, spare));
+            let store_bytes = ctx.state.kv.allocated_bytes();
+            let hold =
+                Hold { bytes, is_returned, since: ctx.now, allocated_bytes, store_bytes, retired_bytes: 0 };
+
+            let lacks_room = memory.exceeds_room(waiter, allocated_bytes);
+            let claim_bytes =
+                memory.room.claim(allocated_bytes).filter(|_| allocated_bytes > memory.room.bytes);
+            let may_get_room = claim_bytes.is_some() || allocated_bytes <= memory.room.bytes;
+            let is_hopeless = lacks_room
+                && (!may_get_room
+                    || self.short_since.is_some_and(|since| ctx.now.since_ns(since) >= self.patience_ns));
             if !is_returned && !matches!(progress, Progress::More) {
                 memory.release(waiter);
-            } else if exceeds_spare || memory.is_too_large(bytes - largest_bytes) {
+            } else if is_hopeless || memory.is_too_large(bytes - largest_bytes) {
                 memory.release(waiter);
                 let status = status_without_memory(&job);
                 return Some((job, Progress::Done(Err(status))));
-            } else if !memory.try_hold(waiter, Hold { bytes, is_returned, since: now, allocated_bytes }) {
+            } else if lacks_room || !memory.try_hold(waiter, hold) {
+                memory.release(waiter);
+                self.lacks_room |= lacks_room;
+                self.short_since = self.short_since.or(lacks_room.then_some(ctx.now));
+                self.claim_bytes = self.claim_bytes.max(claim_bytes);
                 job.restart();
-                self.waiting.push(waiter.client(), Waiting { job, waiter, since: now, reached_bytes: bytes });
+                self.waiting.push(waiter.client(), Waiting { job, waiter, since: ctx.now, reached: hold });
                 return None;
             }
         }
@@ -217,6 +279,7 @@ impl Jobs {
     fn resume_waiting(&mut self, now: Instant) {
         if let Some(memory) = &mut self.memory
             && !memory.has_exempt()
+            && !self.lacks_room
             && let Some(Waiting { job, waiter, .. }) = self.waiting.pop()
         {
             memory.exempt(waiter);
@@ -240,7 +303,9 @@ impl Jobs {
             queues,
             memory,
             waiting,
-            spare_bytes: _,
+            lacks_room: _,
+            short_since: _,
+            claim_bytes: _,
             sizes: _,
             work_done: _,
             patience_ns: _,

@@ -3,12 +3,15 @@
 //! A response may take half of what the others have left, so there is room for smaller ones. One response at a time is
 //! exempt from the budget. It is therefore never too small for a list, and readers cannot all wait for each other.
 //! But it has to fit into the member's spare memory, and it is lost if its client does not read it while others wait.
+//!
+//! A response shares long values with the store, and so keeps their blocks when a compaction replaces them. That counts
+//! too, and the compaction waits if it becomes too much.
 
 use std::collections::BTreeMap;
 
 use crate::base::{Instant, WaiterId};
-use crate::boundary::UNREAD_NS;
 use crate::holdings::Holdings;
+use crate::memory::Room;
 use crate::status::Status;
 
 /// The error for a read that has not received the memory for its response. No other cause gives a read this error.
@@ -23,6 +26,12 @@ const SMALL_BYTES_MAX: u64 = 16 << 10;
 
 /// Under a tiny budget, only responses up to this fraction of it are small.
 const SMALL_PER_BUDGET: u64 = 64;
+
+/// The program encodes about this much of a response at a time.
+const ENCODED_BYTES: u64 = 512 << 10;
+
+/// A block of the history may be this many times as long as one of its shared values.
+const BLOCK_BYTES_PER_SHARED: u64 = 4096;
 
 /// The memory of large responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +50,13 @@ pub(super) struct Memory {
     budget_bytes: u64,
     holds: BTreeMap<WaiterId, Hold>,
     held_bytes: u64,
+    /// The sum of `Hold::own_bytes` in `holds`.
+    own_bytes: u64,
     exempt: Option<(WaiterId, Hold)>,
+    pub room: Room,
+    /// The sum of `Hold::retired_bytes`, and how much of it may be different blocks.
+    retired_bytes: u64,
+    kept_bytes: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -53,11 +68,29 @@ pub(super) struct Hold {
     pub since: Instant,
     /// Unlike `bytes`, this leaves out the values that it shares with the store.
     pub allocated_bytes: u64,
+    /// The memory of the store when it was read, and how much of that compactions have replaced since.
+    pub store_bytes: u64,
+    pub retired_bytes: u64,
+}
+
+impl Hold {
+    pub fn own_bytes(&self) -> u64 {
+        self.allocated_bytes + self.bytes.min(ENCODED_BYTES)
+    }
 }
 
 impl Memory {
     pub fn new(budget_bytes: u64) -> Memory {
-        Memory { budget_bytes, holds: BTreeMap::new(), held_bytes: 0, exempt: None }
+        Memory {
+            budget_bytes,
+            holds: BTreeMap::new(),
+            held_bytes: 0,
+            own_bytes: 0,
+            exempt: None,
+            room: Room::UNLIMITED,
+            retired_bytes: 0,
+            kept_bytes: 0,
+        }
     }
 
     /// Whether a txn with ranges of this size, besides its largest one, can never be served.
@@ -65,26 +98,53 @@ impl Memory {
         bytes > self.budget_bytes
     }
 
-    /// Whether a new response of this size would be within the budget.
-    pub fn fits(&self, bytes: u64) -> bool {
-        bytes <= (self.budget_bytes - self.held_bytes) / 2
+    /// Whether a new response would be within the budget and the room, even at `factor` times its size.
+    pub fn fits(&self, hold: &Hold, factor: u64) -> bool {
+        factor * hold.bytes <= (self.budget_bytes - self.held_bytes) / 2
+            && factor * hold.own_bytes() <= self.room.bytes.saturating_sub(self.allocated_bytes()) / 2
     }
 
     /// Sets the memory of a response. Returns false if there is not enough; the waiter then holds nothing.
-    pub fn try_hold(&mut self, waiter: WaiterId, hold: Hold) -> bool {
+    pub fn try_hold(&mut self, waiter: WaiterId, mut hold: Hold) -> bool {
         // A response that has waited for the exemption keeps it while it grows.
         let stays_exempt = self.is_exempt(waiter) && !hold.is_returned;
-        self.release(waiter);
+        hold.retired_bytes = self.release(waiter).map_or(0, |earlier| earlier.retired_bytes);
         if !stays_exempt && hold.bytes <= SMALL_BYTES_MAX.min(self.budget_bytes / SMALL_PER_BUDGET) {
             return true;
         }
-        if !stays_exempt && self.fits(hold.bytes) {
+
+        if !stays_exempt && self.fits(&hold, 1) {
             self.held_bytes += hold.bytes;
+            self.own_bytes += hold.own_bytes();
             assert!(self.held_bytes <= self.budget_bytes, "responses stay within the budget");
             self.holds.insert(waiter, hold);
-            return true;
+        } else if self.exempt.is_none() {
+            self.exempt = Some((waiter, hold));
+        } else {
+            return false;
         }
-        self.exempt.get_or_insert((waiter, hold)).0 == waiter
+        self.retired_bytes += hold.retired_bytes;
+        true
+    }
+
+    /// A compaction has replaced blocks of this size.
+    pub fn on_retired(&mut self, bytes: u64) {
+        self.kept_bytes = self.kept_bytes() + bytes;
+        for hold in self.holds.values_mut().chain(self.exempt.as_mut().map(|(_, hold)| hold)) {
+            let bytes_max = hold.store_bytes.min(hold.bytes * BLOCK_BYTES_PER_SHARED);
+            let added_bytes = bytes.min(bytes_max.saturating_sub(hold.retired_bytes));
+            hold.retired_bytes += added_bytes;
+            self.retired_bytes += added_bytes;
+        }
+    }
+
+    fn kept_bytes(&self) -> u64 {
+        self.kept_bytes.min(self.retired_bytes)
+    }
+
+    /// Like a response, the replaced blocks may take half of what the others have left.
+    pub fn delays_compaction(&self) -> bool {
+        self.kept_bytes() > self.room.bytes.saturating_sub(self.allocated_bytes())
     }
 
     pub fn has_exempt(&self) -> bool {
@@ -108,27 +168,34 @@ impl Memory {
     }
 
     /// Frees what a waiter holds, if anything.
-    pub fn release(&mut self, waiter: WaiterId) {
-        self.exempt.take_if(|(exempt, _)| *exempt == waiter);
-        self.held_bytes -= self.holds.remove(&waiter).map_or(0, |hold| hold.bytes);
+    pub fn release(&mut self, waiter: WaiterId) -> Option<Hold> {
+        let hold = match self.holds.remove(&waiter) {
+            Some(hold) => {
+                self.held_bytes -= hold.bytes;
+                self.own_bytes -= hold.own_bytes();
+                hold
+            }
+            None => self.exempt.take_if(|(exempt, _)| *exempt == waiter)?.1,
+        };
+        self.retired_bytes -= hold.retired_bytes;
+        Some(hold)
     }
 
-    /// The responses that the program has held for too long.
-    pub fn unread(&self, now: Instant) -> impl Iterator<Item = WaiterId> {
+    /// The responses that the program holds.
+    pub fn returned(&self) -> impl Iterator<Item = (WaiterId, Hold)> {
         let holds = self.holds.iter().map(|(waiter, hold)| (*waiter, *hold)).chain(self.exempt);
-        holds
-            .filter(move |(_, hold)| hold.is_returned && now.since_ns(hold.since) >= UNREAD_NS)
-            .map(|(waiter, _)| waiter)
+        holds.filter(|(_, hold)| hold.is_returned)
     }
 
     pub fn allocated_bytes(&self) -> u64 {
-        self.held_bytes + self.exempt.map_or(0, |(_, hold)| hold.allocated_bytes)
+        self.own_bytes + self.exempt.map_or(0, |(_, hold)| hold.own_bytes()) + self.kept_bytes()
     }
 
-    /// Whether a response is larger than the budget could ever allow, and than the spare memory beside the budget.
-    pub fn exceeds_spare(&self, allocated_bytes: u64, spare_bytes: u64) -> bool {
-        allocated_bytes
-            > spare_bytes.saturating_sub(self.held_bytes).max(self.budget_bytes / 2).max(SMALL_BYTES_MAX)
+    /// Whether a response does not fit beside the others, even if it is exempt.
+    pub fn exceeds_room(&self, waiter: WaiterId, allocated_bytes: u64) -> bool {
+        let other_bytes =
+            self.own_bytes - self.holds.get(&waiter).map_or(0, Hold::own_bytes) + self.kept_bytes();
+        allocated_bytes > self.room.bytes.saturating_sub(other_bytes).max(SMALL_BYTES_MAX)
     }
 
     pub fn usage(&self, waiting_count: u64) -> MemoryUse {
@@ -155,9 +222,18 @@ impl Memory {
     }
 
     pub fn add_holdings(&self, held: &mut Holdings) {
-        let Memory { holds, held_bytes, exempt, budget_bytes: _ } = self;
+        let Memory {
+            holds,
+            held_bytes,
+            own_bytes,
+            retired_bytes,
+            exempt,
+            budget_bytes: _,
+            room: _,
+            kept_bytes: _,
+        } = self;
         held.count("large responses", holds.len());
-        held.add("bytes of responses", *held_bytes);
+        held.add("bytes of responses", held_bytes + own_bytes + retired_bytes);
         held.flag("exemption of a response", exempt.is_some());
     }
 }

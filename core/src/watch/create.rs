@@ -54,10 +54,12 @@ impl WatchHub {
                 prev_kv: create.prev_kv,
             },
         };
-        self.watcher_bytes += watcher_bytes(&watcher.key.start, &watcher.key.range_end);
+        let bytes = watcher_bytes(&watcher.key.start, &watcher.key.range_end);
+        self.watcher_bytes += bytes;
         self.watchers.insert(id, watcher);
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");
         stream.ids.insert(watch_id.0, id);
+        stream.watcher_bytes += bytes;
         self.outgoing.push((stream_id, created(watch_id, store, term)));
         let next = match create.start_revision {
             0 => store.current().next(),
@@ -100,7 +102,9 @@ impl WatchHub {
         if KeyRange::new(start, create.range_end.clone()).is_empty() {
             return Err(EMPTY_RANGE);
         }
-        if self.watcher_bytes + watcher_bytes(&create.key, &create.range_end) > self.watcher_bytes_max {
+        if !self
+            .has_room_for_watcher(&self.streams[&stream_id], watcher_bytes(&create.key, &create.range_end))
+        {
             return Err(WATCHER_WITHOUT_MEMORY);
         }
         let stream = self.streams.get_mut(&stream_id).expect("the first operation opens the stream");

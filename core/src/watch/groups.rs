@@ -165,8 +165,10 @@ impl Groups {
         let mut evicted = Vec::new();
         if !hits.is_empty() {
             let wants_prev_kv = hits.iter().any(|id| self.groups[id].key.prev_kv);
-            let prev_kv = wants_prev_kv.then(|| prev_kv(record, store)).flatten();
-            let event = Event { kind, kv: record.to_kv(), prev_kv };
+            let previous = wants_prev_kv.then(|| previous_record(record, store)).flatten();
+            let mut copied_bytes = 0;
+            let prev_kv = previous.map(|previous| store.detached_kv(previous, &mut copied_bytes));
+            let event = Event { kind, kv: store.detached_kv(record, &mut copied_bytes), prev_kv };
             spend_bytes(work, event.credit_bytes());
             // The copies share their keys and values.
             for (id, event) in hits.iter().zip(std::iter::repeat_n(event, hits.len())) {
@@ -174,7 +176,9 @@ impl Groups {
                     && self.size.allocated_bytes < limits.allocated_bytes_max / 2;
                 let may_go_on = has_room || self.exempt.get_or_insert(*id) == id;
                 if may_go_on {
-                    self.add_event(*id, event, limits);
+                    let has_all = self.groups[id].key.prev_kv == wants_prev_kv;
+                    let copied_bytes = if has_all { std::mem::take(&mut copied_bytes) } else { 0 };
+                    self.add_event(*id, event, copied_bytes, limits);
                 }
                 if !may_go_on || self.size.allocated_bytes > limits.allocated_bytes_max {
                     let batch = self.remove_batch(*id).unwrap_or_default();
@@ -190,7 +194,8 @@ impl Groups {
         evicted
     }
 
-    fn add_event(&mut self, id: u64, mut event: Event, limits: BatchLimits) {
+    /// `copied_bytes`: its long values, unless they count for the store or for another batch.
+    fn add_event(&mut self, id: u64, mut event: Event, copied_bytes: u64, limits: BatchLimits) {
         event.prev_kv.take_if(|_| !self.groups[&id].key.prev_kv);
         let batch = self.batches.entry(id).or_default();
         let is_new_revision =
@@ -201,7 +206,7 @@ impl Groups {
         batch.credit_bytes += event.credit_bytes();
         self.size.credit_bytes += event.credit_bytes();
         self.size.events += 1;
-        let allocated_bytes = allocated_bytes(&event);
+        let allocated_bytes = allocated_bytes(&event) + copied_bytes;
         batch.allocated_bytes += allocated_bytes;
         self.size.allocated_bytes += allocated_bytes;
         batch.events.push(event);
@@ -303,10 +308,8 @@ fn allocated_bytes(event: &Event) -> u64 {
 }
 
 /// The key before a change; `None` if it did not exist, or that revision is compacted.
-fn prev_kv(record: RecordRef, store: &Mvcc) -> Option<KeyValue> {
+fn previous_record<'a>(record: RecordRef, store: &'a Mvcc) -> Option<RecordRef<'a>> {
     let is_create = !record.is_tombstone() && record.create == record.main;
     let before = record.main - 1;
-    (!is_create && before >= store.compact_revision())
-        .then(|| store.get(record.key, before).map(RecordRef::to_kv))
-        .flatten()
+    (!is_create && before >= store.compact_revision()).then(|| store.get(record.key, before)).flatten()
 }

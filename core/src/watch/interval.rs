@@ -22,7 +22,7 @@ pub struct Intervals {
     root: NodeIndex,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Node {
     start: Bytes,
     /// `None`: no end.
@@ -87,6 +87,22 @@ impl Intervals {
             self.free.push(found);
         }
         self.root = self.merge(before, after);
+
+        // A burst of watchers must not keep its memory.
+        if self.free.len() > self.nodes.len() / 4 * 3 {
+            let nodes = std::mem::take(&mut self.nodes);
+            self.free = Vec::new();
+            self.root = self.copy_subtree(&nodes, self.root);
+        }
+    }
+
+    /// Returns the new index of its root. Recursion: one call for each level of the treap.
+    fn copy_subtree(&mut self, from: &[Node], root: NodeIndex) -> NodeIndex {
+        let Some(node) = from.get(root as usize) else { return NONE };
+        let left = self.copy_subtree(from, node.left);
+        let right = self.copy_subtree(from, node.right);
+        self.nodes.push(Node { left, right, ..node.clone() });
+        self.nodes.len() as NodeIndex - 1
     }
 
     /// The number of single keys and of ranges that take memory.

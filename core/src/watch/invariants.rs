@@ -64,6 +64,7 @@ impl WatchHub {
             rng: _,
             next_watcher: _,
             watcher_bytes_max: _,
+            watcher_overdraft_bytes: _,
             position: _,
         } = self;
         held.count("watch streams", streams.len());

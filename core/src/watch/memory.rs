@@ -13,12 +13,15 @@ use crate::base::{Instant, StreamId, Term};
 use crate::boundary::UNREAD_NS;
 use crate::footprint::block_bytes;
 use crate::holdings::Holdings;
+use crate::memory::{MODEST_BYTES, Room};
 use crate::read::MemoryUse;
 
 /// The memory of a watcher besides its keys, with a group of its own.
 const WATCHER_BYTES: u64 = 1100;
 /// A batch of this size never waits for spare memory. The stream itself costs about as much.
 const SMALL_BYTES: u64 = 4 << 10;
+/// An event is in a batch, in its encoding, and in the buffer of the transport.
+const COPIES_PER_EVENT: u64 = 3;
 /// Why a watcher is canceled as if its revision was compacted. All clients know how to recover from that.
 const REVISION_WITHOUT_MEMORY: &str = "holdfast: the member has no memory for the events of one revision \
     (--memory-limit-bytes); read the keys again";
@@ -29,6 +32,8 @@ pub(super) fn watcher_bytes(key: &[u8], range_end: &[u8]) -> u64 {
 
 /// The unread events of all streams.
 pub(super) struct EventMemory {
+    /// The budget that the program has set, and the one that the room allows in this turn.
+    budget_bytes_max: Option<u64>,
     budget_bytes: u64,
     /// The sum of `Stream::unread_bytes`. A batch counts for each stream that has received it.
     held_bytes: u64,
@@ -38,8 +43,10 @@ pub(super) struct EventMemory {
     exempt_credit_bytes: u64,
     exempt_bytes: u64,
     /// The memory that the rest of the member leaves for events and responses, and what the latter have of it.
-    spare_bytes: u64,
+    room: Room,
     response_bytes: u64,
+    /// What a revision without room asks of the largest client.
+    claim_bytes: Option<u64>,
     /// Lagging watchers with the size of their next batch, oldest first. Some may have been removed.
     pub waiting: VecDeque<(u64, u64)>,
 }
@@ -52,7 +59,9 @@ impl EventMemory {
             exempt: None,
             exempt_credit_bytes: 0,
             exempt_bytes: 0,
-            spare_bytes: u64::MAX,
+            budget_bytes_max: None,
+            room: Room::UNLIMITED,
+            claim_bytes: None,
             response_bytes: 0,
             waiting: VecDeque::new(),
         }
@@ -71,7 +80,7 @@ impl EventMemory {
     /// The memory for new batches, beside `collected_bytes` of others. There is always some for small revisions.
     pub fn collectable_bytes(&self, collected_bytes: u64) -> u64 {
         let taken_bytes = self.allocated_bytes() + self.response_bytes + collected_bytes;
-        self.spare_bytes.saturating_sub(taken_bytes).max(self.spare_bytes / 16)
+        self.room.bytes.saturating_sub(taken_bytes).max(self.room.bytes / 16)
     }
 
     pub fn is_short(&self) -> bool {
@@ -99,9 +108,10 @@ impl EventMemory {
             self.exempt = Some(id);
             self.exempt_credit_bytes = delivery.credit_bytes;
             self.exempt_bytes = delivery.allocated_bytes;
-        } else if !fits && delivery.credit_bytes > SMALL_BYTES && self.budgeted_bytes() > self.spare_bytes / 3
+        } else if !fits
+            && delivery.credit_bytes > SMALL_BYTES
+            && self.budgeted_bytes() > self.room.bytes / COPIES_PER_EVENT
         {
-            // Each stream encodes its own copy.
             return false;
         }
         self.held_bytes += delivery.credit_bytes;
@@ -124,7 +134,9 @@ impl EventMemory {
             budget_bytes: _,
             exempt_credit_bytes: _,
             exempt_bytes: _,
-            spare_bytes: _,
+            budget_bytes_max: _,
+            room: _,
+            claim_bytes: _,
             response_bytes: _,
         } = self;
         held.add("bytes of unread events", *held_bytes);
@@ -135,12 +147,39 @@ impl EventMemory {
 
 impl WatchHub {
     pub(crate) fn limit_memory(&mut self, budget_bytes: u64) {
+        self.memory.budget_bytes_max = Some(budget_bytes);
         self.memory.budget_bytes = budget_bytes;
     }
 
-    pub(crate) fn set_spare_memory(&mut self, spare_bytes: u64, response_bytes: u64) {
-        self.memory.spare_bytes = spare_bytes;
+    pub(crate) fn set_room(&mut self, room: Room, response_bytes: u64) {
+        self.memory.room = room;
         self.memory.response_bytes = response_bytes;
+        if let Some(bytes_max) = self.memory.budget_bytes_max {
+            self.memory.budget_bytes = bytes_max.min(room.bytes / COPIES_PER_EVENT);
+        }
+    }
+
+    pub(crate) fn take_claim(&mut self) -> Option<u64> {
+        self.memory.claim_bytes.take()
+    }
+
+    pub(crate) fn limit_watchers(&mut self, bytes_max: u64, overdraft_bytes: u64) {
+        self.watcher_bytes_max = bytes_max;
+        self.watcher_overdraft_bytes = overdraft_bytes;
+    }
+
+    /// Only the stream of the largest client is refused as soon as the memory is used up.
+    pub(super) fn has_room_for_watcher(&self, stream: &Stream, bytes: u64) -> bool {
+        let is_largest =
+            stream.watcher_bytes + bytes > MODEST_BYTES.max(self.memory.room.largest_client_bytes / 2);
+        let overdraft_bytes = if is_largest { 0 } else { self.watcher_overdraft_bytes };
+        self.watcher_bytes + bytes <= self.watcher_bytes_max + overdraft_bytes
+    }
+
+    pub(crate) fn stream_memory(&self) -> impl Iterator<Item = (StreamId, u64, u64)> {
+        self.streams
+            .iter()
+            .map(|(id, stream)| (*id, stream.ids.len() as u64, stream.watcher_bytes + stream.unread_bytes))
     }
 
     pub(crate) fn watcher_bytes(&self) -> u64 {
@@ -153,12 +192,16 @@ impl WatchHub {
     }
 
     /// Lets a lagging watcher collect its batch again: at once, or when others have freed their memory. If the batch
-    /// had most of the spare memory, waiting would not help.
+    /// had most of the spare memory, waiting helps only if a larger client gives way.
     pub(super) fn on_evicted(&mut self, evicted: &Evicted, term: Term) {
         match evicted.overflow {
             None => self.runnable.push_back(evicted.id),
-            Some((bytes, revision)) if bytes > self.memory.spare_bytes / 4 * 3 => {
-                self.cancel_compacted(evicted.id, revision.next(), REVISION_WITHOUT_MEMORY, term);
+            Some((bytes, revision)) if bytes > self.memory.room.bytes / 4 * 3 => {
+                let Some(claim_bytes) = self.memory.room.claim(bytes) else {
+                    return self.cancel_compacted(evicted.id, revision.next(), REVISION_WITHOUT_MEMORY, term);
+                };
+                self.memory.claim_bytes = self.memory.claim_bytes.max(Some(claim_bytes));
+                self.memory.waiting.push_back((evicted.id, u64::MAX));
             }
             Some(_) => self.memory.waiting.push_back((evicted.id, u64::MAX)),
         }

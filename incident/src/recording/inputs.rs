@@ -150,7 +150,8 @@ impl Codec for FurtherInput {
             FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data)) => e.0.extend_from_slice(&[7]),
             FurtherInput::MemoryLimit(bytes) => bytes.put(e.u8(8)),
             FurtherInput::ProgramMemory(memory) => {
-                memory.other_bytes.put(e.u8(9).u64(memory.connection_bytes).u64(memory.buffer_bytes))
+                e.u8(24).u64(memory.connection_bytes).u64(memory.buffer_bytes).u64(memory.other_bytes);
+                memory.largest_client_bytes.put(e)
             }
             FurtherInput::FreeSpace { retention_ns } => retention_ns.put(e.u8(10)),
             FurtherInput::ReadsCheckpoints => e.0.extend_from_slice(&[11]),
@@ -165,6 +166,7 @@ impl Codec for FurtherInput {
             FurtherInput::DamagedLog(through) => through.put(e.u8(21)),
             FurtherInput::AwaitObjections { wait_ns } => wait_ns.put(e.u8(22)),
             FurtherInput::MistakenForAnother(introduction) => introduction.encode().put(e.u8(23)),
+            FurtherInput::PrefixQuotas(rules) => rules.to_string().put(e.u8(25)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -181,11 +183,12 @@ impl Codec for FurtherInput {
             6 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members))),
             7 => Ok(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Data))),
             8 => Codec::get(d).map(FurtherInput::MemoryLimit),
-            9 => {
+            kind @ (9 | 24) => {
                 let mut memory = ProgramMemory::default();
                 memory.connection_bytes = d.u64()?;
                 memory.buffer_bytes = d.u64()?;
-                memory.other_bytes = Codec::get(d)?;
+                memory.other_bytes = if kind == 9 { Codec::get(d)? } else { d.u64()? };
+                memory.largest_client_bytes = if kind == 9 { 0 } else { Codec::get(d)? };
                 Ok(FurtherInput::ProgramMemory(memory))
             }
             10 => Ok(FurtherInput::FreeSpace { retention_ns: Codec::get(d)? }),
@@ -201,6 +204,12 @@ impl Codec for FurtherInput {
             21 => Codec::get(d).map(FurtherInput::DamagedLog),
             22 => Ok(FurtherInput::AwaitObjections { wait_ns: Codec::get(d)? }),
             23 => Ok(FurtherInput::MistakenForAnother(Box::new(Introduction::decode(Codec::get(d)?)?))),
+            25 => {
+                let rules = <String as Codec>::get(d)?
+                    .parse()
+                    .map_err(|_| DecodeError("a rule for a prefix is invalid"))?;
+                Ok(FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)))
+            }
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

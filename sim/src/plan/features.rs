@@ -32,6 +32,8 @@ named_enum! {
         Quotas = "quotas",
         /// Each member has another memory limit, and a client leaks keys.
         MemoryLimits = "memory-limits",
+        /// Each member has another quota for the prefix of a client that leaks.
+        PrefixQuotas = "prefix-quotas",
         /// The batches of the core are so small that little data needs several.
         TinyLimits = "tiny-limits",
     }
@@ -92,6 +94,7 @@ impl Feature {
             | Feature::Move
             | Feature::Maintenance
             | Feature::Quotas
+            | Feature::PrefixQuotas
             | Feature::MemoryLimits => 0.12,
         }
     }
@@ -105,7 +108,7 @@ impl Feature {
             // The files of etcd have another format, so damage to the simulated ones would show nothing.
             (Profile::BitRot, Feature::Move) => false,
             // Their data or their disks have sizes of their own.
-            (Profile::Large | Profile::FullDisk, Feature::MemoryLimits) => false,
+            (Profile::Large | Profile::FullDisk, Feature::MemoryLimits | Feature::PrefixQuotas) => false,
             (_, Feature::LostDisks) => size >= 3,
             _ => true,
         }
@@ -168,6 +171,7 @@ impl Plan {
                 self.free_space_by_chance(rng);
             }
             Feature::MemoryLimits => self.limit_memory(rng),
+            Feature::PrefixQuotas => self.limit_prefix(rng),
             Feature::TinyLimits => self.lower_sizes(rng),
         }
     }

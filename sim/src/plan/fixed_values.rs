@@ -40,6 +40,7 @@ impl Plan {
                 client_memory_bytes: None,
                 memory_limit_bytes: None,
                 free_space_ns: None,
+                prefix_quota_bytes: None,
                 reads_checkpoints: false,
                 disk: DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() },
                 state_version: STATE_VERSION,

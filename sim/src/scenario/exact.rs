@@ -102,8 +102,10 @@ fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
         member.sizes = Default::default();
         member.memory_limit_bytes = None;
         member.free_space_ns = None;
+        member.prefix_quota_bytes = None;
     }
     f.option("memory_limit_bytes", COUNT, &mut member.memory_limit_bytes)?;
+    f.option("prefix_quota_bytes", COUNT, &mut member.prefix_quota_bytes)?;
     f.option("auto_free_space", TIME, &mut member.free_space_ns)?;
     f.field("reads_checkpoints", FLAG, &mut member.reads_checkpoints)?;
     let MemberPlan { clock_rate, quota_bytes, client_memory_bytes, disk, state_version, .. } = member;

@@ -145,6 +145,7 @@ fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     limits(&mut first, bounds, f)?;
     f.option("quota_bytes", bounds, &mut first.quota_bytes)?;
     f.option("client_memory_bytes", bounds, &mut first.client_memory_bytes)?;
+    f.option("prefix_quota_bytes", bounds, &mut first.prefix_quota_bytes)?;
     f.option("memory_limit_bytes", bounds, &mut first.memory_limit_bytes)?;
     let round = |bytes: u64| bytes.next_multiple_of(4096).max(16 << 10);
     first.layout.first_segment_bytes = round(first.layout.first_segment_bytes);
@@ -152,6 +153,7 @@ fn shared_limits(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     for member in &mut plan.members {
         (member.limits, member.sizes, member.layout) = (first.limits.clone(), first.sizes, first.layout);
         (member.quota_bytes, member.client_memory_bytes) = (first.quota_bytes, first.client_memory_bytes);
+        member.prefix_quota_bytes = first.prefix_quota_bytes;
         member.memory_limit_bytes = first.memory_limit_bytes;
         member.reads_checkpoints |= first.memory_limit_bytes.is_some();
     }

@@ -28,7 +28,8 @@ impl World {
                 FurtherOutput::UnreadStream(stream) => {
                     self.clients.end_unread_stream(&mut self.env, &mut self.machines, stream)
                 }
-                FurtherOutput::UnreadResponse(waiter) => {
+                FurtherOutput::QuotaExceeded(..) => self.clients.on_full_prefix(&mut self.env),
+                FurtherOutput::UnreadResponse(waiter) | FurtherOutput::ObstructingResponse(waiter) => {
                     self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
                 }
                 FurtherOutput::LeaderEnded(_) => self.env.marks.hit(Mark::LeaderEnded),

@@ -71,6 +71,12 @@ impl World {
         if !self.checks.runs[m].has_taken_turn {
             self.machines[m].begin_reports(&self.env, m);
         }
+        if let (Some(process), Some(quota_bytes)) =
+            (&mut self.machines[m].process, self.env.plan.member(m).prefix_quota_bytes)
+            && process.change_quota_rules(self.env.clock.now_ns, quota_bytes)
+        {
+            self.checks.runs[m].is_idle = false;
+        }
         let inputs = self.machines.take_inputs(&self.env, m);
         self.checks.observe_inputs(&mut self.env, &self.machines, m, &inputs);
         let memory_before = self.machines[m].process.as_ref().map(|process| process.node.event_memory());

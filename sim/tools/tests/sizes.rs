@@ -9,7 +9,11 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 9] = [
+const CONSTANTS: [(&str, &[&str]); 10] = [
+    (
+        "It bounds the quotas for prefixes.",
+        &["GROUPS_MAX", "NAME_BYTES_MAX", "PREFIX_BYTES_MAX", "RULES_MAX"],
+    ),
     (
         "It bounds what members tell and keep of each other.",
         &["DISTANCE_MAX", "EARLIER_RUNS_MAX", "FINGERPRINTS_MAX", "UNKNOWN_MEMBERS_MAX"],
@@ -50,16 +54,14 @@ const CONSTANTS: [(&str, &[&str]); 9] = [
         "It is the layout of the store. Seeds with many keys or large values exceed it, and so do the \
          store's own tests.",
         &[
-            "CHUNK_BYTES_MAX",
-            "CHUNK_RECORDS_MAX",
             "HEIGHT_MAX",
             "JOIN_DISTANCE_MAX",
             "NODE_JOIN_MAX",
             "NODE_MAX",
             "NODE_MIN",
             "PACKED_VALUE_MAX",
-            "REMOVED_BYTES_MAX",
-            "REMOVED_RECORDS_MAX",
+            "REMOVED_BYTES_MIN",
+            "REMOVED_RECORDS_MIN",
             "SLOTS_GROWTH_MIN",
         ],
     ),

@@ -79,6 +79,10 @@ impl Cluster {
         self.run();
     }
 
+    pub fn pass(&mut self, input: &FurtherInput) {
+        self.members.iter_mut().for_each(|member| member.node.pass(input.clone()));
+    }
+
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.members.iter().map(|member| &member.node)
     }

@@ -5,10 +5,11 @@
 mod cluster;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::base::{LeaseId, StreamId};
-use holdfast_core::boundary::{StreamOp, WatchCreate};
+use holdfast_core::boundary::{FurtherInput, StreamOp, WatchCreate};
 use holdfast_core::request::{
     CompactRequest, Compare, CompareTarget, CompareUnion, Credentials, LeaseGrantRequest, PutRequest,
     RangeRequest, Request, RequestOp, Response, TxnRequest,
@@ -19,8 +20,9 @@ use cluster::Cluster;
 /// Returns the number by which its counts are divided: of requests, events, keys or revisions.
 type Operation = fn(&mut Cluster) -> usize;
 
-const OPERATIONS: [(&str, Operation); 7] = [
+const OPERATIONS: [(&str, Operation); 8] = [
     ("put", puts),
+    ("put-with-quotas", puts_with_quotas),
     ("get", gets),
     ("transaction", transactions),
     ("renewal", renewals),
@@ -51,6 +53,15 @@ fn main() -> ExitCode {
 /// Creates keys.
 fn puts(cluster: &mut Cluster) -> usize {
     counted(cluster, put_requests(KEY_COUNT, NO_LEASE)).len()
+}
+
+/// Creates keys in one of a hundred groups.
+fn puts_with_quotas(cluster: &mut Cluster) -> usize {
+    let rules = "/registry/*/ 1GiB\n/registry/leases/ none".parse().expect("they are valid");
+    cluster.pass(&FurtherInput::PrefixQuotas(Arc::new(rules)));
+    let of_kind = |kind| Request::Put(put(format!("/registry/kind-{kind}/key").into(), NO_LEASE));
+    send(cluster, (1..100).map(of_kind).collect());
+    puts(cluster)
 }
 
 /// Reads single keys linearizably.

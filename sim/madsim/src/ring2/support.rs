@@ -23,13 +23,15 @@ impl fmt::Display for Unsupported {
 }
 
 /// Keys and tables that a scenario for ring 2 must not contain, and why.
-const TABLES: [(&str, &str); 6] = [
+const TABLES: [(&str, &str); 8] = [
     ("from_etcd", "all members run this release"),
     ("workload", "ring 2 has its own random workload"),
     ("fault", "ring 2 has its own random faults"),
     ("auth", "ring 2 has no users and roles"),
     ("network", "ring 2 cannot delay single messages"),
     ("slow", "ring 2 cannot slow down single links"),
+    ("prefix_quota_bytes", "members have no file of quotas in ring 2"),
+    ("memory_limit_bytes", "all members share one process in ring 2"),
 ];
 
 /// File with the list of `describe_all`, relative to the root of the workspace.

@@ -12,6 +12,7 @@ mod figures;
 mod lease_timers;
 mod loyalty;
 mod peers;
+pub mod prefix_quotas;
 mod promptness;
 mod replication;
 mod space;
@@ -136,6 +137,7 @@ pub struct Monitors {
     lease_timers: lease_timers::LeaseTimers,
     loyalty: loyalty::Loyalty,
     peers: peers::Peers,
+    prefix_quotas: prefix_quotas::PrefixQuotas,
     promptness: promptness::Promptness,
     replication: replication::Replication,
     space: space::Space,
@@ -155,6 +157,7 @@ macro_rules! each_monitor {
         $monitors.lease_timers.$($call)+;
         $monitors.loyalty.$($call)+;
         $monitors.peers.$($call)+;
+        $monitors.prefix_quotas.$($call)+;
         $monitors.promptness.$($call)+;
         $monitors.replication.$($call)+;
         $monitors.space.$($call)+;
@@ -203,6 +206,7 @@ impl Checks {
             lease_timers: Default::default(),
             loyalty: loyalty::Loyalty::new(env.plan.orders_elections(m)),
             peers: peers::Peers::new(gauges.committed),
+            prefix_quotas: Default::default(),
             promptness: Default::default(),
             replication: Default::default(),
             space: Default::default(),

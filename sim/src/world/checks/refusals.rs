@@ -7,6 +7,7 @@ use holdfast_core::status::Status;
 
 use super::Checks;
 use super::memory::may_wait_for_memory;
+use super::monitors::prefix_quotas::limited_puts;
 use crate::check::matching::goes_through_log;
 use crate::check::members::is_about_members;
 use crate::oracle::wire::entry_bytes;
@@ -75,6 +76,10 @@ impl Checks {
     fn may_be_overloaded(&self, env: &Environment, m: usize, request: &Request) -> bool {
         // `check_memory` checks the refusals of reads. A membership change is also refused while another one is open.
         if (may_wait_for_memory(request) && !goes_through_log(request)) || is_about_members(request) {
+            return true;
+        }
+        // Its own monitor judges the refusals for a prefix.
+        if env.plan.member(m).prefix_quota_bytes.is_some() && !limited_puts(request).is_empty() {
             return true;
         }
         let status = self.statuses[m];

@@ -15,7 +15,7 @@ use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;
 
-const PREFIX: &[u8] = b"leak/";
+pub const PREFIX: &[u8] = b"leak/";
 const PREFIX_END: &[u8] = b"leak0";
 /// The key that is put after the way out.
 const PROOF: &[u8] = b"in service";
@@ -28,9 +28,16 @@ pub struct Leaker {
     client: Option<usize>,
     key_count: u64,
     has_noticed_alarm: bool,
+    /// Whether a member has refused it for its quota, since the operator last emptied its prefix.
+    is_refused: bool,
 }
 
 impl Clients {
+    pub fn on_full_prefix(&mut self, env: &mut Environment) {
+        env.marks.hit(Mark::PrefixFull);
+        self.leaker.is_refused = true;
+    }
+
     pub fn on_leak(&mut self, env: &mut Environment, machines: &mut Machines) {
         let Some(plan) = env.plan.leak.filter(|_| env.phase == Phase::Faults) else { return };
         let m = *env.random.rng_for("leak", 0, env.clock.now_ns).pick(&machines.serving());
@@ -42,40 +49,50 @@ impl Clients {
         else {
             return env.clock.schedule_after(plan.every_ns, Event::Leak);
         };
-        let is_full = state.has_alarm(Alarm::NoSpace);
+        let is_needed = self.leaker.is_refused || state.has_alarm(Alarm::NoSpace);
+        let repair = is_needed.then(|| next_repair(state)).flatten();
+        let is_full = repair.is_some();
+        self.leaker.is_refused &= is_full && !matches!(repair, Some(Request::Compact(_)));
         if is_full && !self.leaker.has_noticed_alarm {
             self.leaker.has_noticed_alarm = true;
             return env.clock.schedule_after(plan.reaction_ns, Event::Leak);
         }
         self.leaker.has_noticed_alarm = is_full;
-        let request = if is_full { next_repair(state) } else { self.leaker.next_batch(&plan) };
+        let request = repair.unwrap_or_else(|| Request::Txn(self.leaker.next_batch(&plan)));
         env.marks.hit_if(Mark::LeakDeleted, matches!(request, Request::DeleteRange(_)));
+
+        // A second write meets the promise of the first one, and is nested.
+        let nested = |batch| {
+            Request::Txn(TxnRequest {
+                success: vec![RequestOp::Txn(Box::new(batch))],
+                ..TxnRequest::default()
+            })
+        };
+        let has_second = !is_full && env.plan.member(m).prefix_quota_bytes.is_some();
+        let second = has_second.then(|| nested(self.leaker.next_batch(&plan)));
         self.leaker.client = Some(self.list.len());
-        self.send_without_waiting(env, machines, m, [request]);
+        self.send_without_waiting(env, machines, m, [request].into_iter().chain(second));
         env.clock.schedule_after(plan.every_ns, Event::Leak);
     }
 }
 
 impl Leaker {
-    fn next_batch(&mut self, plan: &LeakPlan) -> Request {
+    fn next_batch(&mut self, plan: &LeakPlan) -> TxnRequest {
         let put = |number: u64| {
-            let mut key = [PREFIX, format!("{number:06}").as_bytes()].concat();
-            let mut value = key.clone();
+            let mut key = [PREFIX, format!("{:06}", number % plan.keys_max).as_bytes()].concat();
+            let mut value = [PREFIX, format!("{number:06}").as_bytes()].concat();
             key.resize(plan.key_bytes as usize, b'.');
             value.resize(value.len() + plan.value_bytes as usize, b'.');
             RequestOp::Put(PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() })
         };
         let first = self.key_count;
         self.key_count += plan.batch_count;
-        Request::Txn(TxnRequest {
-            success: (first..self.key_count).map(put).collect(),
-            ..TxnRequest::default()
-        })
+        TxnRequest { success: (first..self.key_count).map(put).collect(), ..TxnRequest::default() }
     }
 }
 
-/// The first step of the manual that a state with an alarm still needs.
-fn next_repair(state: &State) -> Request {
+/// The first step of the manual that a full state still needs.
+fn next_repair(state: &State) -> Option<Request> {
     let revision = state.kv.revision();
     let mut count = 0;
     state.kv.count(
@@ -85,14 +102,14 @@ fn next_repair(state: &State) -> Request {
         &mut u32::MAX.clone(),
         &mut count,
     );
-    if count > 0 {
+    Some(if count > 0 {
         delete(PREFIX, PREFIX_END)
     } else if state.kv.compact_revision() < revision {
         Request::Compact(CompactRequest { revision, physical: true })
     } else {
-        let &(member, alarm) = state.alarms.first().expect("it has an alarm");
+        let &(member, alarm) = state.alarms.first()?;
         Request::AlarmSet { activate: false, member, alarm }
-    }
+    })
 }
 
 fn delete(key: &'static [u8], range_end: &'static [u8]) -> Request {

@@ -31,6 +31,8 @@ pub struct Process {
     pub meetings: BTreeMap<usize, Meeting>,
     /// It has applied its own removal while it was leader.
     pub is_leaving: bool,
+    /// The period in which it has last received rules for prefixes.
+    rules_period: Option<u64>,
     pub effects: Effects,
 }
 
@@ -41,6 +43,20 @@ pub struct Meeting {
 }
 
 impl Process {
+    /// Passes other rules in each period, so that groups are counted during all other work. All of them limit `leak/`
+    /// alike, and only warn about the keys of the workload. Returns whether it has.
+    pub fn change_quota_rules(&mut self, now_ns: u64, quota_bytes: u64) -> bool {
+        const PERIOD_NS: u64 = 1_700_000_000;
+        let period = now_ns / PERIOD_NS;
+        let is_due = self.rules_period.replace(period) != Some(period);
+        if is_due {
+            let rules = ["*/ 1 warn\na 1 warn\nleak/", "/*/ 1 warn\nb 1 warn\nlea*/"][period as usize % 2];
+            let rules = format!("{rules} {quota_bytes}").parse().expect("they are valid");
+            self.node.pass(holdfast_core::FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)));
+        }
+        is_due
+    }
+
     pub fn new(
         node: Node,
         release: ClusterVersion,
@@ -60,6 +76,7 @@ impl Process {
             connected: BTreeMap::new(),
             disconnected: Vec::new(),
             meetings: BTreeMap::new(),
+            rules_period: None,
             is_leaving: false,
             effects: Effects::default(),
         }

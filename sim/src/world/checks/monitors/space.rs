@@ -1,7 +1,7 @@
 //! A member stays within its memory limit, and frees space by itself with `--auto-free-space`.
 
 use holdfast_core::boundary::{Effect, FurtherOutput, Input, StreamOp};
-use holdfast_core::memory::MemoryAccount;
+use holdfast_core::memory::{MemoryAccount, peak_bytes_max};
 use holdfast_core::request::Alarm;
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
@@ -9,6 +9,8 @@ use super::{After, Before, Monitor, Verdict, require};
 
 /// The chunks of the history have the size of production, which a simulated limit has no room for.
 const CHUNKS_BYTES: u64 = 32 << 10;
+/// The least limit of a real server. From here on, the whole account counts.
+const REAL_LIMIT_BYTES: u64 = 32 << 20;
 /// More than any watcher of the workload takes.
 const WATCHER_BYTES_MAX: u64 = 2 << 10;
 
@@ -16,6 +18,7 @@ const WATCHER_BYTES_MAX: u64 = 2 << 10;
 pub struct Space {
     /// The account after the last turn.
     account: MemoryAccount,
+    has_full_prefix: bool,
     /// The ticks for which the member has led without any proposal or new entry.
     idle_ticks: u64,
     /// The watchers that are requested in this turn. One that also ends in it appears in no account.
@@ -33,8 +36,9 @@ impl Space {
         };
         let percent = fullness(account, state.kv.bytes());
         if turn.outputs.iter().any(|output| matches!(output, FurtherOutput::FreeingSpace { .. })) {
-            let is_pressed =
-                fullness(&self.account, after.before.bytes_in_use) >= 80 || state.has_alarm(Alarm::NoSpace);
+            let is_pressed = fullness(&self.account, after.before.bytes_in_use) >= 80
+                || self.has_full_prefix
+                || state.has_alarm(Alarm::NoSpace);
             let has_changed = turn.gauges.applied != after.before.applied;
             require!(
                 "auto_compaction",
@@ -100,6 +104,8 @@ impl Monitor for Space {
             self.check_relief(after, &account, retention_ns)?;
         }
         self.account = account;
+        self.has_full_prefix =
+            after.turn.node.groups().any(|group| group.is_enforced && group.percent() >= 70);
         if self.create_count > 0 && !after.holds("delayed inputs") {
             self.create_count = 0;
         }
@@ -109,6 +115,14 @@ impl Monitor for Space {
 
 /// Checks the member's own state together with the one that it receives.
 fn check_limit(after: &After<'_>, account: &MemoryAccount) -> Verdict {
+    if let Some(limit_bytes) = after.plan.memory_limit_bytes.filter(|bytes| *bytes >= REAL_LIMIT_BYTES) {
+        require!(
+            "memory",
+            account.used_bytes() <= peak_bytes_max(limit_bytes),
+            "is at its limit of {limit_bytes} bytes: {account:?}"
+        );
+    }
+
     // A member that was away receives what the others had room for.
     let limits = after.env.plan.all_members().filter_map(|member| member.memory_limit_bytes);
     let Some(limit_bytes) = limits.max() else { return Ok(()) };
