@@ -44,6 +44,9 @@ monitoring: { enabled: false, labels: {} }
 # Further flags of the server. Add --auto-free-space if a full store should lose history instead of refusing writes.
 flags: [--auto-compaction-retention=1h]
 
+# The lines of --quotas-file, such as "/registry/*/ 25%". See docs/operate/quotas.md.
+quotas: []
+
 # How long a member may take to read its data, or to join.
 startTimeoutSeconds: 3600
 

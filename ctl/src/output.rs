@@ -8,6 +8,7 @@ mod endpoint;
 mod journal;
 mod kv;
 mod lease;
+mod live;
 mod maintenance;
 mod overview;
 mod past;

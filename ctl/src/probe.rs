@@ -12,7 +12,9 @@ use holdfast_api::go::duration;
 use holdfast_api::proto::etcdserverpb::{
     StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
-use holdfast_api::server_info::{CERTIFICATE_KEY, MEMORY_KEY, SLOW_FLUSH_KEY, VERSION_KEY};
+use holdfast_api::server_info::{
+    CERTIFICATE_KEY, MEMORY_KEY, QUOTA_PROBLEM_KEY, QUOTA_RULES_KEY, SLOW_FLUSH_KEY, VERSION_KEY,
+};
 use holdfast_api::tls::certificate::Certificate;
 use holdfast_client::page::{Visit, visit};
 use holdfast_client::{CallError, ChannelError, Client, tls};
@@ -33,6 +35,9 @@ pub struct Probe {
     pub equality: Option<Equality>,
     /// What its memory is used for, if that is short.
     pub memory_shortage: Option<String>,
+    /// A hash of its rules for prefixes, and the sentences about their problems.
+    pub quota_rules: Option<String>,
+    pub quota_problems: Vec<String>,
     /// The mean time of a flush, if its disk is slow.
     pub slow_flush_ms: Option<i64>,
     /// When the server's certificate expires, in seconds since 1970. `None`: no TLS.
@@ -109,6 +114,12 @@ pub async fn probe(client: &Client, endpoint: String, within: Duration) -> Probe
     let memory_shortage = header(MEMORY_KEY).map(str::to_owned);
     Probe {
         endpoint,
+        quota_rules: header(QUOTA_RULES_KEY).map(str::to_owned),
+        quota_problems: status
+            .iter()
+            .flat_map(|it| it.metadata().get_all(QUOTA_PROBLEM_KEY))
+            .filter_map(|text| Some(text.to_str().ok()?.to_owned()))
+            .collect(),
         slow_flush_ms: header(SLOW_FLUSH_KEY).and_then(|ms| ms.parse().ok()),
         file_ends_s: status.as_ref().map(file_ends_s).unwrap_or_default(),
         status: status.map(Response::into_inner),

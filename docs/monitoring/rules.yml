@@ -106,6 +106,30 @@ groups:
           summary: '{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory for data. Writes fail when it is full.'
           runbook: docs/operate/troubleshooting.md#no-space
 
+      - alert: HoldfastClientMemoryLow
+        expr: holdfast_memory_client_bytes / (holdfast_memory_client_limit_bytes > 0) > 0.8 or increase(holdfast_client_memory_disconnected_total[10m]) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.job }} is short of memory for clients, and refuses or disconnects the one that holds most.'
+          runbook: docs/operate/memory.md#a-client-that-takes-too-much
+
+      - alert: HoldfastPrefixQuotaLow
+        expr: holdfast_prefix_quota_used_ratio >= 0.7
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A prefix of rule {{ $labels.rule }} on {{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota. From 80% on, new keys are refused.'
+          runbook: docs/operate/quotas.md#a-full-prefix
+
+      - alert: HoldfastQuotasFileInvalid
+        expr: holdfast_prefix_quota_file_invalid == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.job }} cannot use its --quotas-file, and would not start with it.'
+          runbook: docs/operate/quotas.md#the-file
+
       - alert: etcdDatabaseQuotaLowSpace
         expr: instance:etcd_server_quota_used:ratio > 0.8
         for: 10m

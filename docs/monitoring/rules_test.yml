@@ -77,6 +77,10 @@ tests:
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a:2379", le="+Inf"}', values: '0+60x60' }
       - { series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a:2379"}', values: '900+0x60' }
       - { series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a:2379"}', values: '1000+0x60' }
+      - { series: 'holdfast_memory_client_bytes{job="etcd", instance="a:2379"}', values: '900+0x60' }
+      - { series: 'holdfast_memory_client_limit_bytes{job="etcd", instance="a:2379"}', values: '1000+0x60' }
+      - { series: 'holdfast_prefix_quota_used_ratio{job="etcd", instance="a:2379", rule="1"}', values: '0.75+0x60' }
+      - { series: 'holdfast_prefix_quota_file_invalid{job="etcd", instance="a:2379"}', values: '1+0x60' }
       - { series: 'holdfast_memory_data_bytes{job="etcd", instance="a:2379"}', values: '900+0x60' }
       - { series: 'holdfast_memory_data_limit_bytes{job="etcd", instance="a:2379"}', values: '1000+0x60' }
       - { series: 'process_open_fds{job="etcd", instance="a:2379"}', values: '950+0x60' }
@@ -163,6 +167,27 @@ tests:
             exp_annotations:
               summary: 'One of 100 flushes on a:2379 of etcd takes longer than 1.99s.'
               runbook: docs/operate/troubleshooting.md#slow-requests
+      - alertname: HoldfastClientMemoryLow
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'a:2379 of etcd is short of memory for clients, and refuses or disconnects the one that holds most.'
+              runbook: docs/operate/memory.md#a-client-that-takes-too-much
+      - alertname: HoldfastPrefixQuotaLow
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379', rule: '1' }
+            exp_annotations:
+              summary: 'A prefix of rule 1 on a:2379 of etcd uses 75% of its quota. From 80% on, new keys are refused.'
+              runbook: docs/operate/quotas.md#a-full-prefix
+      - alertname: HoldfastQuotasFileInvalid
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: 'a:2379' }
+            exp_annotations:
+              summary: 'a:2379 of etcd cannot use its --quotas-file, and would not start with it.'
+              runbook: docs/operate/quotas.md#the-file
       - alertname: HoldfastMemoryLow
         eval_time: 30m
         exp_alerts:

@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "lock.proto",
     "peer.proto",
     "rpc.proto",
+    "usage.proto",
 ];
 
 fn main() -> io::Result<()> {

@@ -12,13 +12,39 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use holdfast_core::request::Response;
 use holdfast_core::status::Status;
 use tokio::sync::{Notify, mpsc, oneshot};
+use tonic::Code;
 
 use crate::core_handle::{HeldMemory, Inbound};
 
 type CallResult = Result<Response, Status>;
 
-/// What a caller receives: its result, and the memory that the node counts for it, if any.
-pub(crate) type Received = (CallResult, Option<HeldMemory>);
+/// What a caller receives.
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub result: CallResult,
+    /// The memory that the node counts for the response.
+    held: Option<HeldMemory>,
+    /// Replaces the error for gRPC clients, if etcd has none for its cause.
+    reason: Option<tonic::Status>,
+}
+
+impl Received {
+    pub fn of(result: CallResult) -> Received {
+        Received { result, held: None, reason: None }
+    }
+
+    /// The result for a gRPC client.
+    pub fn convert(
+        self,
+        refusal: fn(Status) -> tonic::Status,
+    ) -> Result<(Response, Option<HeldMemory>), tonic::Status> {
+        match (self.result, self.reason) {
+            (Ok(response), _) => Ok((response, self.held)),
+            (Err(status), None) => Err(refusal(status)),
+            (Err(_), Some(reason)) => Err(reason),
+        }
+    }
+}
 
 /// Queues for the calls and the responses of one runtime. Its tasks start with the first call, on the runtime that
 /// makes the call.
@@ -101,7 +127,7 @@ impl Reply {
 
     /// Sends a response at once, without a batch. Errors: the caller is gone; contains the response.
     pub fn send(self, response: CallResult) -> Result<(), CallResult> {
-        self.caller.send((response, None)).map_err(|(response, _)| response)
+        self.caller.send(Received::of(response)).map_err(|received| received.result)
     }
 }
 
@@ -120,8 +146,19 @@ impl ReplyBatch {
 
     /// Like `push`. The caller keeps `held` for as long as it keeps the response.
     pub fn push_holding(&mut self, reply: Reply, response: CallResult, held: Option<HeldMemory>) {
-        let Reply { caller, batcher } = reply;
-        let response = (response, held);
+        self.push_received(reply, Received { held, ..Received::of(response) });
+    }
+
+    /// Like `push`, for an error with a text of its own: the client lacks a permission, or else space.
+    #[doc(hidden)]
+    pub fn push_refusal(&mut self, reply: Reply, status: Status, reason: String) {
+        let code =
+            if status == Status::PermissionDenied { Code::PermissionDenied } else { Code::ResourceExhausted };
+        let reason = Some(tonic::Status::new(code, reason));
+        self.push_received(reply, Received { reason, ..Received::of(Err(status)) });
+    }
+
+    fn push_received(&mut self, Reply { caller, batcher }: Reply, response: Received) {
         match batcher {
             Some(batcher) => {
                 if push(&batcher.replies, (caller, response)) {

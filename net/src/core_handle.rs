@@ -9,6 +9,8 @@ pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
 mod status_reports;
+#[doc(hidden)]
+pub mod usage;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
@@ -60,7 +62,7 @@ pub enum Inbound {
 }
 
 /// The sender of a call or stream, for the journal and the report about clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Origin {
     /// The member itself.
     #[default]
@@ -101,7 +103,7 @@ pub struct CoreHandle {
     /// `None`: callers may run on any runtime, and each call is sent by itself.
     batcher: Option<Arc<CallBatcher>>,
     /// The origin of calls that do not name another one.
-    origin: Origin,
+    pub(crate) origin: Origin,
     pub(crate) lease_witness: Option<LeaseWitness>,
     pub(crate) session_gate: Option<Arc<Gate>>,
 }
@@ -124,6 +126,7 @@ struct Shared {
     /// What the memory is used for, while it is short.
     memory_shortage: Mutex<Option<String>>,
     status_reports: StatusReports,
+    usage_requests: Mutex<Vec<usage::UsageRequest>>,
 }
 
 impl CoreHandle {
@@ -154,6 +157,7 @@ impl CoreHandle {
             readers: Readers::default(),
             memory_shortage: Mutex::default(),
             status_reports: StatusReports::default(),
+            usage_requests: Mutex::default(),
         };
         (
             CoreHandle {
@@ -245,7 +249,7 @@ impl CoreHandle {
         credentials: Credentials,
         request: Request,
     ) -> Result<Response, Status> {
-        self.call_holding(origin, credentials, request).await.0
+        self.call_holding(origin, credentials, request).await.result
     }
 
     /// Like `call_from`, but also returns the memory that the node counts for a large response.
@@ -259,7 +263,7 @@ impl CoreHandle {
         let mut abandon = AbandonOnDrop { core_handle: self, waiter, armed: true };
         let result = response.await;
         abandon.armed = false;
-        result.unwrap_or((Err(Status::Stopped), None))
+        result.unwrap_or(Received::of(Err(Status::Stopped)))
     }
 
     /// Sends a request. The caller has to wait for the response, or to call `abandon`. If the core loop is gone, the

@@ -6,6 +6,7 @@ mod connection_limit;
 mod cork;
 mod counted_body;
 mod delayed_end;
+mod handshakes;
 mod header_block;
 mod http1;
 mod http_router;

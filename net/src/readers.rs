@@ -35,11 +35,18 @@ pub struct Readers(Arc<Mutex<BTreeMap<Holder, Reader>>>);
 
 /// The client of one call. As an extension of the response, it receives the body.
 #[derive(Clone, Debug)]
-pub(crate) struct Reader(Arc<Mutex<Reading>>);
+pub(crate) struct Reader {
+    connection: Option<Connection>,
+    is_only_call: bool,
+    reading: Arc<Mutex<Reading>>,
+}
+
+/// An extension of a request over HTTP/1, whose connection is of no use without the rest of its response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OnlyCall;
 
 #[derive(Debug)]
 struct Reading {
-    connection: Option<Connection>,
     body: Body,
     /// The rest of a long frame.
     rest: Bytes,
@@ -54,19 +61,25 @@ impl Readers {
     /// the transport still has its memory, and so its connection is closed.
     pub fn end_if_unread(&self, holder: Holder) -> bool {
         let Some(reader) = self.get(holder) else { return false };
-        let mut reading = lock(&reader.0);
+        let mut reading = lock(&reader.reading);
         // A watcher can resume, so it is not spared for what else its connection receives.
         let is_response = matches!(holder, Holder::Response(_));
-        let is_queued = is_response && reading.connection.as_ref().is_some_and(Connection::is_busy);
+        let is_queued = is_response && reader.connection.as_ref().is_some_and(Connection::is_busy);
         if is_queued || reading.taken_at.is_none_or(|at| at.elapsed() < UNREAD) {
             return false;
         }
         if reading.lost.replace(holder).is_some() {
-            reading.connection.as_ref().map(Connection::close);
+            reader.connection.as_ref().map(Connection::close);
             return false;
         }
         reading.drop_body();
+        reader.connection.as_ref().filter(|_| reader.is_only_call).map(Connection::close);
         true
+    }
+
+    #[doc(hidden)]
+    pub fn connection(&self, holder: Holder) -> Option<Connection> {
+        lock(&self.0).get(&holder)?.connection.clone()
     }
 
     pub(crate) fn add(&self, holder: Holder, reader: &Reader) {
@@ -86,14 +99,14 @@ impl Reader {
     /// The client of the request with these extensions.
     pub fn of(extensions: &Extensions) -> Reader {
         let connection = extensions.get().cloned();
-        let reading =
-            Reading { connection, body: Body::empty(), rest: Bytes::new(), taken_at: None, lost: None };
-        Reader(Arc::new(Mutex::new(reading)))
+        let reading = Reading { body: Body::empty(), rest: Bytes::new(), taken_at: None, lost: None };
+        let is_only_call = extensions.get::<OnlyCall>().is_some();
+        Reader { connection, is_only_call, reading: Arc::new(Mutex::new(reading)) }
     }
 
     /// Takes the body of the response, and returns the one for the transport.
     pub fn share(self, body: Body) -> Body {
-        let mut reading = lock(&self.0);
+        let mut reading = lock(&self.reading);
         reading.body = body;
         reading.taken_at = Some(Instant::now());
         drop(reading);
@@ -147,7 +160,7 @@ impl http_body::Body for SharedBody {
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut reading = lock(&self.0.0);
+        let mut reading = lock(&self.0.reading);
         let frame = reading.poll_frame(cx);
         reading.taken_at = frame.is_ready().then(Instant::now);
         frame
@@ -157,6 +170,6 @@ impl http_body::Body for SharedBody {
 /// The body owns the holder, whose reader owns the body.
 impl Drop for SharedBody {
     fn drop(&mut self) {
-        lock(&self.0.0).drop_body();
+        lock(&self.0.reading).drop_body();
     }
 }

@@ -21,6 +21,8 @@ mod maintenance;
 mod range_stream;
 mod refusal;
 mod session;
+#[cfg(not(madsim))]
+mod usage;
 mod watch;
 
 pub use auth::AuthService;
@@ -39,6 +41,7 @@ use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
 pub use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::request as core;
+use holdfast_core::txn::quota_cost_bytes;
 pub use journal::JournalService;
 pub use kv::KvService;
 pub use lease::LeaseService;
@@ -50,8 +53,12 @@ pub(crate) use refusal::refusal;
 pub(crate) use refusal::with_grpc_go_text;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
+#[cfg(not(madsim))]
+pub(crate) use usage::UsageService;
 pub use watch::WatchService;
 
+use crate::batcher::Received;
+use crate::connection_memory::Connection;
 pub use crate::core_handle::gate::Gate;
 pub use crate::core_handle::lease_witness::{LeaseUse, LeaseWitness, RenewalStream};
 use crate::core_handle::{CoreHandle, HeldMemory, Origin};
@@ -88,17 +95,24 @@ async fn call_core_holding(
         CallOptions::check(core_handle, metadata).await?
     };
     let refusal = refusal::for_request(&request);
-    let call = core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request);
-    let (response, held) = match options.deadline {
+    let call = async {
+        let _running = match extensions.get::<Connection>().filter(|connection| connection.is_limited()) {
+            Some(connection) => Some(connection.begin_call(quota_cost_bytes(&request)).await),
+            None => None,
+        };
+        core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request).await
+    };
+    let received = match options.deadline {
         None => call.await,
         Some(deadline) => tokio::time::timeout(deadline, call)
             .await
-            .unwrap_or((Err(holdfast_core::status::Status::ContextDeadlineExceeded), None)),
+            .unwrap_or(Received::of(Err(holdfast_core::status::Status::ContextDeadlineExceeded))),
     };
+    let (response, held) = received.convert(refusal)?;
     if let Some(held) = &held {
         held.read_by(&Reader::of(extensions));
     }
-    Ok((response.map_err(refusal)?, held))
+    Ok((response, held))
 }
 
 /// Creates a response that keeps its memory until it has been sent.
@@ -139,10 +153,14 @@ async fn check_root(
 /// The sender of a request. The port adds its address as an extension.
 #[cfg(not(madsim))]
 fn origin(extensions: &Extensions) -> Origin {
-    match extensions.get::<holdfast_api::tls::Remote>() {
-        Some(holdfast_api::tls::Remote::Tcp(address)) => Origin::Tcp(*address),
-        Some(holdfast_api::tls::Remote::Unix) => Origin::Unix,
-        None => Origin::Member,
+    extensions.get().copied().map_or(Origin::Member, origin_of)
+}
+
+#[cfg(not(madsim))]
+pub(crate) fn origin_of(remote: holdfast_api::tls::Remote) -> Origin {
+    match remote {
+        holdfast_api::tls::Remote::Tcp(address) => Origin::Tcp(address),
+        holdfast_api::tls::Remote::Unix => Origin::Unix,
     }
 }
 

@@ -1,5 +1,8 @@
 //! Members with a real memory limit are filled in each way, and brought back by the steps of the manual.
 
+mod churn;
+mod leaks;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_net::proto::etcdserverpb::watch_request::RequestUnion;
@@ -153,7 +156,8 @@ async fn fill_with_leases(client: &Client) {
         let mut client = client.clone();
         async move { client.grant(3600).await.map(drop) }
     };
-    assert_eq!(until_refused(256, grant).await.message(), NO_SPACE);
+    let refusal = until_refused(256, grant).await;
+    assert!(refusal.message().contains("no memory for more leases"), "{refusal}");
 }
 
 async fn fill_with_roles_and_leases(client: &Client) {
@@ -162,6 +166,7 @@ async fn fill_with_roles_and_leases(client: &Client) {
         async move { auth.role_add(pb::AuthRoleAddRequest { name: format!("{n:060000}") }).await.map(drop) }
     };
     fill_with_leases(client).await;
+    until_refused(1, |n| put_large_value(client.clone(), format!("ballast/more/{n}"))).await;
     assert!(until_refused(1, add_role).await.message().contains("users, roles"));
     // These need no space, but push what the stopped follower lacks out of the log.
     for _ in 0..20 {
@@ -170,9 +175,8 @@ async fn fill_with_roles_and_leases(client: &Client) {
     }
 }
 
-/// Leaks watchers, streams and connections until each is refused. Health checks and operators still get through.
-async fn fill_with_clients(cluster: &ProcessCluster, m: usize) {
-    let member = &cluster.members[m];
+/// Leaks watchers and streams until each is refused.
+async fn leak_watchers_and_streams(member: &Server) -> Vec<WatchStream> {
     let create = |n: u64| pb::WatchCreateRequest { key: format!("{n:010000}").into(), ..Default::default() };
     let mut client = Client::new(&member.endpoint());
     let mut watchers = WatchStream::open(&mut client, create(0)).await.expect("it is the first");
@@ -185,7 +189,7 @@ async fn fill_with_clients(cluster: &ProcessCluster, m: usize) {
         }
         watchers.create(create(n)).await;
     }
-    let mut streams = Vec::new();
+    let mut streams = vec![watchers];
     let refusal = loop {
         assert!(streams.len() < CALLS_MAX as usize, "no stream was refused");
         match WatchStream::open(&mut client, create(0)).await {
@@ -194,12 +198,17 @@ async fn fill_with_clients(cluster: &ProcessCluster, m: usize) {
         }
     };
     assert!(refusal.message().contains("no memory for more streams"), "{refusal}");
-    let mut connections: Vec<Client> = (0..200).map(|_| Client::new(&member.endpoint())).collect();
-    let mut last = String::new();
+    streams
+}
+
+/// Health checks and operators still get through.
+async fn fill_with_clients(cluster: &ProcessCluster, m: usize) {
+    let member = &cluster.members[m];
+    let _streams = leak_watchers_and_streams(member).await;
+    let mut connections: Vec<Client> = (0..400).map(|_| Client::new(&member.endpoint())).collect();
     for connection in &mut connections {
-        last = connection.put("k", "v").await.expect_err("the member is full").message().to_owned();
+        connection.get("k", 0).await.expect("the largest client gives way");
     }
-    assert!(last.contains("no memory for more connections"), "{last}");
     assert!(http_get(member.client_port, "/livez").is_some());
     assert!(cluster.ctl_text(&["alarm", "list"]).contains("NOSPACE"));
 }
@@ -252,11 +261,11 @@ async fn member_survives_many_unfinished_headers() {
         let mut sockets = Vec::new();
         for _ in 0..150 {
             let mut socket = TcpStream::connect(("127.0.0.1", server.client_port)).await.expect("it listens");
-            // The member closes the later ones.
+            // The member closes some.
             socket.write_all(head.as_bytes()).await.ok();
             sockets.push(socket);
         }
-        until_logged(server, &["the process is at its memory limit"]).await;
+        until_logged(server, &["disconnecting the client that holds most"]).await;
     })
     .await;
 }

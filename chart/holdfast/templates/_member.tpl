@@ -46,6 +46,9 @@ spec:
         - --peer-skip-client-san-verification
         - --peer-cert-allowed-hostname={{ $name }}-0.{{ include "holdfast.domain" . }}
         {{- end }}
+        {{- if .Values.quotas }}
+        - --quotas-file=/etc/holdfast/cluster/quotas
+        {{- end }}
         {{- range .Values.flags }}
         - {{ quote . }}
         {{- end }}

@@ -15,6 +15,7 @@ metadata:
   name: {{ $name }}
   labels: { {{ include "holdfast.labels" . }} }
 data:
+  quotas: {{ join "\n" .Values.quotas | quote }}
   members: |
     {{- range until (int .Values.members) }}
     {{- $pod := printf "%s-%d" $name . }}

@@ -14,11 +14,9 @@ mod split;
 mod tests;
 mod witness;
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use holdfast_client::Client;
-use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::observer::ObserveError;
 pub use self::observer::Observer;
@@ -27,9 +25,7 @@ use self::problem::Problem;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::diagnosis;
 use crate::exit::{CommandResult, Exit};
-use crate::output::{Format, Printer, print, print_error_line};
 
 const WATCH: Flag<u64> =
     Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2");
@@ -52,9 +48,6 @@ While a cluster moves from etcd to Holdfast, the command also shows the next ste
     .group(Group::ClusterMaintenance)
     .flags(&[WATCH.spec]);
 
-/// Moves the cursor of a terminal to the first line, and clears the screen.
-const CLEAR: &str = "\x1b[H\x1b[2J";
-
 async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     if let Some(word) = parsed.texts().first() {
         let is_seconds = parsed.is_on_command_line(WATCH) && word.parse::<u64>().is_ok();
@@ -67,44 +60,17 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     observer.hashed_bytes_max = hashes::BYTES_MAX;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {
-        return watch(parsed, &mut observer, printer, interval).await;
+        let mut newest_revision = 0;
+        let examine = async || {
+            let mut examination = observer.examine().await?;
+            check_revision(&mut examination.overview, &mut newest_revision);
+            Ok(examination)
+        };
+        return super::refresh::show_repeatedly(parsed, printer, interval, examine).await;
     }
     let examination = observer.examine().await?;
     printer.print(&examination)?;
     if examination.overview.problems.is_empty() { Ok(()) } else { Err(Exit::silent(1)) }
-}
-
-/// Shows the cluster again and again. On a terminal, each screen replaces the one before.
-async fn watch(
-    parsed: &ParsedArgs,
-    observer: &mut Observer,
-    printer: Printer,
-    interval: Duration,
-) -> CommandResult {
-    let is_screen = printer.format == Format::Simple && std::io::stdout().is_terminal();
-    let (mut before, after) = match printer.format {
-        Format::Simple if is_screen => (CLEAR, CLEAR),
-        Format::Simple => ("", "\n"),
-        _ => ("", ""),
-    };
-    let mut newest_revision = 0;
-    loop {
-        let next = Instant::now() + interval;
-        let observed = match observer.examine().await {
-            Err(error) => Err(diagnosis::explained(parsed, error.into()).await),
-            Ok(examination) => Ok(examination),
-        };
-        print(before.as_bytes())?;
-        before = after;
-        match observed {
-            Ok(mut examination) => {
-                check_revision(&mut examination.overview, &mut newest_revision);
-                printer.print(&examination)?;
-            }
-            Err(exit) => print_error_line(&format!("Error: {}", exit.text.unwrap_or_default())),
-        }
-        sleep_until(next).await;
-    }
 }
 
 /// Adds a problem if the cluster has lost revisions since an earlier refresh. A cluster that was emptied or restored

@@ -2,6 +2,7 @@
 //! command. Any etcd supports it, but only Holdfast reports its clients.
 
 pub mod client_use;
+pub(crate) mod live;
 pub mod prefixes;
 mod sample;
 
@@ -14,17 +15,22 @@ use holdfast_client::{CallError, Client};
 use tokio::time::Instant;
 
 use self::client_use::{ClientUse, MemberClients};
+use self::live::Live;
 use self::prefixes::{Prefixes, Row, Usage};
 use self::sample::Reader;
 pub use self::sample::{Changes, Sample};
 use super::cluster::Observer;
 use super::cluster::overview::{Overview, is_unstarted};
+use super::refresh;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
 
 const LIMIT: Flag<u64> = Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show");
+const WATCH: Flag<u64> =
+    Flag::uint("watch", "0", "show only connections and quotas, and refresh at this interval, in seconds")
+        .if_bare("2");
 
 pub static SPEC: Spec =
     Spec::leaf("top [prefix]", "Shows the key prefixes and clients that use the most resources", |parsed| {
@@ -36,10 +42,11 @@ pub static SPEC: Spec =
 
 The command reports space, writes, leases and watches. It lists all keys, or those with the prefix, and
 samples their values and the latest changes. The last lines of the output state how much was read.
-Only Holdfast servers report clients and their watches.",
+Only Holdfast servers report clients, their connections and watches, and the quotas of prefixes.
+With --watch, no keys are read. `client` disconnects or blocks a client.",
     )
     .group(Group::ClusterMaintenance)
-    .flags(&[LIMIT.spec]);
+    .flags(&[LIMIT.spec, WATCH.spec]);
 
 /// What takes most in a cluster.
 #[derive(Debug)]
@@ -56,6 +63,14 @@ pub struct Top {
     pub watcher_count: Option<u64>,
     /// Members whose clients are missing, with the reason.
     pub missing: Vec<(String, String)>,
+}
+
+/// All that the command shows.
+pub(crate) struct Report {
+    pub top: Top,
+    /// The values that the changes in `Top::changes` have replaced, in `Usage::bytes`.
+    pub history: Prefixes,
+    pub live: Live,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,9 +91,17 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let printer = parsed.printer()?;
     let timeouts = Timeouts::of(parsed);
     let client = Client::new(config).await?;
-    let overview = Observer::new(client.clone(), timeouts).locate().await?;
+    let mut observer = Observer::new(client.clone(), timeouts);
     let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
-    printer.print(&measure(&client, &overview, prefix, timeouts.call, count_max).await?)
+    let interval = Duration::from_secs(parsed.get(WATCH));
+    if interval.is_zero() {
+        return printer
+            .print(&read(&client, &observer.locate().await?, prefix, timeouts.call, count_max).await?);
+    }
+
+    let read_live =
+        async || Ok(Live::read(&client, &observer.locate().await?, &prefix, timeouts.call, count_max).await);
+    refresh::show_repeatedly(parsed, printer, interval, read_live).await
 }
 
 /// `timeout`: that of each request. `count_max`: the limit for the prefixes, and for the clients.
@@ -89,17 +112,18 @@ pub async fn measure(
     timeout: Duration,
     count_max: usize,
 ) -> Result<Top, Exit> {
-    Ok(read(client, overview, prefix, timeout, count_max).await?)
+    Ok(read(client, overview, prefix, timeout, count_max).await?.top)
 }
 
-/// Like `measure`, for the console, whose advice depends on the kind of the error.
+/// Like `measure`. The advice of the console depends on the kind of the error.
 pub(crate) async fn read(
     client: &Client,
     overview: &Overview,
     prefix: Vec<u8>,
     timeout: Duration,
     count_max: usize,
-) -> Result<Top, CallError> {
+) -> Result<Report, CallError> {
+    let live = Live::read(client, overview, &prefix, timeout, count_max).await;
     let members = member_clients(client, overview).await;
     let mut prefixes = Prefixes::default();
     for (_, clients) in &members {
@@ -113,7 +137,8 @@ pub(crate) async fn read(
     let (key, range_end) = prefix_range(prefix.clone());
     let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
     let reader = Reader { client, range, timeout };
-    let changes = reader.changes(&mut prefixes).await?;
+    let mut history = Prefixes::default();
+    let changes = reader.changes(&mut prefixes, &mut history).await?;
     let sample = reader.keys(&mut prefixes).await?;
     let unused = || leases.iter().filter(|lease| !sample.leases.contains(&lease.id)).count();
     let is_complete = prefix.is_empty() && sample.value_count == prefixes.total().keys;
@@ -130,7 +155,7 @@ pub(crate) async fn read(
         missing: missing(overview, members),
     };
     top.clients.truncate(count_max);
-    Ok(top)
+    Ok(Report { top, history, live })
 }
 
 /// The reports of all members that respond, with their names.

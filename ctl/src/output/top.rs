@@ -5,11 +5,12 @@ use super::{Lines, Printable, Style, Unsupported};
 use crate::command::journal::time_text;
 use crate::command::top::client_use::ClientUse;
 use crate::command::top::prefixes::{Row, Usage};
-use crate::command::top::{Changes, Top};
+use crate::command::top::{Changes, Report, Top};
 use crate::go::humanize;
 use crate::go::json::{Object, bytes, list, string};
 
 const PREFIX_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS"];
+const HISTORY_HEADER: &[&str] = &["PREFIX", "KEYS", "SIZE", "WRITES", "ON LEASES", "WATCHERS", "HISTORY"];
 const CLIENT_HEADER: &[&str] =
     &["CLIENT", "MEMBERS", "WRITES", "WRITTEN", "READS", "LEASE GRANTS", "WATCHERS"];
 
@@ -119,18 +120,63 @@ fn client_json(client: &ClientUse) -> Object {
         .raw("watchers", client.watchers)
 }
 
-impl Printable for Top {
-    fn simple(&self, out: &mut Lines) {
-        for table in self.tables() {
-            out.raw(table.lines());
-            out.line("");
+pub(super) fn write_screen(tables: impl IntoIterator<Item = Columns>, notes: &[String], out: &mut Lines) {
+    for table in tables {
+        out.raw(table.lines());
+        out.line("");
+    }
+    notes.iter().for_each(|note| out.raw(list_item(note)));
+}
+
+impl Report {
+    pub(crate) fn tables(&self) -> Vec<Columns> {
+        let mut tables = self.top.tables();
+        let of_rows = self.top.rows.iter().map(|row| self.history.of_row(row, &self.top.rows));
+        tables[0].header = HISTORY_HEADER;
+        for (cells, history) in tables[0].rows.iter_mut().zip(of_rows.chain([self.history.total()])) {
+            cells.push(humanize::bytes(history.bytes));
         }
-        self.notes().iter().for_each(|note| out.raw(list_item(note)));
+
+        tables.extend(self.live.tables());
+        tables
+    }
+
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let history = "History of a prefix: about what the writes above have replaced.".to_owned();
+        let is_known = |member: &str| self.top.missing.iter().any(|(missing, _)| missing == member);
+        [self.top.notes(), vec![history], self.live.notes(is_known)].concat()
+    }
+}
+
+impl Printable for Report {
+    fn simple(&self, out: &mut Lines) {
+        write_screen(self.tables(), &self.notes(), out);
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {
+        let top = self.top.object(|object, row| {
+            object.raw("history_bytes", self.history.of_row(row, &self.top.rows).bytes)
+        });
+        Ok(self.live.add_json(top).to_string())
+    }
+}
+
+impl Printable for Top {
+    fn simple(&self, out: &mut Lines) {
+        write_screen(self.tables(), &self.notes(), out);
+    }
+
+    fn json(&self, _style: Style) -> Result<String, Unsupported> {
+        Ok(self.object(|object, _| object).to_string())
+    }
+}
+
+impl Top {
+    /// `complete` adds fields to the object of each row.
+    fn object(&self, complete: impl Fn(Object, &Row) -> Object) -> Object {
         let row = |row: &Row| {
-            usage_json(Object::new().raw("prefix", bytes(&row.prefix)).raw("is_rest", row.is_rest), row.usage)
+            let object = Object::new().raw("prefix", bytes(&row.prefix)).raw("is_rest", row.is_rest);
+            complete(usage_json(object, row.usage), row)
         };
         let Changes { count, first_revision, last_revision } = self.changes;
         let changes = Object::new()
@@ -160,7 +206,7 @@ impl Printable for Top {
             .iter()
             .map(|(name, why)| Object::new().raw("member", string(name)).raw("reason", string(why)));
         let object = object.raw("clients", list(self.clients.iter().map(client_json)));
-        Ok(object.raw("clients_missing", list(missing)).to_string())
+        object.raw("clients_missing", list(missing))
     }
 }
 

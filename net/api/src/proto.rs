@@ -28,6 +28,18 @@ pub mod holdfast {
 
     pub mod v1 {
         tonic::include_proto!("holdfast.v1");
+
+        impl ClientUsage {
+            /// Ranks clients. It adds their memory and the bytes of ten seconds, with a kibibyte for a request or a
+            /// lease.
+            #[doc(hidden)]
+            pub fn weight(&self) -> u128 {
+                let traffic =
+                    u128::from(self.received_bytes_per_second) + u128::from(self.sent_bytes_per_second);
+                let items = 10 * u128::from(self.requests_per_second) + u128::from(self.leases);
+                u128::from(self.memory_bytes) + 10 * traffic + 1024 * items
+            }
+        }
     }
 }
 

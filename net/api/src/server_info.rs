@@ -20,6 +20,15 @@ pub const CERTIFICATE_KEY: &str = "holdfast-certificate";
 #[doc(hidden)]
 pub const SLOW_FLUSH_KEY: &str = "holdfast-slow-flush";
 
+/// Key in the metadata of a status response, with a hash of the rules in `--quotas-file`.
+#[doc(hidden)]
+pub const QUOTA_RULES_KEY: &str = "holdfast-quota-rules";
+
+/// Key in the metadata of a status response, with a sentence about each problem of these rules. Any user may read it,
+/// so it names no prefix.
+#[doc(hidden)]
+pub const QUOTA_PROBLEM_KEY: &str = "holdfast-quota-problem";
+
 /// How the errors in a status begin that name what the member waits for.
 #[doc(hidden)]
 pub const WAITS_FOR: &str = "this member waits for ";

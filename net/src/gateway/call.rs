@@ -18,6 +18,7 @@ use super::metadata::metadata;
 use super::write::{JsonWriter, PART_BYTES, json_bytes};
 use crate::connection_memory::Connection;
 use crate::listen::{LongText, LongTexts, Previews, whole_body};
+use crate::readers::OnlyCall;
 
 /// Length of the header of a gRPC frame: a flag and the length of the message.
 const FRAME_HEADER_BYTES: usize = 5;
@@ -47,6 +48,9 @@ pub fn passed_extensions<B>(request: &http::Request<B>) -> http::Extensions {
     }
     if let Some(connection) = request.extensions().get::<Connection>() {
         extensions.insert(connection.clone());
+    }
+    if request.version() < http::Version::HTTP_2 {
+        extensions.insert(OnlyCall);
     }
     extensions
 }

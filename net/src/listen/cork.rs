@@ -107,8 +107,11 @@ impl<S: AsyncWrite + Unpin> BufferedStream<S> {
                 self.blocked.get_or_insert_with(|| Box::pin(sleep(self.write_timeout)));
             }
         }
-        if let (Poll::Ready(Ok(LONG_WRITE_BYTES..)), Some(admission)) = (&written, &self.admission) {
-            admission.memory.connection.on_long_write();
+        if let (Poll::Ready(Ok(len)), Some(admission)) = (&written, &self.admission) {
+            admission.memory.connection.on_written(*len);
+            if *len >= LONG_WRITE_BYTES {
+                admission.memory.connection.on_long_write();
+            }
         }
         self.unless_closed(cx, written)
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::TryFutureExt;
 use http::{HeaderValue, Method, StatusCode, Version, header};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -15,13 +14,13 @@ use super::counted_body::with_charge;
 use super::http1::discard_body;
 use super::services::{Call, CallLimits, GrpcServices};
 use crate::backup::Snapshots;
-use crate::connection_memory::Connection;
+use crate::connection_memory::{Charge, Connection};
 use crate::core_handle::CoreHandle;
 use crate::journal::Journal;
 use crate::service::{
     AuthService, BackupService, ClientsService, ClusterService, ElectionService, HealthService,
     JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
-    WatchService, refusal, timeout_of,
+    UsageService, WatchService, refusal, timeout_of,
 };
 
 /// The methods that a member serves while it is starting. None of them returns keys or leases from its data.
@@ -77,6 +76,7 @@ impl HttpRouter {
         services.add_health(HealthService::new(core_handle.clone()));
         services.add_journal(JournalService::new(core_handle.clone(), journal.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
+        services.add_usage(UsageService(core_handle.clone()));
         services.add_backup(BackupService(core_handle.clone()));
         let services = MemberServices { services, core_handle: core_handle.clone() };
         HttpRouter { services: Some(Arc::new(services)), plain }
@@ -92,16 +92,28 @@ impl HttpRouter {
         let Some(services) = self.services.as_ref().filter(|_| is_grpc(&request)) else {
             return respond_plainly(&self.plain, request);
         };
-        let connection =
-            request.extensions().get::<Connection>().filter(|connection| connection.is_limited());
-        match connection.map(|connection| connection.admit(request.uri().path())) {
+        let connection = request.extensions().get::<Connection>();
+        match connection.and_then(|connection| connection.admit(request.uri().path()).transpose()) {
             None => services.call(request),
-            Some(Ok(charge)) => Box::pin(
-                services.call(request).map_ok(|response| response.map(|body| with_charge(body, charge))),
-            ),
+            Some(Ok(charge)) => Box::pin(run_charged(services.call(request), charge)),
             Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
         }
     }
+}
+
+/// A call of a closed connection takes no further step. Hundreds may be due, and each would first copy its request.
+async fn run_charged(mut call: Call, charge: Charge) -> Result<http::Response<Body>, Infallible> {
+    let step = |cx: &mut Context<'_>| {
+        if charge.connection.is_closed() {
+            return Poll::Ready(Ok(
+                tonic::Status::unavailable("holdfast: the connection was closed").into_http()
+            ));
+        }
+        call.as_mut().poll(cx)
+    };
+
+    let response = std::future::poll_fn(step).await?;
+    Ok(response.map(|body| with_charge(body, charge)))
 }
 
 /// The gRPC services of a member.

@@ -23,10 +23,11 @@ use super::connection_limit::{Admission, ConnectionLimit, ConnectionPermit};
 use super::cork::Cork;
 use super::counted_body::with_unsent_count;
 use super::delayed_end::{DelayedEnd, PendingCalls};
+use super::handshakes;
 use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
 use super::services::Call;
-use crate::service::OverTls;
+use crate::service::{OverTls, origin_of};
 
 /// Receive window of one HTTP/2 stream.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -141,7 +142,8 @@ impl Security {
             }
             Security::Tls(acceptor) => acceptor,
         };
-        let stream = acceptor.accept(socket, remote).await?;
+        let own = Arc::clone(&acceptor);
+        let stream = handshakes::run(remote, async move { own.accept(socket, remote).await }).await??;
         let over_tls = Some(OverTls { user: acceptor.user(&stream).map(Into::into) });
         Some(OpenConnection { stream: Stream::Tls(Box::new(stream.into())), remote, over_tls })
     }
@@ -216,7 +218,8 @@ async fn serve_router(
             }
             (accepted, permit) = accept_with_permit(&listener, &options.connection_limit) => match accepted {
                 Ok((socket, remote)) => {
-                    let memory = options.connection_limit.memory.open(!matches!(security, Security::Plain));
+                    let has_tls = !matches!(security, Security::Plain);
+                    let memory = options.connection_limit.memory.open(origin_of(remote), has_tls);
                     let admission = Admission { _permit: permit, memory };
                     // Without the box, the task would keep the memory of a handshake as long as the connection.
                     let opening = Box::pin(security.clone().open_unless_closed(socket, remote, admission));

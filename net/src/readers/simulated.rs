@@ -3,6 +3,8 @@
 use holdfast_core::base::{StreamId, WaiterId};
 use tonic::Extensions;
 
+use crate::connection_memory::Connection;
+
 pub enum Holder {
     Response(WaiterId),
     Stream(StreamId),
@@ -17,6 +19,10 @@ pub(crate) struct Reader;
 impl Readers {
     pub fn end_if_unread(&self, _: Holder) -> bool {
         false
+    }
+
+    pub fn connection(&self, _: Holder) -> Option<Connection> {
+        None
     }
 
     pub(crate) fn add(&self, _: Holder, _: &Reader) {}

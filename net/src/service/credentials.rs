@@ -6,6 +6,7 @@ use holdfast_core::request::{Credentials, Secret};
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
 
+use crate::connection_memory::Connection;
 use crate::headers;
 
 /// The metadata in which gRPC clients and clients of the JSON gateway send their token. The first field takes
@@ -31,6 +32,16 @@ pub(crate) struct OverTls {
 /// Returns the token in the metadata of a request. If there is none, returns the user of the client certificate. The
 /// node checks the credentials. While authentication is disabled, it ignores them, even if the token is invalid.
 pub fn credentials(metadata: &MetadataMap, extensions: &Extensions) -> Credentials {
+    let credentials = find(metadata, extensions);
+    if credentials != Credentials::None
+        && let Some(connection) = extensions.get::<Connection>()
+    {
+        connection.on_credentials(&credentials);
+    }
+    credentials
+}
+
+fn find(metadata: &MetadataMap, extensions: &Extensions) -> Credentials {
     let Some(field) = FIELDS.iter().find_map(|field| headers::find(metadata.as_ref(), field)) else {
         return certificate_user(metadata, extensions);
     };

@@ -90,9 +90,9 @@ impl<S: Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>> + Unpin> Stream
             let Some(end) = &mut self.end else { return Poll::Pending };
             return Poll::Ready(std::mem::replace(end, Ok(())).err().map(Err));
         };
-        let (result, _) = ready!(oldest.response.poll_unpin(cx)).unwrap_or((Err(Refusal::Stopped), None));
+        let received = ready!(oldest.response.poll_unpin(cx)).unwrap_or(Received::of(Err(Refusal::Stopped)));
         self.renewals.pop_front();
-        Poll::Ready(Some(result.map_err(refusal).map(|response| match response {
+        Poll::Ready(Some(received.convert(refusal).map(|(response, _)| match response {
             Response::LeaseKeepAlive { header, id, ttl } => {
                 let header = Some(convert::header(self.core_handle.identity(), header));
                 pb::LeaseKeepAliveResponse { header, id: id.0, ttl }

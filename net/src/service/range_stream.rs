@@ -126,10 +126,10 @@ impl Chunks {
             self.remaining.limit = self.chunk_keys.min(self.keys_left);
         }
         let request = Request::Range(self.remaining.clone());
-        let (result, held) =
-            self.core_handle.call_holding(self.origin, self.credentials.clone(), request).await;
+        let received = self.core_handle.call_holding(self.origin, self.credentials.clone(), request).await;
+        let (response, held) = received.convert(read_refusal)?;
         self.held = held;
-        let range = match result.map_err(read_refusal)? {
+        let range = match response {
             Response::Range(range) => range,
             other => mismatched("RangeStream", &other),
         };

@@ -47,7 +47,9 @@ impl Session {
             Some(gate) => Some(gate.pass().await),
             None => None,
         };
-        self.core_handle.call(self.credentials.clone(), request).await.map_err(with_unknown_code)
+        let received =
+            self.core_handle.call_holding(self.core_handle.origin, self.credentials.clone(), request).await;
+        received.convert(with_unknown_code).map(|(response, _)| response)
     }
 
     /// Returns the caller's lease, or a new one if `given` is 0.

@@ -28,6 +28,7 @@ mod machine;
 mod memory;
 mod misspelt_keys;
 mod monitoring;
+pub(crate) mod quotas;
 mod raft;
 pub(crate) mod report;
 #[doc(hidden)]

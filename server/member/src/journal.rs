@@ -9,6 +9,10 @@
 mod clocks;
 #[cfg(not(madsim))]
 mod events;
+#[cfg(not(madsim))]
+mod lease_files;
+#[cfg(not(madsim))]
+mod renewal;
 mod request;
 #[cfg(not(madsim))]
 mod size;

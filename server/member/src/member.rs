@@ -1,5 +1,6 @@
 //! A running member: the core loop, the workers around it, and their clocks.
 
+mod blocks;
 pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
@@ -9,15 +10,19 @@ pub mod damage;
 #[cfg(not(madsim))]
 mod etcd_comparison;
 mod exit_reason;
+mod lease_owners;
 mod memory;
 mod observed_node;
 pub mod passwords;
+mod quotas;
 mod recording;
 mod recovery;
 mod reports;
+mod restraints;
 pub mod run;
 pub mod streams;
 mod timeline;
+mod usage;
 
 #[doc(hidden)]
 pub use crate::host::worker;

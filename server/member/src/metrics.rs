@@ -15,6 +15,7 @@ mod etcd;
 mod idle;
 mod memory;
 mod old_names;
+mod quotas;
 mod watch;
 mod work;
 

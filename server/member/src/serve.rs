@@ -78,7 +78,11 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let served = match runtime {
-        Ok(runtime) => runtime.block_on(serve(&config)),
+        Ok(runtime) => {
+            // This thread reads the data.
+            memory::pass_empty_pages(&runtime);
+            runtime.block_on(serve(&config))
+        }
         Err(error) => Err(ServeError::Runtime(error)),
     };
     logs::report_suppressed();

@@ -26,11 +26,12 @@ fn read(path: &str) -> String {
 
 /// Names of the metrics of members that have TLS, clients and each other.
 async fn names_of_members(cluster: &ProcessCluster) -> BTreeSet<String> {
-    cluster.ctl_text(&["put", "k", "v"]);
+    cluster.ctl_text(&["put", "group/k", "v"]);
     let mut names = BTreeSet::new();
-    until("members measure their round trips", async || {
+    until("members measure their round trips and quotas", async || {
         names = families(&metrics(&cluster.members[0]).await).into_keys().collect();
         names.contains("etcd_network_peer_round_trip_time_seconds")
+            && names.contains("holdfast_prefix_quota_used_ratio")
     })
     .await;
     names
@@ -131,8 +132,10 @@ fn metrics_are_found_in_expressions() {
 async fn rules_and_dashboard_name_metrics_that_exist() {
     let schemes = Schemes { client: "http", peer: "https" };
     let scratch = std::env::temp_dir();
-    let mut cluster =
-        ProcessCluster::prepare(&scratch, Program::holdfast(), schemes, 2, &["--peer-auto-tls"]);
+    let quotas = tempfile::NamedTempFile::new().expect("a scratch file");
+    std::fs::write(&quotas, "*/ 1GB").expect("it is writable");
+    let flags = ["--peer-auto-tls", &format!("--quotas-file={}", quotas.path().display())];
+    let mut cluster = ProcessCluster::prepare(&scratch, Program::holdfast(), schemes, 2, &flags);
     cluster.start_all();
     let mut known = names_of_members(&cluster).await;
     known.extend(names_of_backups(&cluster).await);

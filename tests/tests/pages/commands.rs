@@ -250,6 +250,12 @@ fn migration_prints_what_it_shows() {
 }
 
 #[test]
+fn memory_and_quotas_print_what_they_show() {
+    Page::new("operate/memory.md").after("operate/clustering.md", 1).check();
+    Page::new("operate/quotas.md").check();
+}
+
+#[test]
 fn monitoring_prints_what_it_shows() {
     Page::new("operate/monitoring.md").after("operate/clustering.md", 1).check();
 }

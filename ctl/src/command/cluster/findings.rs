@@ -1,6 +1,6 @@
 //! The results of checks: what is wrong, and what could not be checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_api::proto::etcdserverpb as pb;
@@ -127,6 +127,38 @@ pub fn slow_disks(overview: &Overview, shown: &Side) -> Vec<Problem> {
         Some(Problem { kind: "slow_disk", member_id, text })
     };
     by_member.into_iter().filter_map(problem).collect()
+}
+
+pub fn prefix_quotas(overview: &Overview, shown: &Side) -> Vec<Problem> {
+    let of_holdfast = shown.witnesses.iter().filter(|it| it.probe.is_holdfast);
+    let probes: BTreeMap<u64, &Probe> = of_holdfast.map(|it| (it.id(), &it.probe)).collect();
+
+    let mut problems = Vec::new();
+    // A full prefix is the same on all members.
+    let mut reported = BTreeSet::new();
+    let mut names_by_rules: BTreeMap<Option<&String>, Vec<String>> = BTreeMap::new();
+    for (member_id, probe) in probes {
+        let name = overview.name_of(member_id);
+        let is_new = |text: &&String| !text.contains("prefix") || reported.insert((*text).clone());
+        let texts = probe
+            .quota_problems
+            .iter()
+            .filter(is_new)
+            .map(|text| format!("{name} {}", words::printable(text)));
+        problems.extend(texts.map(|text| Problem { kind: "prefix_quota", member_id, text }));
+        names_by_rules.entry(probe.quota_rules.as_ref()).or_default().push(name);
+    }
+
+    if names_by_rules.len() > 1 {
+        let sets: Vec<String> = names_by_rules.values().map(|names| names.join(" and ")).collect();
+        let text = format!(
+            "The rules of --quotas-file on {}. A client can exceed a quota through the member that allows most. Give \
+             all the same file.",
+            sets.join(" differ from those on ")
+        );
+        problems.push(Problem { kind: "settings", member_id: 0, text });
+    }
+    problems
 }
 
 fn twin(overview: &Overview, witness: &Witness) -> Problem {

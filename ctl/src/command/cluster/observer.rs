@@ -108,6 +108,7 @@ impl Observer {
             &self.client.config().endpoints,
         ));
         found.problems.extend(findings::slow_disks(&overview, &shown));
+        found.problems.extend(findings::prefix_quotas(&overview, &shown));
         found.append(settings::compare(&overview, &past));
         found.append(findings::reads(&overview, &shown, past.heartbeat()));
         found.append(past.findings(&overview));

@@ -134,8 +134,8 @@ fn raised(overview: &Overview, member_id: u64, alarm: &str) -> Problem {
     let remedy = match alarm {
         "NOSPACE" => {
             "its data has reached the quota, and the cluster accepts no writes that need space. Delete keys and \
-             compact old revisions (etcd then needs `defrag` too), or raise --quota-backend-bytes. Then run \
-             `alarm disarm`."
+             compact old revisions (etcd then needs `defrag` too), or raise --quota-backend-bytes, and the memory \
+             limit if that is short. Then run `alarm disarm`."
         }
         "CORRUPT" if member_id == 0 => {
             "the data of its members differs, no majority agrees, and it accepts no writes. Save a backup of each \
@@ -209,9 +209,14 @@ pub(super) fn memory_shortages(overview: &Overview, probes: &[Probe]) -> Vec<Pro
     let shortage = |view: &MemberView| {
         let endpoint = &view.report.as_ref().ok()?.endpoint;
         let parts = probes.iter().find(|probe| probe.endpoint == *endpoint)?.memory_shortage.as_ref()?;
+        let advice = if parts.contains("for clients") {
+            "the client that holds most is refused, or disconnected. `top` names it, and `client block` stops it."
+        } else {
+            "it refuses what would add to it. Reduce the largest part, or raise the memory limit. With \
+             --auto-free-space, members compact their history by themselves."
+        };
         let text = format!(
-            "{} uses {}. When that is full, it refuses what would add to it. Reduce the largest part, or raise the \
-             memory limit. With --auto-free-space, members compact their history by themselves.",
+            "{} uses {}. When that is full, {advice}",
             overview.name_of(view.member.id),
             plain(parts.as_bytes())
         );

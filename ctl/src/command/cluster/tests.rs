@@ -47,6 +47,8 @@ fn witness(text: &str) -> Witness {
         is_holdfast: true,
         equality: None,
         memory_shortage: None,
+        quota_rules: None,
+        quota_problems: Vec::new(),
         slow_flush_ms: None,
         file_ends_s: [].into(),
         certificate_end_s: None,

@@ -96,6 +96,25 @@ impl Prefixes {
         self.root.usage
     }
 
+    /// What the keys of a row take in this tree, without those of the other rows.
+    pub(crate) fn of_row(&self, row: &Row, rows: &[Row]) -> Usage {
+        let below = |row: &Row| {
+            let mut parts = row.prefix.split_inclusive(|byte| *byte == b'/');
+            parts
+                .try_fold(&self.root, |node, part| node.children.get(part))
+                .map(|node| node.usage)
+                .unwrap_or_default()
+        };
+        let contains = |outer: &Row, inner: &Row| {
+            outer.is_rest && outer != inner && inner.prefix.starts_with(&outer.prefix)
+        };
+        let is_child = |inner: &&Row| {
+            contains(row, inner)
+                && !rows.iter().any(|middle| contains(row, middle) && contains(middle, inner))
+        };
+        rows.iter().filter(is_child).map(below).fold(below(row), Usage::minus)
+    }
+
     /// Adds what a key takes.
     pub fn add(&mut self, key: &[u8], usage: Usage) {
         self.root.usage = self.root.usage.plus(usage);

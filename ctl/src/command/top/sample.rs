@@ -3,7 +3,7 @@
 //! Keys are listed in pages without their values. The values are read in small transactions, all of them or, if there
 //! are many, a random sample.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use holdfast_client::keys::successor;
 use holdfast_client::queue::op;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client};
-use holdfast_core::base::LeaseId;
+use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::status::Status as Refusal;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as Done;
@@ -70,8 +70,12 @@ impl Reader<'_> {
         self.client.clone().until(Instant::now() + self.timeout)
     }
 
-    /// Reads the latest changes, up to the current revision.
-    pub async fn changes(&self, prefixes: &mut Prefixes) -> Result<Changes, CallError> {
+    /// Reads the latest changes, up to the current revision. `history` receives the sizes of what they have replaced.
+    pub async fn changes(
+        &self,
+        prefixes: &mut Prefixes,
+        history: &mut Prefixes,
+    ) -> Result<Changes, CallError> {
         let count = pb::RangeRequest { count_only: true, ..self.range.clone() };
         let last_revision = self.client().range(count).await?.header.map_or(0, |header| header.revision);
         let mut start_revision = (last_revision + 1 - REVISIONS_MAX).max(1);
@@ -87,9 +91,27 @@ impl Reader<'_> {
             };
             let mut watcher = Watcher::new(&self.client(), create).in_fragments();
             let mut bytes = 0;
+            let mut lengths = HashMap::new();
             let followed = follow(&mut watcher, last_revision, |events| {
                 for event in events {
                     prefixes.add(&event.kv.key, Usage { writes: 1, ..Usage::default() });
+                    // A value from before the first of these revisions is assumed to be like the next one.
+                    let KeyValue { key, value, version, .. } = &event.kv;
+                    let earlier = if *version == 0 {
+                        lengths.remove(key)
+                    } else {
+                        lengths.insert(key.clone(), value.len())
+                    };
+                    if *version != 1 {
+                        history.add(
+                            key,
+                            Usage {
+                                bytes: (key.len() + earlier.unwrap_or(value.len())) as u64,
+                                ..Usage::default()
+                            },
+                        );
+                    }
+
                     changes.count += 1;
                     changes.last_revision = event.kv.mod_revision;
                     bytes += event.kv.value.len() as u64;

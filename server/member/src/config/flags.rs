@@ -103,15 +103,18 @@ pub const FLAGS: &[Flag] = flags! {
             "Storage quota in bytes, or with a unit such as 8GiB. When the database exceeds it, the member raises \
              the NOSPACE alarm and the cluster refuses puts. 0 means 2 GiB, and a negative value means no quota."
         "memory-limit-bytes" Bytes, "0", Supported;
-            "Memory that the server may use, in bytes or with a unit. It refuses writes, watchers and connections that \
-             would not fit, and lowers the quota to two thirds of this. 0 means the limit of the control group, and a \
+            "Memory that the server may use, in bytes or with a unit. The quota is at most two thirds of it, and \
+             clients share the rest. 0 means the limit of the control group or the memory of the machine, and a \
              negative value means no limit. etcd does not have this flag."
+        "quotas-file" Text, "", Supported;
+            "File with a prefix and its quota on each line, such as `/jobs/ 100MiB` or `/registry/*/ 25%`. It is read \
+             again when it changes. etcd does not have this flag."
         "auto-free-space" Bool, "false", Supported;
             "Compact all history that is older than a minute when the data nears the quota or the memory limit, and \
              disarm NOSPACE when there is room again. etcd does not have this flag."
         "client-memory-bytes" UnsignedBytes, "0", Supported;
             "Memory for requests, responses and watch events, in bytes or with a unit. Beyond it, large ones wait. 0 \
-             means 1 GiB, or an eighth of the memory limit if that is less. etcd does not have this flag."
+             means 1 GiB. The memory limit may leave them less. etcd does not have this flag."
         "backend-bbolt-freelist-type" Text, "map", NoEffect(NO_BBOLT);
             "Type of the freelist in etcd's bbolt database: map or array."
         "backend-batch-interval" Duration, "0s", NoEffect(NO_BBOLT);

@@ -1,18 +1,15 @@
-//! Divides the memory of a member among its data, its log and its clients.
-//!
-//! These are the fixed shares. `holdfast_core::memory` divides the rest while the member runs.
+//! The memory limit of a member, and the settings that follow from it. `holdfast_core::memory` has the shares.
 
 use holdfast_core::boundary::Limits;
+use holdfast_core::memory::Shares;
 
 use super::value::Settings;
 
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 
-/// The budget for clients, unless the limit is small.
 const CLIENT_BYTES_DEFAULT: u64 = 1 << 30;
 
-/// Even a small limit has room for 2,000 calls, and for a few of the largest messages between members.
-const BUFFER_BYTES_MIN: u64 = 8 << 20;
+/// Even a small limit has room for a few of the largest messages between members.
 const PEER_QUEUE_BYTES_MIN: u64 = 4 << 20;
 
 /// Settings about memory.
@@ -35,6 +32,8 @@ enum Limit {
     OfSystem,
     Unlimited,
     Bytes(u64),
+    /// The memory of the machine, since nothing else sets a limit.
+    OfMachine(u64),
 }
 
 impl MemorySettings {
@@ -62,16 +61,29 @@ impl MemorySettings {
         }
     }
 
+    /// Uses the memory of the machine, unless the flag names a limit.
+    #[cfg(not(madsim))]
+    pub(crate) fn set_machine_limit(&mut self, limit_bytes: u64) {
+        if self.limit == Limit::OfSystem {
+            self.limit = Limit::OfMachine(limit_bytes);
+        }
+    }
+
+    /// The limit, if an operator has set it. A machine may have swap, so its memory stops no start.
+    pub(crate) fn strict_limit_bytes(&self) -> Option<u64> {
+        self.limit_bytes().filter(|bytes| self.limit != Limit::OfMachine(*bytes))
+    }
+
     pub fn limit_bytes(&self) -> Option<u64> {
         match self.limit {
-            Limit::Bytes(bytes) => Some(bytes),
+            Limit::Bytes(bytes) | Limit::OfMachine(bytes) => Some(bytes),
             Limit::OfSystem | Limit::Unlimited => None,
         }
     }
 
-    /// The budget for requests, responses and watch events. Each has a fixed share, so that none can stop the others.
+    /// The most that requests, responses and watch events may take, even if the memory limit leaves them more.
     pub fn client_bytes(&self) -> u64 {
-        self.client_bytes.unwrap_or_else(|| self.at_most(CLIENT_BYTES_DEFAULT, 8))
+        self.client_bytes.unwrap_or(CLIENT_BYTES_DEFAULT)
     }
 
     pub fn response_bytes(&self) -> u64 {
@@ -86,47 +98,44 @@ impl MemorySettings {
         self.client_bytes() / 4
     }
 
-    /// The memory for the calls in progress, and for responses that connections have not sent.
-    pub(crate) fn buffer_bytes(&self) -> u64 {
-        self.at_most(u64::MAX, 12).max(BUFFER_BYTES_MIN)
-    }
-
     /// The memory for the messages that wait to be sent to one member, and for those that wait for the node.
     pub(crate) fn peer_queue_bytes(&self) -> usize {
-        usize::try_from(self.at_most(u64::MAX, 32).max(PEER_QUEUE_BYTES_MIN)).unwrap_or(usize::MAX)
+        usize::try_from(self.shares().queue_bytes.max(PEER_QUEUE_BYTES_MIN)).unwrap_or(usize::MAX)
     }
 
     /// The quota with which the data fits into the memory.
     pub fn quota_bytes(&self) -> Option<u64> {
+        if self.quota_backend_bytes.is_none() && self.strict_limit_bytes().is_none() {
+            return None;
+        }
         [self.quota_backend_bytes, self.fitting_bytes()].into_iter().flatten().min()
     }
 
     /// How much data fits into the memory.
     pub fn fitting_bytes(&self) -> Option<u64> {
-        self.limit_bytes().map(|limit_bytes| limit_bytes / 3 * 2)
+        self.limit_bytes().map(|limit_bytes| Shares::of(limit_bytes).data_bytes)
     }
 
     /// Lowers the limits for the log in memory, so that it fits beside the data.
     pub fn fit_log(&self, limits: Limits) -> Limits {
+        let Shares { queue_bytes, backlog_bytes, .. } = self.shares();
         Limits {
-            log_tail_bytes_max: self.at_most(limits.log_tail_bytes_max, 32),
-            log_lag_bytes_max: self.at_most(limits.log_lag_bytes_max, 20),
+            log_tail_bytes_max: limits.log_tail_bytes_max.min(queue_bytes),
+            log_lag_bytes_max: limits.log_lag_bytes_max.min(backlog_bytes),
             // raft-rs needs room for one message to a follower.
-            proposals_bytes_max: self.at_most(limits.proposals_bytes_max, 32).max(limits.append_bytes_max),
+            proposals_bytes_max: limits.proposals_bytes_max.min(queue_bytes).max(limits.append_bytes_max),
             ..limits
         }
     }
 
-    /// `bytes`, or the limit divided by `divisor` if that is less.
-    fn at_most(&self, bytes: u64, divisor: u64) -> u64 {
-        self.limit_bytes().map_or(bytes, |limit_bytes| bytes.min(limit_bytes / divisor))
+    fn shares(&self) -> Shares {
+        Shares::of(self.limit_bytes().unwrap_or(u64::MAX))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::tests::config;
-    use super::*;
 
     const GIB: u64 = 1 << 30;
 
@@ -141,8 +150,8 @@ mod tests {
     fn limit_of_the_flag_or_else_of_the_system_lowers_the_defaults() {
         assert_eq!(parts(&[], None), (Some(2 * GIB), GIB));
         assert_eq!(parts(&[], Some(64 * GIB)), (Some(2 * GIB), GIB));
-        assert_eq!(parts(&[], Some(3 * GIB)), (Some(2 * GIB), 3 * GIB / 8));
-        assert_eq!(parts(&["--memory-limit-bytes=1.5GiB"], Some(64 * GIB)), (Some(GIB), 3 * GIB / 16));
+        assert_eq!(parts(&[], Some(3 * GIB)), (Some(2 * GIB), GIB));
+        assert_eq!(parts(&["--memory-limit-bytes=1.5GiB"], Some(64 * GIB)), (Some(GIB), GIB));
         assert_eq!(parts(&["--memory-limit-bytes=-1"], Some(GIB)), (Some(2 * GIB), GIB));
         let without_quota = ["--quota-backend-bytes=-1", "--client-memory-bytes=1GiB"];
         assert_eq!(parts(&without_quota, None), (None, GIB));
@@ -150,11 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn parts_leave_an_eighth_of_the_limit() {
-        let memory = config(&["--memory-limit-bytes=1GiB", "--quota-backend-bytes=-1"]).memory;
-        let log = memory.fit_log(Limits::default());
-        let data_bytes = memory.quota_bytes().expect("there is a limit");
-        let sum = data_bytes + memory.client_bytes() + log.log_lag_bytes_max + log.proposals_bytes_max;
-        assert!(sum <= GIB / 8 * 7, "{sum}");
+    fn memory_of_the_machine_is_a_limit_that_stops_no_start() {
+        let limits = |flags| {
+            let mut memory = config(flags).memory;
+            memory.set_machine_limit(3 * GIB / 2);
+            [memory.limit_bytes(), memory.quota_bytes(), memory.strict_limit_bytes()]
+        };
+        assert_eq!(limits(&[]), [Some(3 * GIB / 2), Some(GIB), None]);
+        assert_eq!(limits(&["--memory-limit-bytes=-1"]), [None, Some(2 * GIB), None]);
     }
 }

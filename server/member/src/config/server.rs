@@ -1,5 +1,6 @@
 //! The configuration of one member, in groups. Each group reads and checks its own flags.
 
+use super::quotas::QuotasFile;
 use super::report::Report;
 use super::value::Settings;
 use super::{
@@ -23,6 +24,7 @@ pub struct ServerConfig {
     pub auth: AuthSettings,
     pub store: StoreSettings,
     pub memory: MemorySettings,
+    pub(crate) quotas: Option<QuotasFile>,
     pub clients: ClientSettings,
     pub machine: Machine,
     pub unused: UnusedSettings,
@@ -45,6 +47,7 @@ impl ServerConfig {
         let security = security::read(settings, report);
         let cluster = ClusterSettings::read(settings, default_host, report);
         let storage = StorageSettings::read(settings, report);
+        let memory = MemorySettings::read(settings);
         check::warn_of_settings(settings, &mut report.warnings);
         ServerConfig {
             logs,
@@ -55,7 +58,8 @@ impl ServerConfig {
             monitoring: Monitoring::read(settings),
             auth: AuthSettings::read(settings, report),
             store: StoreSettings::read(settings, report),
-            memory: MemorySettings::read(settings),
+            memory,
+            quotas: QuotasFile::of(settings, &memory, report),
             clients: ClientSettings::read(settings, report),
             machine: machine::read(settings, &cluster.initial_advertise_peer_urls, report),
             cluster,

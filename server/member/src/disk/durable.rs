@@ -200,7 +200,8 @@ impl AlignedBuffer {
     /// Makes space for `length` bytes, which are zeros or old contents. The storage is kept if it is large enough.
     fn reserve(&mut self, length: usize) {
         let needed = length + ALIGNMENT;
-        if self.storage.len() < needed {
+        // What a burst has needed is given back.
+        if self.storage.len() < needed || self.storage.len() > (4 * needed).max(4 * FILL_BYTES) {
             self.storage = vec![0; needed.next_power_of_two()];
             self.start = self.storage.as_ptr().align_offset(ALIGNMENT);
         }

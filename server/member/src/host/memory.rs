@@ -6,7 +6,8 @@
 
 use std::ffi::c_long;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
+use std::thread::Thread;
 use std::time::Duration;
 
 use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
@@ -22,8 +23,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const PURGE_DELAY: mi_option_t = 15;
 const PURGE_DELAY_MS: c_long = 24 * 3600 * 1000;
 
-/// Whether `start_releasing` has started its thread.
-static IS_RELEASING: AtomicBool = AtomicBool::new(false);
+/// The memory of a machine is rounded down to this, so that machines of one type have the same quota.
+const MACHINE_STEP_BYTES: u64 = 64 << 20;
+
+/// The thread of `start_releasing`.
+static RELEASING: OnceLock<Thread> = OnceLock::new();
 
 /// The system does not allow the process to lock its memory.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +50,15 @@ pub fn lock() -> Result<(), LockError> {
 
 /// Applies the memory limit of this process, which only Linux has, and warns if it lowers the quota.
 pub fn apply_limit(memory: &mut MemorySettings) {
-    memory.set_system_limit(own_limit_bytes());
+    match (own_limit_bytes(), machine_bytes()) {
+        (own, Some(machine_bytes)) if own.is_none_or(|bytes| bytes > machine_bytes) => {
+            memory.set_machine_limit(
+                machine_bytes.max(MACHINE_STEP_BYTES) / MACHINE_STEP_BYTES * MACHINE_STEP_BYTES,
+            );
+        }
+        (own, _) => memory.set_system_limit(own),
+    }
+
     let quota_bytes = memory.quota_bytes();
     if quota_bytes != memory.quota_backend_bytes {
         tracing::warn!(
@@ -60,11 +72,13 @@ pub fn apply_limit(memory: &mut MemorySettings) {
 
 /// The memory limit of this process, or else the memory of the machine. Both are known only on Linux.
 pub fn available_bytes() -> Option<u64> {
-    own_limit_bytes().or_else(|| {
-        let figures = std::fs::read_to_string("/proc/meminfo").ok()?;
-        let kilobytes: u64 = figures.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
-        Some(kilobytes * 1024)
-    })
+    own_limit_bytes().or_else(machine_bytes)
+}
+
+fn machine_bytes() -> Option<u64> {
+    let figures = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let kilobytes: u64 = figures.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
+    Some(kilobytes * 1024)
 }
 
 fn own_limit_bytes() -> Option<u64> {
@@ -99,11 +113,12 @@ fn limit_bytes(group: &str, root: &Path) -> Option<u64> {
 pub fn start_releasing() {
     let release = || {
         loop {
-            std::thread::sleep(INTERVAL);
+            std::thread::park_timeout(INTERVAL);
             collect(true);
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("memory".into()).spawn(release) {
+    let started = std::thread::Builder::new().name("memory".into()).spawn(release);
+    if let Err(error) = started.map(|handle| RELEASING.set(handle.thread().clone())) {
         return tracing::warn!(
             error = error.to_string(),
             "cannot start the thread that returns freed memory; it will be returned later"
@@ -114,13 +129,18 @@ pub fn start_releasing() {
     unsafe {
         mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
     }
-    IS_RELEASING.store(true, Ordering::Relaxed);
+}
+
+/// Returns freed memory without waiting for the interval. Otherwise the allocator would use it for pages of up to 4
+/// MiB, each of which then stays resident as a whole for a single block.
+pub(crate) fn release_soon() {
+    RELEASING.get().into_iter().for_each(Thread::unpark);
 }
 
 /// Makes the thread of `runtime` pass its empty pages to the thread of `start_releasing`. Otherwise it would keep
 /// several megabytes after its last work.
 pub fn pass_empty_pages(runtime: &Runtime) {
-    if IS_RELEASING.load(Ordering::Relaxed) {
+    if RELEASING.get().is_some() {
         runtime.spawn(async {
             loop {
                 tokio::time::sleep(INTERVAL).await;
@@ -131,7 +151,7 @@ pub fn pass_empty_pages(runtime: &Runtime) {
 }
 
 /// Frees the empty pages of this thread. `returns_memory`: also returns the freed pages of all threads to the system.
-pub(super) fn collect(returns_memory: bool) {
+pub(crate) fn collect(returns_memory: bool) {
     #[expect(unsafe_code, reason = "a C function without preconditions")]
     // SAFETY: may be called at any time on any thread.
     unsafe {

@@ -29,15 +29,22 @@ pub fn bytes() -> Option<u64> {
     Some(kilobytes << 10)
 }
 
-/// Whether the process has more memory than this. If so, it returns its freed pages at once: a burst would reach the
-/// limit before the allocator does that by itself.
-pub fn exceeds(bytes_max: u64) -> bool {
-    let is_exceeded = bytes().is_some_and(|bytes| bytes > bytes_max);
-    #[cfg(not(madsim))]
-    if is_exceeded {
-        super::memory::collect(true);
+/// Like `bytes`. A process with more than `bytes_max` first returns its freed pages: a burst would reach the limit
+/// before the allocator does that by itself.
+pub fn bytes_trimmed_to(bytes_max: u64) -> Option<u64> {
+    let untrimmed = bytes()?;
+    if untrimmed <= bytes_max {
+        return Some(untrimmed);
     }
-    is_exceeded
+
+    #[cfg(not(madsim))]
+    super::memory::collect(true);
+    bytes()
+}
+
+/// Whether the process needs more memory than this.
+pub fn exceeds(bytes_max: u64) -> bool {
+    bytes_trimmed_to(bytes_max).is_some_and(|bytes| bytes > bytes_max)
 }
 
 /// The member has all of its data, and can refuse further growth by itself.

@@ -11,24 +11,24 @@ use super::timeline::Timeline;
 /// The path of the journal, if it can be read and contains a revision. Early releases have left no other record that a
 /// member has served clients.
 pub fn find_revisions(member: &Path) -> Option<PathBuf> {
-    read_copy(member, |db| db.open_tree("moments")?.first()).ok()?.map(|_| member.join(super::DIR))
+    read_copy(member, |db, _| db.open_tree("moments")?.first()).ok()?.map(|_| member.join(super::DIR))
 }
 
 /// The lines of the timeline in a member directory.
 pub fn read_timeline(member: &Path, request: &TimelineRequest) -> sled::Result<String> {
-    read_copy(member, |db| Timeline::open(db)?.read(request))
+    read_copy(member, |db, directory| Timeline::open(db, directory)?.read(request))
 }
 
 fn read_copy<T>(
     member: &Path,
-    read: impl FnOnce(&sled::Db) -> sled::Result<T> + UnwindSafe,
+    read: impl FnOnce(&sled::Db, &Path) -> sled::Result<T> + UnwindSafe,
 ) -> sled::Result<T> {
     let copy = holdfast_api::private_file::temporary_directory("holdfast-journal-")?;
     copy_directory(&member.join(super::DIR), copy.path())?;
     let path = copy.path();
     // sled panics on some kinds of damage.
     let damaged = |_| Err(std::io::Error::other("it is damaged").into());
-    catch_unwind(|| read(&sled::open(path)?)).unwrap_or_else(damaged)
+    catch_unwind(|| read(&sled::open(path)?, path)).unwrap_or_else(damaged)
 }
 
 /// Large rows are in a directory of their own.

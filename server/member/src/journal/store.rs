@@ -43,6 +43,7 @@ pub struct Store {
     past: Past<MomentTree>,
     pub events: Events,
     pub timeline: Timeline,
+    pub(super) db: sled::Db,
     /// For each age in `RETENTION`, the time up to which moments have been removed.
     removed_until: [i64; RETENTION.len()],
     cleaned_at_ms: i64,
@@ -52,17 +53,14 @@ impl Store {
     /// Opens the database at `path`, or creates it. Errors: the disk is full, or the database is damaged. sled panics
     /// on some kinds of damage.
     pub fn open(path: &Path, now: Clocks) -> sled::Result<Store> {
-        // sled cannot be told the mode of its files.
-        DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        let config =
-            sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_MS));
-        let db = config.open()?;
+        let db = open_database(path)?;
         let events = Events::open(&db)?;
         let past = Past::open(MomentTree(db.open_tree("moments")?), now)?;
         Ok(Store {
             past,
             events,
-            timeline: Timeline::open(&db)?,
+            timeline: Timeline::open(&db, path)?,
+            db,
             removed_until: [i64::MIN; 2],
             cleaned_at_ms: 0,
         })
@@ -149,6 +147,12 @@ impl Store {
     pub fn recall(&mut self, ages_ns: &[u64], now: Clocks) -> sled::Result<Vec<PastRevision>> {
         self.past.recall(now, ages_ns)
     }
+}
+
+pub(super) fn open_database(path: &Path) -> sled::Result<sled::Db> {
+    // sled cannot be told the mode of its files.
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_MS)).open()
 }
 
 /// The moments in the database.

@@ -13,13 +13,15 @@ use tracing::warn;
 
 use super::clocks::MachineClocks;
 use super::store::Store;
-use super::{DIR, JournalEntry, JournalWriter};
+use super::{DIR, JournalEntry, JournalWriter, renewal};
 use crate::event;
 use crate::host::system::is_disk_full;
 use crate::host::worker;
 
 /// The capacity of each queue. If it is full, entries are lost and queries wait.
 const QUEUE_MAX: usize = 1024;
+
+const WORK_PER_SIZE_CHECK: u64 = 1000;
 
 /// Pause before a retry when the disk is full.
 const FULL_DISK_PAUSE: Duration = Duration::from_secs(10);
@@ -42,10 +44,22 @@ async fn run(
 ) {
     let mut is_new = false;
     let clocks = MachineClocks::new();
+    let mut bytes_max = renewal::GROWTH_BYTES_MAX;
+    let open = || {
+        renewal::finish(&path)?;
+        Store::open(&path, clocks.read())
+    };
     while !entry_queue.is_closed() {
-        let error = match catch_errors(|| Store::open(&path, clocks.read())) {
-            Ok(store) => match serve(store, clocks, &mut entry_queue, &mut requests).await {
-                Ok(()) => return,
+        let is_outgrown = || renewal::file_bytes(&path) > bytes_max;
+        let error = match catch_errors(open) {
+            Ok(store) => match serve(store, clocks, (&mut entry_queue, &mut requests), is_outgrown).await {
+                Ok(None) => return,
+                Ok(Some(db)) => {
+                    let renewed = catch_errors(|| renewal::renew(db, &path));
+                    bytes_max = renewal::file_bytes(&path) + renewal::GROWTH_BYTES_MAX;
+                    let Err(error) = renewed else { continue };
+                    error
+                }
                 Err(error) => error,
             },
             Err(StoreError::Damage(error)) if is_new => return warn!(error, "this member has no journal"),
@@ -68,24 +82,32 @@ async fn run(
     }
 }
 
-/// Runs until the core loop ends or the database fails. The database is closed on return.
+/// Runs until the core loop ends or the database fails, and then closes it. Returns it if it has to be renewed.
 async fn serve(
     mut store: Store,
     clocks: MachineClocks,
-    entry_queue: &mut mpsc::Receiver<JournalEntry>,
-    requests: &mut mpsc::Receiver<JournalRequest>,
-) -> Result<(), StoreError> {
-    loop {
+    (entry_queue, requests): (&mut mpsc::Receiver<JournalEntry>, &mut mpsc::Receiver<JournalRequest>),
+    is_outgrown: impl Fn() -> bool,
+) -> Result<Option<sled::Db>, StoreError> {
+    if renewal::has_lease_tree(&store.db) {
+        return Ok(Some(store.db));
+    }
+
+    for count in 1_u64.. {
+        if count.is_multiple_of(WORK_PER_SIZE_CHECK) && is_outgrown() {
+            break;
+        }
         let work = tokio::select! {
             biased;
             entry = entry_queue.recv() => match entry {
                 Some(entry) => Work::Entry(entry),
-                None => return Ok(()),
+                None => return Ok(None),
             },
             Some(request) = requests.recv() => Work::Request(request),
         };
         catch_errors(|| do_work(&mut store, clocks.read(), work))?;
     }
+    Ok(Some(store.db))
 }
 
 /// Why the database cannot be used.

@@ -1,4 +1,4 @@
-//! The timeline in the database of the journal. Entries about leases have a tree and a limit of their own, so that
+//! The timeline in the database of the journal. Entries about leases have files and a limit of their own, so that
 //! clients cannot displace those about elections.
 //!
 //! Shape: a row is a batch of entries as lines of JSON, and its key is a number that rises, big endian. The tree
@@ -6,16 +6,21 @@
 //! it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_incident::event::{lock_suffix, shortened};
 use holdfast_incident::{Entry, Event};
 use sled::{Db, IVec, Tree};
 
+use super::lease_files::LeaseFiles;
+use super::store::number;
+
 /// About 20,000 entries, or 1,000 elections.
 const EVENT_BYTES_MAX: usize = 2 << 20;
-/// About 100,000 expired leases with their holders.
-const LEASE_BYTES_MAX: usize = 32 << 20;
+
+/// Where earlier releases keep the entries about leases.
+pub(super) const LEASE_TREE: &str = "timeline of leases";
 
 /// Limit for the leases that a span of time selects. The latest ones are returned.
 const SELECTED_MAX: usize = 10_000;
@@ -26,8 +31,10 @@ const ROW_BYTES: usize = 32;
 pub struct Timeline {
     db: Db,
     events: Rows,
-    leases: Rows,
+    leases: LeaseFiles,
     states: Tree,
+    /// The number of the newest row.
+    last_number: u64,
 }
 
 /// A tree of rows with a limit.
@@ -46,8 +53,7 @@ impl Rows {
     }
 
     /// Adds a row, and returns those that it displaces.
-    fn add(&mut self, number: u64, entries: &[&Entry]) -> sled::Result<Vec<(IVec, IVec)>> {
-        let row: String = entries.iter().map(|entry| entry.to_line() + "\n").collect();
+    fn add(&mut self, number: u64, row: String) -> sled::Result<Vec<(IVec, IVec)>> {
         self.bytes += ROW_BYTES + row.len();
         self.tree.insert(number.to_be_bytes(), row.into_bytes())?;
         let mut dropped = Vec::new();
@@ -59,6 +65,10 @@ impl Rows {
         }
         Ok(dropped)
     }
+}
+
+fn row_of(entries: &[&Entry]) -> String {
+    entries.iter().map(|entry| entry.to_line() + "\n").collect()
 }
 
 fn text(row: &[u8]) -> &str {
@@ -76,13 +86,36 @@ fn time_of(line: &str) -> Option<i64> {
 }
 
 impl Timeline {
-    pub fn open(db: &Db) -> sled::Result<Timeline> {
-        Ok(Timeline {
+    /// `directory`: that of the database.
+    pub fn open(db: &Db, directory: &Path) -> sled::Result<Timeline> {
+        let events = Rows::open(db, "timeline", EVENT_BYTES_MAX)?;
+        let leases = LeaseFiles::open(directory)?;
+        let newest_file = leases.read().next_back().transpose()?;
+        let last_number = newest_file.and_then(|rows| Some(rows.lines().next_back()?.0)).unwrap_or(0);
+        let mut timeline = Timeline {
             db: db.clone(),
-            events: Rows::open(db, "timeline", EVENT_BYTES_MAX)?,
-            leases: Rows::open(db, "timeline of leases", LEASE_BYTES_MAX)?,
+            events,
+            leases,
             states: db.open_tree("timeline states")?,
-        })
+            last_number,
+        };
+
+        if db.tree_names().contains(&LEASE_TREE.into()) {
+            for row in db.open_tree(LEASE_TREE)?.range((last_number + 1).to_be_bytes()..) {
+                let (key, row) = row?;
+                timeline.last_number = number(&key);
+                timeline.add_leases(number(&key), text(&row))?;
+            }
+        }
+
+        let last_event = timeline.events.tree.last()?.map_or(0, |(key, _)| number(&key));
+        timeline.last_number = timeline.last_number.max(last_event);
+        Ok(timeline)
+    }
+
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
 
     /// Adds entries. Those that are not about leases are flushed at once, because the process may be about to end.
@@ -90,7 +123,8 @@ impl Timeline {
         let (leases, events): (Vec<&Entry>, Vec<&Entry>) =
             entries.iter().partition(|it| it.event.lease().is_some());
         if !events.is_empty() {
-            for (key, row) in self.events.add(self.db.generate_id()?, &events)? {
+            let number = self.next_number();
+            for (key, row) in self.events.add(number, row_of(&events))? {
                 let dropped: Vec<Entry> = text(&row).lines().filter_map(Entry::from_line).collect();
                 let gap =
                     dropped.last().map(|last| Entry::new(last.at_ms, Event::Dropped { of_leases: false }));
@@ -99,15 +133,19 @@ impl Timeline {
             self.db.flush()?;
         }
         if !leases.is_empty() {
-            for (key, row) in self.leases.add(self.db.generate_id()?, &leases)? {
-                let at_ms = text(&row).lines().next_back().and_then(time_of);
-                self.keep_states(
-                    &key,
-                    at_ms.map(|at_ms| Entry::new(at_ms, Event::Dropped { of_leases: true })),
-                )?;
-            }
+            let number = self.next_number();
+            self.add_leases(number, &row_of(&leases))?;
         }
         Ok(())
+    }
+
+    fn add_leases(&mut self, number: u64, row: &str) -> sled::Result<()> {
+        let dropped = self.leases.add(number, row)?;
+        let Some((number, line)) = dropped.as_ref().and_then(|rows| rows.lines().next_back()) else {
+            return Ok(());
+        };
+        let gap = time_of(line).map(|at_ms| Entry::new(at_ms, Event::Dropped { of_leases: true }));
+        self.keep_states(&number.to_be_bytes(), gap)
     }
 
     /// Keeps those entries of a dropped row that set a state.
@@ -135,11 +173,14 @@ impl Timeline {
             rows.push((key.to_vec(), text(&row).to_owned()));
         }
         let selected = self.select(request)?;
-        for row in self.leases.tree.iter().take_while(|_| !selected.is_empty()) {
-            let (key, row) = row?;
-            let is_selected = |line: &&str| lease_of(line).is_some_and(|lease| selected.contains(&lease));
+        for file in self.leases.read().take(if selected.is_empty() { 0 } else { usize::MAX }) {
+            let is_selected =
+                |(_, line): &(u64, &str)| lease_of(line).is_some_and(|lease| selected.contains(&lease));
             rows.extend(
-                text(&row).lines().filter(is_selected).map(|line| (key.to_vec(), format!("{line}\n"))),
+                file?
+                    .lines()
+                    .filter(is_selected)
+                    .map(|(number, line)| (number.to_be_bytes().to_vec(), format!("{line}\n"))),
             );
         }
         rows.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -164,8 +205,8 @@ impl Timeline {
                 || time_of(line).is_some_and(|at_ms| span.contains(&at_ms))
                     && line.contains("\"has_expired\":true")
         };
-        for row in self.leases.tree.iter().values().rev() {
-            selected.extend(text(&row?).lines().filter(is_selected).filter_map(lease_of));
+        for file in self.leases.read().rev() {
+            selected.extend(file?.lines().map(|(_, line)| line).filter(is_selected).filter_map(lease_of));
             if selected.len() >= SELECTED_MAX {
                 break;
             }
@@ -180,9 +221,11 @@ mod tests {
 
     use super::*;
 
-    fn open() -> Timeline {
+    fn open() -> (tempfile::TempDir, Timeline) {
+        let directory = tempfile::tempdir().expect("a temporary directory is created");
         let db = sled::Config::new().temporary(true).open().expect("the database is created");
-        Timeline::open(&db).expect("the database is not damaged")
+        let timeline = Timeline::open(&db, directory.path()).expect("the database is not damaged");
+        (directory, timeline)
     }
 
     fn expiry(lease: i64, key: &str) -> Entry {
@@ -200,7 +243,7 @@ mod tests {
 
     #[test]
     fn leases_are_selected_by_id_key_or_time() {
-        let mut timeline = open();
+        let (_directory, mut timeline) = open();
         let all = [expiry(1, "a"), expiry(12, "\"lease\":1,"), expiry(30, "a\"b")];
         timeline.add(&all).expect("the database is not damaged");
         let none = TimelineRequest::default;
@@ -213,7 +256,7 @@ mod tests {
 
     #[test]
     fn name_of_a_lock_selects_the_leases_of_its_clients() {
-        let mut timeline = open();
+        let (_directory, mut timeline) = open();
         let all = [expiry(26, "job/1a"), expiry(27, "job/1a"), expiry(28, "other/1c")];
         timeline.add(&all).expect("the database is not damaged");
         assert_eq!(
@@ -224,16 +267,16 @@ mod tests {
 
     #[test]
     fn entries_displace_only_their_kind_and_leave_the_state_and_a_gap() {
-        let mut timeline = open();
+        let (_directory, mut timeline) = open();
         timeline.events.bytes_max = 400;
-        timeline.leases.bytes_max = 400;
+        timeline.leases.file_bytes = 1;
         let leader = Entry::new(1, Event::Leader { term: 2, leader: Some(7) });
         timeline.add(std::slice::from_ref(&leader)).expect("the database is not damaged");
         for at_ms in 2..100 {
             timeline.add(&[expiry(at_ms, "k")]).expect("the database is not damaged");
         }
         let events = |timeline: &Timeline| read(timeline, &TimelineRequest::default());
-        assert_eq!(events(&timeline), [leader.clone(), Entry::new(97, Event::Dropped { of_leases: true })]);
+        assert_eq!(events(&timeline), [leader.clone(), Entry::new(35, Event::Dropped { of_leases: true })]);
         for at_ms in 100..120 {
             timeline
                 .add(&[Entry::new(at_ms, Event::Paused { ms: 900 })])

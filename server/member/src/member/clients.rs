@@ -3,7 +3,7 @@
 //! Cost: one look-up in a hash map for each request.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::net::IpAddr;
 
@@ -20,12 +20,15 @@ use crate::member::streams::Streams;
 const WINDOW_NS: u64 = 3_600_000_000_000;
 /// Number of addresses in a window. With more, the next window begins early.
 const CLIENTS_MAX: usize = 1024;
+/// Number of users that are named for an address in a window.
+const USERS_MAX: usize = 4;
 /// A longer token is not valid, and is not kept.
 const TOKEN_BYTES_MAX: usize = 256;
 /// Number of watchers that a report counts, so that it does not delay the core loop for long.
 const WATCHERS_MAX: usize = 100_000;
-/// Number of watched ranges in a report.
+/// Number of watched ranges in a report, and the size of their keys. No budget counts its memory.
 const RANGES_MAX: usize = 1000;
+const RANGE_BYTES_MAX: usize = 512 << 10;
 
 /// The address of a client without its port, which differs for each connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,6 +46,8 @@ struct Activity {
     lease_grants: i64,
     /// Those of the latest request.
     credentials: Credentials,
+    /// The first few.
+    users: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -109,6 +114,7 @@ impl Activity {
         self.reads += later.reads;
         self.lease_grants += later.lease_grants;
         self.credentials = later.credentials.clone();
+        self.users.extend(later.users.iter().cloned());
     }
 }
 
@@ -135,6 +141,18 @@ impl Clients {
         }
     }
 
+    /// Follows `count`, so that the requests of several users are not reported under the name of the last one.
+    pub(super) fn note_user(&mut self, origin: Origin, user: &str) {
+        let address = Address::of(origin).filter(|_| (1..=TOKEN_BYTES_MAX).contains(&user.len()));
+        if let Some(Activity { users, .. }) =
+            address.and_then(|address| self.current.by_address.get_mut(&address))
+            && users.len() < USERS_MAX
+            && !users.contains(user)
+        {
+            users.insert(user.to_owned());
+        }
+    }
+
     /// The header is missing. `unix_ms`: the wall clock at `now`.
     pub fn report(&self, now: Instant, unix_ms: i64, node: &Node, streams: &Streams) -> ClientsResponse {
         let mut watchers: HashMap<Address, i64> = HashMap::new();
@@ -155,7 +173,11 @@ impl Clients {
         }
         let client = |(address, activity): (Address, Activity)| Client {
             address: address.text(),
-            user: node.user_of(&activity.credentials).to_owned(),
+            user: if activity.users.is_empty() {
+                node.user_of(&activity.credentials).to_owned()
+            } else {
+                Vec::from_iter(activity.users).join(", ")
+            },
             writes: activity.writes,
             written_bytes: activity.written_bytes,
             reads: activity.reads,
@@ -168,11 +190,18 @@ impl Clients {
             range_end: range_end.clone(),
             watchers,
         };
+
+        let mut left_bytes = RANGE_BYTES_MAX;
+        let fits = |range: &WatchedRange| {
+            let rest = left_bytes.checked_sub(range.key.len() + range.range_end.len());
+            left_bytes = rest.unwrap_or(left_bytes);
+            rest.is_some()
+        };
         ClientsResponse {
             header: None,
             since_unix_ms: unix_ms.saturating_sub_unsigned(age_ms),
             clients: by_address.into_iter().map(client).collect(),
-            watched: largest(ranges, RANGES_MAX).into_iter().map(range).collect(),
+            watched: largest(ranges, RANGES_MAX).into_iter().map(range).filter(fits).collect(),
         }
     }
 }

@@ -3,19 +3,21 @@
 //! Cost of a turn in addition to that of the core: one wake-up, two queue drains, one clock reading (and another one to
 //! measure slow applies), and no allocation except for the oneshot channel of each caller.
 
-use std::collections::BTreeSet;
+mod calls;
+
 use std::time::Duration;
 
 use ahash::HashMap;
 use holdfast_core::base::{Instant, LogIndex, WaiterId};
-use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
+use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, Input, Note};
 use holdfast_core::node::{AutoCompaction, PastSize};
-use holdfast_core::status::Status;
-use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, Reply, ReplyBatch};
+use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
+use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, ReplyBatch};
 use holdfast_net::peer::PeerEvent;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
+use self::calls::{ReplyNotes, Waiter};
 pub use super::exit_reason::ExitReason;
 use super::memory::MemoryKeeper;
 use super::recovery::RecoveryQueues;
@@ -24,18 +26,17 @@ use crate::event::DiskFailure;
 #[doc(hidden)]
 pub use crate::event::Event;
 use crate::host::{Progress, resident};
-use crate::journal::{JournalWriter, PendingRequest};
+use crate::journal::JournalWriter;
 use crate::logs::{self, event_log};
 use crate::member::clients::Clients;
 use crate::member::clock::MemberClock;
 use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
-use crate::member::reports::{self, RequestReport};
+use crate::member::reports;
 use crate::member::streams::Streams;
 use crate::metrics::{Metrics, Share, WorkTimes, entries, requests};
 use crate::peers::Peers;
 use crate::peers::unreachable_reporter::UnreachableReporter;
-use crate::users;
 
 /// Limit for the inputs of one turn. Further inputs wait for the next turn.
 const BATCH_MAX: usize = 4096;
@@ -71,13 +72,6 @@ pub struct CoreLoopParts<C> {
     pub publish: Option<oneshot::Sender<()>>,
     pub journal: JournalWriter,
     pub progress: Progress,
-}
-
-/// A caller that is waiting for its reply.
-struct Waiter {
-    reply: Reply,
-    pending: PendingRequest,
-    report: RequestReport,
 }
 
 /// The node, its queues, and the callers that are waiting.
@@ -322,59 +316,6 @@ impl<C: MemberClock> CoreLoop<C> {
         Ok(())
     }
 
-    fn on_inbound(&mut self, inbound: Inbound) {
-        match inbound {
-            Inbound::Call { waiter, credentials, request, reply, origin } => {
-                self.clients.count(self.turn_at, origin, &credentials, &request);
-                let report =
-                    RequestReport::begin(&self.node, &self.parts.metrics, origin, (&credentials, &request));
-                let mut pending = PendingRequest::new(&request, self.turn_at, origin, credentials.clone());
-                if pending.is_operator_action() {
-                    pending.identify(&self.node);
-                }
-                self.waiters.insert(waiter, Waiter { reply, pending, report });
-                self.inputs.push(Input::Client { waiter, credentials, request });
-            }
-            Inbound::Abandon { waiter } => {
-                if let Some(Waiter { report, pending, .. }) = self.waiters.remove(&waiter) {
-                    report.on_abandoned(&self.node, &self.parts.metrics);
-                    // The request may still take effect.
-                    self.record(pending, Some(Status::ContextCanceled));
-                    self.inputs.push(Input::Abandon { waiter });
-                } else if self.node.holds_response(waiter) {
-                    self.inputs.push(Input::Abandon { waiter });
-                }
-            }
-            Inbound::OpenStream { stream, origin, out } => {
-                self.streams.open(stream, origin, out);
-            }
-            Inbound::Stream { stream, op } => {
-                self.streams.on_operation(stream, &op);
-                self.inputs.push(Input::Stream { stream, op });
-            }
-            Inbound::Clients { reply } => {
-                let unix_ms = self.parts.core_handle.identity().wall.unix_ms();
-                let report = self.clients.report(self.turn_at, unix_ms, &self.node, &self.streams);
-                // The caller may no longer wait.
-                reply.send(report).ok();
-            }
-            Inbound::CheckRoot { credentials, reply } => {
-                // The caller may no longer wait.
-                reply.send(users::check_root(&self.node, &credentials)).ok();
-            }
-            Inbound::Batch(batch) => batch.into_iter().for_each(|inbound| self.on_inbound(inbound)),
-        }
-    }
-
-    /// Writes a request that has ended to the journal, if it was slow or an action of an operator.
-    fn record(&mut self, mut pending: PendingRequest, error: Option<Status>) {
-        if self.parts.journal.must_record(self.turn_at, &pending) {
-            pending.identify(&self.node);
-            let wall = self.parts.core_handle.identity().wall;
-            self.parts.journal.record(self.turn_at, wall, pending, error);
-        }
-    }
-
     /// Steps the node once, and performs the effects.
     fn turn(&mut self) -> Result<(), ExitReason> {
         let started_at = Clock::now();
@@ -403,14 +344,12 @@ impl<C: MemberClock> CoreLoop<C> {
         // effect in the metrics.
         self.publish(took);
         let mut effects = std::mem::take(&mut self.effects.list);
-        let mut held = BTreeSet::new();
+        let mut notes = ReplyNotes::default();
         for output in self.node.outputs() {
             self.recovery.on_output(output);
-            if let FurtherOutput::ResponseHeld(waiter) = output {
-                held.insert(*waiter);
-            }
+            notes.add(output);
         }
-        let result = effects.drain(..).try_for_each(|effect| self.perform(effect, &held));
+        let result = effects.drain(..).try_for_each(|effect| self.perform(effect, &notes));
         self.effects.list = effects;
         self.responses.flush();
         self.memory.after_turn(self.turn_at, &mut self.node);
@@ -423,21 +362,15 @@ impl<C: MemberClock> CoreLoop<C> {
         result
     }
 
-    /// `held`: the waiters whose replies count against the budget for responses.
-    fn perform(&mut self, effect: Effect, held: &BTreeSet<WaiterId>) -> Result<(), ExitReason> {
+    fn perform(&mut self, effect: Effect, notes: &ReplyNotes) -> Result<(), ExitReason> {
         match effect {
             Effect::Append { frames, through } => self.log(LogWork::Append { frames, through })?,
             Effect::Reclaim { through } => self.log(LogWork::Reclaim { through })?,
-            Effect::Reply { waiter, result } => {
-                // If no caller waits, this is dropped here.
-                let held = held.contains(&waiter).then(|| self.parts.core_handle.hold(waiter));
-                if let Some(Waiter { reply, pending, report }) = self.waiters.remove(&waiter) {
-                    report.on_reply(&self.node, &self.parts.metrics, &result, self.share_of_request);
-                    self.record(pending, result.as_ref().err().copied());
-                    self.responses.push_holding(reply, result, held);
-                }
-            }
+            Effect::Reply { waiter, result } => self.reply(waiter, result, notes),
             Effect::Deliver { stream, response } => {
+                if response.cancel_reason == WATCHER_WITHOUT_MEMORY {
+                    self.parts.metrics.memory.refused.inc();
+                }
                 logs::requests::watch_response(&response, || self.streams.origin(stream));
                 self.streams.deliver(stream, response, self.stepped_at);
             }

@@ -9,14 +9,17 @@ use bytes::Bytes;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{FurtherInput, FurtherOutput};
 use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::memory::{MemoryAccount, peak_bytes_max};
+use holdfast_core::memory::{MemoryAccount, Shares, peak_bytes_max};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;
 use holdfast_net::readers::Holder;
 use tracing::{info, warn};
 
 use super::observed_node::ObservedNode;
-use crate::config::MemorySettings;
+use super::quotas::Quotas;
+use super::restraints::Restraints;
+use super::usage::take_census;
+use crate::config::{MemorySettings, ServerConfig};
 use crate::disk::Disk;
 use crate::host::resident;
 use crate::metrics::Metrics;
@@ -25,12 +28,20 @@ use crate::metrics::Metrics;
 const RETENTION_NS: u64 = 60_000_000_000;
 /// The time between two updates of the account.
 const INTERVAL_NS: u64 = 50_000_000;
+/// The time between two counts of what each client holds, while clients have much of their share.
+const CENSUS_INTERVAL_NS: u64 = 1_000_000_000;
 /// The node learns of smaller changes only when they add up, so that a recording is not full of them.
 const STEP_BYTES: u64 = 256 << 10;
 /// Memory that nothing explains counts once it has lasted so long. Freed memory is returned within this time.
 const LASTING_NS: u64 = 3_000_000_000;
+/// Even a tiny limit has room for the largest request.
+const OVERDRAFT_BYTES_MIN: u64 = 2 << 20;
+/// A large request is in the transport, decoded, in the log, and in a write to the disk.
+const COPIES_PER_REQUEST: u64 = 4;
 /// From this use of a share on, memory is short.
 const SHORT_PERCENT: u64 = 80;
+/// A disconnection frees memory at once, but operators hear of it for this long.
+const DISCONNECTION_REPORT_NS: u64 = 60_000_000_000;
 
 type ReadFile = Box<dyn Fn(&str, u64, u64) -> io::Result<Bytes> + Send>;
 
@@ -44,40 +55,73 @@ pub(super) struct MemoryKeeper {
     due: Instant,
     /// The resident memory beyond the account at recent updates, oldest first.
     excesses: VecDeque<(Instant, u64)>,
+    /// The memory that the node had taken or moved at the last update.
+    turnover_bytes: u64,
+    census: Census,
     is_short: bool,
+    /// When a client was last disconnected for its memory.
+    disconnected_at: Option<Instant>,
+    quotas: Option<Quotas>,
+    pub restraints: Restraints,
+}
+
+/// What the process has beyond the account.
+#[derive(Default)]
+struct Excess {
+    /// The least of the last seconds. Only that may raise an alarm.
+    lasting_bytes: u64,
+    /// What clients cannot have: all of it, once the process draws on the reserve.
+    pressing_bytes: u64,
+}
+
+/// The last count of what each client holds.
+#[derive(Default)]
+struct Census {
+    at: Instant,
+    client_bytes: u64,
+    largest_client_bytes: u64,
 }
 
 impl MemoryKeeper {
     /// Passes the limits to a node that has not taken a turn, and to its ports.
+    /// Errors: the system cannot start a thread.
     pub fn new(
-        settings: MemorySettings,
+        config: &ServerConfig,
         node: &mut ObservedNode,
         core_handle: &CoreHandle,
         metrics: &Metrics,
         disk: impl Disk,
-    ) -> MemoryKeeper {
+    ) -> io::Result<MemoryKeeper> {
+        let settings = config.memory;
         node.pass(FurtherInput::ResponseBudget(settings.response_bytes()));
         node.pass(FurtherInput::EventBudget(settings.event_bytes()));
         node.pass(FurtherInput::ReadsCheckpoints);
         if let Some(limit_bytes) = settings.limit_bytes() {
             node.pass(FurtherInput::MemoryLimit(limit_bytes));
             if limit_bytes >= resident::LIMIT_BYTES_MIN {
-                core_handle.connection_memory().limit_process(peak_bytes_max(limit_bytes), resident::exceeds);
+                core_handle
+                    .connection_memory()
+                    .limit_process(process_bytes_max(limit_bytes), resident::exceeds);
             }
         }
         if settings.frees_space {
             node.pass(FurtherInput::FreeSpace { retention_ns: RETENTION_NS });
         }
         core_handle.request_memory().limit(settings.request_bytes());
-        MemoryKeeper {
+        Ok(MemoryKeeper {
             settings,
             core_handle: core_handle.clone(),
             metrics: metrics.clone(),
             read_file: Box::new(move |path, offset, len| disk.read(path, offset, len)),
             due: Instant(0),
             excesses: VecDeque::new(),
+            turnover_bytes: 0,
+            census: Census::default(),
             is_short: false,
-        }
+            disconnected_at: None,
+            quotas: config.quotas.clone().map(|file| Quotas::start(file, node, core_handle)).transpose()?,
+            restraints: Restraints::default(),
+        })
     }
 
     /// Acts on the outputs of a turn, and updates the account if that is due.
@@ -96,16 +140,32 @@ impl MemoryKeeper {
                 ),
                 FurtherOutput::UnreadResponse(waiter) => self.end_if_unread(Holder::Response(waiter)),
                 FurtherOutput::UnreadStream(stream) => self.end_if_unread(Holder::Stream(stream)),
+                FurtherOutput::ObstructingResponse(waiter) => {
+                    let connection = self.core_handle.readers().connection(Holder::Response(waiter));
+                    self.on_ended(connection.is_some_and(|connection| connection.close()).into());
+                }
+                FurtherOutput::MemoryWanted(bytes) => self.core_handle.connection_memory().make_room(bytes),
                 _ => {}
             }
         }
         if let Some(result) = read {
             node.pass(FurtherInput::CheckpointRead(result.map_err(|error| error.to_string())));
         }
-        if now >= self.due {
+
+        // A burst must not outrun the updates.
+        let turnover_bytes = node.memory_turnover_bytes();
+        let burst_bytes = Shares::of(self.settings.limit_bytes().unwrap_or(u64::MAX)).overdraft_bytes() / 2;
+        let is_burst = turnover_bytes.abs_diff(self.turnover_bytes) >= burst_bytes;
+        #[cfg(not(madsim))]
+        if is_burst && node.state().kv.is_compacting() {
+            crate::host::memory::release_soon();
+        }
+        if now >= self.due || is_burst {
+            self.turnover_bytes = turnover_bytes;
             self.due = now.plus_ns(INTERVAL_NS);
             self.update(now, node);
         }
+        self.restraints.serve_operators(now, node, &self.core_handle);
     }
 
     fn end_if_unread(&self, holder: Holder) {
@@ -129,21 +189,38 @@ impl MemoryKeeper {
         account.program.connection_bytes = connections.connection_bytes();
         account.program.buffer_bytes =
             connections.buffer_bytes() + self.core_handle.request_memory().held_bytes();
-        account.program.other_bytes = self.lasting_excess_bytes(now, account.used_bytes());
+        let excess = self.measure_excess(now, account.used_bytes());
+        account.program.other_bytes = excess.lasting_bytes;
         self.metrics.memory.set_account(&account, self.settings.limit_bytes());
 
+        self.core_handle.identify_clients(node);
+        self.restraints.update(
+            now,
+            node,
+            &self.core_handle,
+            self.settings.limit_bytes().map(|bytes| account.data_bytes_max(bytes)),
+        );
+        self.quotas.iter_mut().for_each(|quotas| quotas.update(now, node, &self.metrics));
+
         let Some(limit_bytes) = self.settings.limit_bytes() else { return };
-        let program = account.program;
+        let mut pressed = account;
+        pressed.program.other_bytes = excess.pressing_bytes;
+        self.limit_clients(now, node, &pressed, limit_bytes);
+
+        let mut program = account.program;
+        program.buffer_bytes += excess.pressing_bytes - excess.lasting_bytes;
+        program.largest_client_bytes = self.census.largest_client_bytes;
         let changed_bytes = program.connection_bytes.abs_diff(known.connection_bytes)
             + program.buffer_bytes.abs_diff(known.buffer_bytes)
-            + program.other_bytes.abs_diff(known.other_bytes);
+            + program.other_bytes.abs_diff(known.other_bytes)
+            + program.largest_client_bytes.abs_diff(known.largest_client_bytes);
         if changed_bytes >= STEP_BYTES {
             node.pass(FurtherInput::ProgramMemory(program));
         }
-        connections.limit(account.connection_bytes_max(limit_bytes), self.settings.buffer_bytes());
-        self.on_ended(connections.close_unread());
 
-        let shortage = shortage(&account, limit_bytes);
+        let has_disconnected =
+            self.disconnected_at.is_some_and(|at| now.since_ns(at) < DISCONNECTION_REPORT_NS);
+        let shortage = shortage(&account, limit_bytes, has_disconnected);
         if let Some(detail) = shortage.as_ref().filter(|_| !self.is_short) {
             warn!(detail, "memory is short");
         }
@@ -151,32 +228,97 @@ impl MemoryKeeper {
         self.core_handle.set_memory_shortage(shortage);
     }
 
-    /// The least that the process has had beyond the account in the last seconds.
-    fn lasting_excess_bytes(&mut self, now: Instant, counted_bytes: u64) -> u64 {
-        let is_compared = self.settings.limit_bytes().is_none_or(|bytes| bytes >= resident::LIMIT_BYTES_MIN);
-        let Some(resident_bytes) = resident::bytes().filter(|_| is_compared) else { return 0 };
+    /// Tells the ports what the clients may have, and what each of them holds in the node.
+    fn limit_clients(
+        &mut self,
+        now: Instant,
+        node: &ObservedNode,
+        account: &MemoryAccount,
+        limit_bytes: u64,
+    ) {
+        let overdraft_bytes = Shares::of(limit_bytes).overdraft_bytes().max(OVERDRAFT_BYTES_MIN);
+        let bytes_max = account.client_bytes_max(limit_bytes);
+        let client_bytes = account.client_bytes();
+
+        let has_changed = client_bytes.abs_diff(self.census.client_bytes) >= overdraft_bytes / 2;
+        if has_changed || client_bytes > bytes_max / 2 && now.since_ns(self.census.at) >= CENSUS_INTERVAL_NS {
+            let largest_client_bytes =
+                take_census(node, &self.core_handle).first().map_or(0, |it| it.held_bytes);
+            self.census = Census { at: now, client_bytes, largest_client_bytes };
+        }
+
+        let requests = self.core_handle.request_memory();
+        let free_bytes = (bytes_max + requests.held_bytes()).saturating_sub(client_bytes);
+        let request_bytes_max =
+            (free_bytes / COPIES_PER_REQUEST).max(overdraft_bytes).min(self.settings.request_bytes());
+        requests.limit(request_bytes_max);
+
+        let connections = self.core_handle.connection_memory();
+        if requests.held_bytes() > request_bytes_max.max(overdraft_bytes) / 2 {
+            connections.close_stalled();
+        }
+        connections.share(
+            bytes_max,
+            overdraft_bytes,
+            account.watcher_bytes + account.response_bytes + requests.held_bytes(),
+        );
+
+        let disconnected_count = connections.close_unread();
+        if disconnected_count > 0 {
+            self.disconnected_at = Some(now);
+        }
+        self.metrics.memory.disconnected.inc_by(disconnected_count);
+        self.metrics.memory.refused.inc_by(connections.take_refused_count());
+    }
+
+    fn measure_excess(&mut self, now: Instant, counted_bytes: u64) -> Excess {
+        let limit_bytes = self.settings.limit_bytes().unwrap_or(u64::MAX);
+        if limit_bytes < resident::LIMIT_BYTES_MIN {
+            return Excess::default();
+        }
+
+        let reserve_bytes = Shares::of(limit_bytes).reserve_bytes;
+        let Some(resident_bytes) = resident::bytes_trimmed_to(limit_bytes - reserve_bytes) else {
+            return Excess::default();
+        };
+        let excess_bytes = resident_bytes.saturating_sub(counted_bytes);
+
         // What the start has freed has not lasted yet.
-        let excess_bytes =
-            if self.excesses.is_empty() { 0 } else { resident_bytes.saturating_sub(counted_bytes) };
-        self.excesses.push_back((now, excess_bytes));
+        self.excesses.push_back((
+            now,
+            if self.excesses.is_empty() { excess_bytes.min(reserve_bytes) } else { excess_bytes },
+        ));
         while self.excesses.get(1).is_some_and(|(at, _)| now.since_ns(*at) >= LASTING_NS) {
             self.excesses.pop_front();
         }
-        self.excesses.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0)
+
+        let lasting_bytes = self.excesses.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
+        let is_pressing = resident_bytes > limit_bytes - reserve_bytes;
+        Excess { lasting_bytes, pressing_bytes: if is_pressing { excess_bytes } else { lasting_bytes } }
     }
 }
 
+/// The resident memory at which clients are disconnected, whatever the account says. Under a small limit, that is as
+/// soon as their overdraft is used up.
+fn process_bytes_max(limit_bytes: u64) -> u64 {
+    /// For the kernel's tables, and for what threads allocate until a closed connection has freed its memory.
+    const MARGIN_BYTES: u64 = 8 << 20;
+
+    let shares = Shares::of(limit_bytes);
+    let margin_bytes = MARGIN_BYTES.min(shares.reserve_bytes - shares.overdraft_bytes());
+    peak_bytes_max(limit_bytes).min(limit_bytes - margin_bytes)
+}
+
 /// Which share of the limit is nearly used, and the parts with at least 1 % of the limit. `None`: no share is.
-fn shortage(account: &MemoryAccount, limit_bytes: u64) -> Option<String> {
+fn shortage(account: &MemoryAccount, limit_bytes: u64, has_disconnected: bool) -> Option<String> {
     let percent = |bytes: u64, bytes_max: u64| 100 * bytes / bytes_max.max(1);
     let of_data = percent(account.data_bytes(), account.data_bytes_max(limit_bytes));
-    let of_clients = percent(
-        account.watcher_bytes + account.program.connection_bytes,
-        account.watcher_bytes + account.connection_bytes_max(limit_bytes),
-    );
-    let (percent, share) = (of_data, "data").max((of_clients, "connections and watchers"));
+    let of_clients = percent(account.client_bytes(), account.client_bytes_max(limit_bytes));
+    let (percent, share) = (of_data, "data").max((of_clients, "clients"));
     if percent < SHORT_PERCENT {
-        return None;
+        return has_disconnected.then(|| {
+            format!("{of_clients} % of its memory for clients, but ran out of it in the last minute")
+        });
     }
     let mut parts: Vec<_> = account.parts().filter(|(_, bytes)| *bytes >= limit_bytes / 100).collect();
     parts.sort_by_key(|(_, bytes)| Reverse(*bytes));

@@ -208,7 +208,8 @@ async fn assemble<D: Disk, C: MemberClock>(
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     let metrics = new_metrics(config, identity, &core_handle);
-    let memory = MemoryKeeper::new(config.memory, &mut node, &core_handle, &metrics, disk.clone());
+    let memory = MemoryKeeper::new(config, &mut node, &core_handle, &metrics, disk.clone())
+        .map_err(StartError::Thread)?;
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(
         config.store.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns),

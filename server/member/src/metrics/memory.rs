@@ -6,6 +6,7 @@ use holdfast_net::request_memory::RequestMemory;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntGauge, Opts};
 
 use super::Registrar;
+use super::quotas::QuotaMetrics;
 
 /// The limits, and their use.
 #[derive(Clone, Debug)]
@@ -17,10 +18,15 @@ pub struct MemoryMetrics {
     waiting_requests: IntGauge,
     waiting_watchers: IntGauge,
     pub(crate) unread_ended: IntCounter,
+    pub(crate) quotas: QuotaMetrics,
     parts: GaugeVec,
     limit_bytes: Gauge,
     data_bytes: Gauge,
     data_limit_bytes: Gauge,
+    client_bytes: Gauge,
+    client_limit_bytes: Gauge,
+    pub(crate) refused: IntCounter,
+    pub(crate) disconnected: IntCounter,
 }
 
 impl MemoryMetrics {
@@ -30,6 +36,7 @@ impl MemoryMetrics {
                 Opts::new("holdfast_memory_bytes", "The memory of the member, by its use."),
                 &["part"],
             )),
+            quotas: QuotaMetrics::new(registrar),
             limit_bytes: registrar
                 .float("holdfast_memory_limit_bytes", "The memory limit; 0 if there is none."),
             data_bytes: registrar.float(
@@ -39,6 +46,19 @@ impl MemoryMetrics {
             data_limit_bytes: registrar.float(
                 "holdfast_memory_data_limit_bytes",
                 "The memory of the data at which the member raises NOSPACE; 0 without a memory limit.",
+            ),
+            client_bytes: registrar.float("holdfast_memory_client_bytes", "All memory that clients hold."),
+            client_limit_bytes: registrar.float(
+                "holdfast_memory_client_limit_bytes",
+                "The memory of clients from which the largest one is refused; 0 without a memory limit.",
+            ),
+            refused: registrar.counter(
+                "holdfast_client_memory_refused_total",
+                "Calls, streams, watchers and leases that were refused to the clients that hold most.",
+            ),
+            disconnected: registrar.counter(
+                "holdfast_client_memory_disconnected_total",
+                "Connections that were closed, because others needed their memory.",
             ),
             unread_ended: registrar.counter(
                 "holdfast_client_memory_unread_ended_total",
@@ -76,6 +96,8 @@ impl MemoryMetrics {
             self.parts.with_label_values(&[part]).set(bytes as f64);
         }
         self.limit_bytes.set(limit_bytes.unwrap_or(0) as f64);
+        self.client_bytes.set(account.client_bytes() as f64);
+        self.client_limit_bytes.set(limit_bytes.map_or(0, |bytes| account.client_bytes_max(bytes)) as f64);
         self.data_bytes.set(account.data_bytes() as f64);
         self.data_limit_bytes.set(limit_bytes.map_or(0, |bytes| account.data_bytes_max(bytes)) as f64);
     }

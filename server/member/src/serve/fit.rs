@@ -19,7 +19,8 @@ const MIB: u64 = 1 << 20;
 /// Watches the process until `resident::end_start`. Its data survives an end at any moment.
 pub fn watch_start(memory: &MemorySettings, directory: &DataDir) -> io::Result<()> {
     resident::measure();
-    let Some(limit_bytes) = memory.limit_bytes().filter(|bytes| *bytes >= resident::LIMIT_BYTES_MIN) else {
+    let Some(limit_bytes) = memory.strict_limit_bytes().filter(|bytes| *bytes >= resident::LIMIT_BYTES_MIN)
+    else {
         return Ok(());
     };
     let needed_mib = needed_bytes(limit_bytes, directory).div_ceil(MIB);

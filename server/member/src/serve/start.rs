@@ -172,7 +172,11 @@ fn read_data(
 ) -> Result<Option<Stored>, ServeError> {
     let storage = &config.storage;
     match boot::read(config, host, limits, journal::read_size(&directory.member)) {
-        Ok(stored) => Ok(Some(stored)),
+        Ok(stored) => {
+            // The threads that start next would settle in what the reading has freed.
+            crate::host::memory::collect(true);
+            Ok(Some(stored))
+        }
         Err(StartError::Boot(removed @ BootError::Removed { .. })) => {
             warn!(error = REMOVED, detail = %removed, "server error");
             Ok(None)

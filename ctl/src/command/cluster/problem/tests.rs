@@ -45,6 +45,8 @@ fn probe(id: u64, status: Result<pb::StatusResponse, String>) -> Probe {
         is_holdfast: false,
         equality: None,
         memory_shortage: None,
+        quota_rules: None,
+        quota_problems: Vec::new(),
         slow_flush_ms: None,
         file_ends_s: [].into(),
         certificate_end_s: Some(NOW_S + 90 * DAY_S),
@@ -114,7 +116,7 @@ Needs attention:
   with `member remove ab`.
 - m2 has raised the alarm NOSPACE: its data has reached the quota, and the cluster accepts no writes
   that need space. Delete keys and compact old revisions (etcd then needs `defrag` too), or raise
-  --quota-backend-bytes. Then run `alarm disarm`.
+  --quota-backend-bytes, and the memory limit if that is short. Then run `alarm disarm`.
 - m1 reports: the disk does not return.
 - m1 uses 88 % of its quota (1.9 GB of 2.1 GB). When it is full, writes fail. Delete keys and
   compact old revisions, then run `defrag`, or raise --quota-backend-bytes.

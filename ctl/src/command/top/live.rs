@@ -1,0 +1,94 @@
+//! What the members report about this moment: their connections, the quotas of prefixes, and blocked clients.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
+use holdfast_api::proto::holdfast::v1::{ClientBlock, ClientUsage, GroupUsage, UsageRequest};
+use holdfast_client::Client;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use crate::command::cluster::overview::{MemberView, Overview, is_unstarted};
+
+/// Clients, blocks and reasons each have the name of their member.
+#[derive(Debug, Default)]
+pub(crate) struct Live {
+    pub clients: Vec<(String, ClientUsage)>,
+    /// Each as the member with the least room sees it.
+    pub groups: Vec<GroupUsage>,
+    pub blocks: Vec<(String, ClientBlock)>,
+    pub missing: Vec<(String, String)>,
+}
+
+impl Live {
+    pub async fn read(
+        client: &Client,
+        overview: &Overview,
+        prefix: &[u8],
+        timeout: Duration,
+        count_max: usize,
+    ) -> Live {
+        let read = |mut service: UsageClient<Channel>| async move {
+            service.read(client.request(UsageRequest {})).await
+        };
+        let mut live = Live::default();
+        for (member, usage) in ask_members(client, overview, timeout, read).await {
+            match usage {
+                Ok(usage) => {
+                    live.clients.extend(usage.clients.into_iter().map(|client| (member.clone(), client)));
+                    live.blocks.extend(usage.blocks.into_iter().map(|block| (member.clone(), block)));
+                    live.groups.extend(usage.groups);
+                }
+                Err(why) => live.missing.push((member, why)),
+            }
+        }
+
+        live.clients.sort_by_key(|(_, client)| Reverse(client.weight()));
+        live.clients.truncate(count_max);
+
+        live.groups.retain(|group| group.prefix.starts_with(prefix) || prefix.starts_with(&group.prefix));
+        live.groups.sort_by_key(percent);
+        let fullest: BTreeMap<_, _> =
+            live.groups.into_iter().map(|group| (group.prefix.clone(), group)).collect();
+        live.groups = fullest.into_values().collect();
+        live.groups.sort_by_key(|group| Reverse((percent(group), group.bytes)));
+        live.groups.truncate(count_max);
+        live
+    }
+}
+
+/// `None`: it has no quota.
+pub(crate) fn percent(group: &GroupUsage) -> Option<u64> {
+    group.bytes.saturating_mul(100).checked_div(group.quota_bytes)
+}
+
+/// Makes a call on each member that has started. Returns its name with the response, or with the reason for none.
+pub(crate) async fn ask_members<T, F: Future<Output = Result<Response<T>, Status>>>(
+    client: &Client,
+    overview: &Overview,
+    timeout: Duration,
+    call: impl Fn(UsageClient<Channel>) -> F,
+) -> Vec<(String, Result<T, String>)> {
+    let silence = || "no response".to_owned();
+    let ask = async |view: &MemberView| {
+        let endpoint = &view.report.as_ref().map_err(|_| silence())?.endpoint;
+        let channel = client.channel_to(endpoint).await.map_err(|error| error.to_string())?;
+        call(UsageClient::new(channel)).await.map(Response::into_inner).map_err(|status| {
+            match status.code() {
+                Code::Unimplemented => "its server does not support this".to_owned(),
+                _ => status.message().to_owned(),
+            }
+        })
+    };
+
+    let started: Vec<&MemberView> =
+        overview.members.iter().filter(|view| !is_unstarted(&view.member)).collect();
+    let results =
+        join_all(started.iter().map(|view| tokio::time::timeout(timeout, ask(view))).collect::<Vec<_>>())
+            .await;
+    let names = started.iter().map(|view| overview.name_of(view.member.id));
+    names.zip(results.into_iter().map(|result| result.unwrap_or_else(|_| Err(silence())))).collect()
+}

@@ -1,0 +1,65 @@
+//! Requests about clients, which the core loop serves between two turns.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_api::proto::holdfast::v1::{DisconnectRequest, DisconnectResponse, UsageResponse};
+use holdfast_core::Node;
+use tokio::sync::oneshot;
+
+use super::{CoreHandle, Inbound};
+use crate::connection_memory::{Traffic, lock};
+
+#[derive(Debug)]
+pub enum UsageRequest {
+    Read {
+        earlier: TrafficSample,
+        reply: oneshot::Sender<UsageResponse>,
+    },
+    Disconnect {
+        request: DisconnectRequest,
+        /// The number of the caller's connection.
+        caller: Option<u64>,
+        /// The error says what is wrong with the request.
+        reply: oneshot::Sender<Result<DisconnectResponse, String>>,
+    },
+}
+
+/// The traffic of each connection, by its number, as it was some time ago.
+#[derive(Debug)]
+pub struct TrafficSample {
+    pub by_connection: BTreeMap<u64, Traffic>,
+    pub age: Duration,
+}
+
+impl CoreHandle {
+    /// `None`: the core loop has ended.
+    #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport has no connections"))]
+    pub(crate) async fn ask_about_usage<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> UsageRequest,
+    ) -> Option<T> {
+        let (reply, response) = oneshot::channel();
+        lock(&self.shared.usage_requests).push(request(reply));
+
+        // An empty batch wakes the loop.
+        self.send(Inbound::Batch(Vec::new())).ok()?;
+        tokio::select! {
+            biased;
+            response = response => response.ok(),
+            () = self.stopped() => None,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn take_usage_requests(&self) -> Vec<UsageRequest> {
+        std::mem::take(&mut lock(&self.shared.usage_requests))
+    }
+
+    /// Finds the users of some connections with new credentials.
+    #[doc(hidden)]
+    pub fn identify_clients(&self, node: &Node) {
+        self.connection_memory()
+            .identify(|credentials| node.user_of(&self.verify_token(credentials)).to_owned());
+    }
+}

@@ -1,0 +1,50 @@
+//! `--quotas-file`
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use holdfast_core::quotas::QuotaRules;
+
+use super::report::Report;
+use super::value::Settings;
+use super::{MemorySettings, text_file};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QuotasFile {
+    path: PathBuf,
+    /// Whether there is something for a percentage to refer to.
+    has_store_quota: bool,
+    /// The last valid contents.
+    pub rules: Arc<QuotaRules>,
+}
+
+impl QuotasFile {
+    pub(super) fn of(
+        settings: &Settings,
+        memory: &MemorySettings,
+        report: &mut Report,
+    ) -> Option<QuotasFile> {
+        let path = Some(settings.text("quotas-file")).filter(|path| !path.is_empty())?.into();
+        let mut file =
+            QuotasFile { path, has_store_quota: memory.quota_bytes().is_some(), rules: Arc::default() };
+        match file.read() {
+            Ok(rules) => file.rules = Arc::new(rules),
+            Err(why) => report.refuse(format!("--quotas-file: {why}")),
+        }
+        Some(file)
+    }
+
+    /// Errors: the place, and what is wrong there.
+    pub fn read(&self) -> Result<QuotaRules, String> {
+        let path = self.path.display();
+        let text = text_file::read(&self.path).map_err(|error| error.to_string())?;
+        let rules =
+            text.parse::<QuotaRules>().map_err(|error| format!("{path}:{}: {}", error.line, error.what))?;
+        if rules.has_percentage() && !self.has_store_quota {
+            return Err(format!(
+                "{path}: a percentage needs a quota for the store, but --quota-backend-bytes is negative"
+            ));
+        }
+        Ok(rules)
+    }
+}

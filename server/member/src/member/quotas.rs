@@ -1,0 +1,147 @@
+//! Passes the rules of `--quotas-file` to the node, and reports how full their groups are.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_api::server_info::{QUOTA_PROBLEM_KEY, QUOTA_RULES_KEY};
+use holdfast_core::FurtherInput;
+use holdfast_core::base::Instant;
+use holdfast_core::quotas::{CREATION_PERCENT, GroupUse, QuotaRules, WARNING_PERCENT};
+use holdfast_net::core_handle::CoreHandle;
+use holdfast_net::go::humanize;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use super::observed_node::ObservedNode;
+use crate::config::quotas::QuotasFile;
+use crate::host::worker;
+use crate::metrics::Metrics;
+
+/// The time between two readings of the file, and between two reports.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The number of rules that a status names.
+const PROBLEMS_MAX: usize = 10;
+
+pub(super) struct Quotas {
+    contents: watch::Receiver<Contents>,
+    problems: watch::Sender<Vec<String>>,
+    /// By the number of each rule, the use of its fullest group at the last report, in percent.
+    fullest: BTreeMap<u32, u64>,
+    due: Instant,
+}
+
+struct Contents {
+    rules: Arc<QuotaRules>,
+    /// Whether the file has become invalid since it had these rules.
+    is_outdated: bool,
+}
+
+impl Quotas {
+    /// Errors: the system cannot start a thread.
+    pub fn start(file: QuotasFile, node: &mut ObservedNode, core_handle: &CoreHandle) -> io::Result<Quotas> {
+        node.pass(FurtherInput::PrefixQuotas(Arc::clone(&file.rules)));
+        let (sender, contents) =
+            watch::channel(Contents { rules: Arc::clone(&file.rules), is_outdated: false });
+        let member = core_handle.clone();
+        worker::start("quotas-file", move || follow(file, sender, member))?;
+
+        let (problems, reported) = watch::channel(Vec::new());
+        let current = contents.clone();
+        core_handle.report_in_status(QUOTA_PROBLEM_KEY, move || reported.borrow().clone());
+        core_handle.report_in_status(QUOTA_RULES_KEY, move || {
+            Vec::from_iter(current.borrow().rules.hash().map(|hash| format!("{hash:08x}")))
+        });
+        Ok(Quotas { contents, problems, fullest: BTreeMap::new(), due: Instant(0) })
+    }
+
+    pub fn update(&mut self, now: Instant, node: &mut ObservedNode, metrics: &Metrics) {
+        if now < self.due {
+            return;
+        }
+        self.due = now.plus_ns(INTERVAL.as_nanos() as u64);
+
+        let contents = self.contents.borrow_and_update();
+        if contents.has_changed() {
+            node.pass(FurtherInput::PrefixQuotas(Arc::clone(&contents.rules)));
+        }
+        let is_outdated = contents.is_outdated;
+        drop(contents);
+
+        let mut groups: Vec<GroupUse> = node.groups().filter(|group| group.quota_bytes.is_some()).collect();
+        groups.sort_by_key(GroupUse::percent);
+        let fullest: BTreeMap<u32, GroupUse> = groups.into_iter().map(|group| (group.rule, group)).collect();
+
+        let mut problems = Vec::from_iter(is_outdated.then(|| {
+            "cannot use its --quotas-file, and keeps the earlier rules. Its log has the line.".to_owned()
+        }));
+        for (rule, group) in fullest.iter().filter(|(_, group)| group.percent() >= WARNING_PERCENT) {
+            if self.fullest.get(rule).is_none_or(|percent| *percent < WARNING_PERCENT) {
+                warn!(rule, prefix = %group, percent = group.percent(), "a prefix nears its quota (--quotas-file)");
+            }
+            problems.push(problem(group));
+        }
+        problems.truncate(PROBLEMS_MAX);
+        self.problems.send_replace(problems);
+
+        let earlier = std::mem::replace(
+            &mut self.fullest,
+            fullest.iter().map(|(rule, group)| (*rule, group.percent())).collect(),
+        );
+        metrics.memory.quotas.set(&earlier, &self.fullest, is_outdated);
+    }
+}
+
+fn problem(group: &GroupUse) -> String {
+    let effect = if group.is_enforced {
+        format!("New keys that would take it beyond {CREATION_PERCENT} % are refused.")
+    } else {
+        "The rule only warns.".to_owned()
+    };
+    format!(
+        "has a prefix at {} % of its quota (rule {} of --quotas-file). {effect} `top` names the prefix.",
+        group.percent(),
+        group.rule
+    )
+}
+
+/// The error for a put that does not fit.
+pub(super) fn refusal(group: &GroupUse) -> String {
+    format!(
+        "holdfast: the prefix \"{group}\" has no room for this write: it uses {} of {}, and with the write may \
+         use {CREATION_PERCENT} % for a new key, or all for an update (--quotas-file); write less, or delete keys and \
+         then compact; its history is {}",
+        humanize::bytes(group.bytes),
+        humanize::bytes(group.quota_bytes.unwrap_or(0)),
+        humanize::bytes(group.history_bytes)
+    )
+}
+
+/// Reads the file until the member ends. An editor may be in the middle of writing it, so new contents count only when
+/// they are read twice.
+async fn follow(file: QuotasFile, contents: watch::Sender<Contents>, member: CoreHandle) {
+    let mut accepted = Ok(QuotaRules::clone(&file.rules));
+    let mut previous = accepted.clone();
+    while tokio::time::timeout(INTERVAL, member.stopped()).await.is_err() {
+        let read = file.read();
+        if read == previous && read != accepted {
+            accepted = read.clone();
+            match &read {
+                Ok(rules) => {
+                    if rules.is_empty() {
+                        warn!("--quotas-file has no rules any more, so no prefix has a quota");
+                    } else {
+                        info!("read new rules from --quotas-file");
+                    }
+                    contents.send_replace(Contents { rules: Arc::new(rules.clone()), is_outdated: false });
+                }
+                Err(error) => {
+                    warn!(error, "cannot use --quotas-file; the earlier rules stay in force");
+                    contents.send_modify(|contents| contents.is_outdated = true);
+                }
+            }
+        }
+        previous = read;
+    }
+}

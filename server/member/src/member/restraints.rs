@@ -1,0 +1,125 @@
+//! Refuses single clients: those that an operator has blocked, and those whose leases fill the member.
+
+use holdfast_api::proto::holdfast::v1::UsageResponse;
+use holdfast_core::base::{Instant, LeaseId};
+use holdfast_core::{Credentials, Node, Request, Status};
+use holdfast_net::core_handle::usage::UsageRequest;
+use holdfast_net::core_handle::{CoreHandle, Origin};
+
+use super::blocks::{self, Blocks};
+use super::lease_owners::LeaseOwners;
+use super::usage;
+
+/// Leases are data. From this use of the data's share on, they are refused to the clients that hold most.
+const SHORT_PERCENT: u64 = 90;
+/// About the memory of a lease with its reserve.
+const LEASE_BYTES: u64 = 512;
+const SWEPT_PER_UPDATE: usize = 1000;
+const CLOSED_INTERVAL_NS: u64 = 250_000_000;
+
+#[derive(Default)]
+pub(super) struct Restraints {
+    blocks: Blocks,
+    lease_owners: LeaseOwners,
+    closed_noted_at: Instant,
+    /// While the data is short of memory, the leases that a client may have.
+    leases_max: Option<u64>,
+}
+
+pub(super) struct Sender<'a> {
+    pub origin: Origin,
+    pub credentials: &'a Credentials,
+}
+
+impl Restraints {
+    /// The error for a sender that is blocked.
+    pub fn block_of(&self, now: Instant, node: &Node, sender: &Sender<'_>) -> Option<String> {
+        if self.blocks.is_empty() {
+            None
+        } else {
+            self.blocks.refusal(now, sender.origin, node.user_of(sender.credentials))
+        }
+    }
+
+    /// Errors: the status for the client, and its text.
+    pub fn check(
+        &self,
+        now: Instant,
+        node: &Node,
+        sender: &Sender<'_>,
+        request: &Request,
+    ) -> Result<(), (Status, String)> {
+        if let Some(reason) = self.block_of(now, node, sender).filter(|_| !blocks::is_never_blocked(request))
+        {
+            return Err((Status::PermissionDenied, reason));
+        }
+
+        let (Request::LeaseGrant(_), Some(count_max)) = (request, self.leases_max) else { return Ok(()) };
+        let count = self.lease_owners.count_of_client(sender.origin, node.user_of(sender.credentials));
+        if count <= count_max {
+            return Ok(());
+        }
+        let reason = format!(
+            "holdfast: the member has no memory for more leases (--memory-limit-bytes), and this client holds \
+             {count}; revoke some"
+        );
+        Err((Status::TooManyRequests, reason))
+    }
+
+    pub fn on_grant(&mut self, node: &Node, id: LeaseId, origin: Origin, user: String) {
+        if origin != Origin::Member {
+            self.lease_owners.on_grant(id, origin, user, &node.state().leases);
+        }
+    }
+
+    pub fn update(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        core_handle: &CoreHandle,
+        data_bytes_max: Option<u64>,
+    ) {
+        self.blocks.expire(now);
+        self.lease_owners.sweep(&node.state().leases, SWEPT_PER_UPDATE);
+
+        // A client's leases may take a quarter of the room that is left.
+        let data_bytes = node.memory().data_bytes();
+        let is_short = |bytes_max: &u64| (bytes_max / 100 * SHORT_PERCENT..*bytes_max).contains(&data_bytes);
+        self.leases_max =
+            data_bytes_max.filter(is_short).map(|bytes_max| (bytes_max - data_bytes) / 4 / LEASE_BYTES);
+        if self.leases_max.is_some() && now.since_ns(self.closed_noted_at) >= CLOSED_INTERVAL_NS {
+            self.note_closed(now, core_handle);
+        }
+    }
+
+    fn note_closed(&mut self, now: Instant, core_handle: &CoreHandle) {
+        let open = core_handle.connection_memory().connections().iter().map(|it| it.origin()).collect();
+        self.lease_owners.note_closed(&open);
+        self.closed_noted_at = now;
+    }
+
+    /// Serves the requests of `holdfastctl top` and `holdfastctl client`. Their callers may no longer wait.
+    pub fn serve_operators(&mut self, now: Instant, node: &Node, core_handle: &CoreHandle) {
+        for request in core_handle.take_usage_requests() {
+            core_handle.identify_clients(node);
+            match request {
+                UsageRequest::Read { earlier, reply } => {
+                    self.note_closed(now, core_handle);
+                    let clients = usage::of_clients(
+                        &usage::take_census(node, core_handle),
+                        &earlier,
+                        &self.lease_owners,
+                    );
+                    let blocks = self.blocks.report(now);
+                    reply
+                        .send(UsageResponse { header: None, clients, groups: usage::of_groups(node), blocks })
+                        .ok();
+                }
+                UsageRequest::Disconnect { request, caller, reply } => {
+                    let connections = core_handle.connection_memory().connections();
+                    reply.send(self.blocks.disconnect(now, &request, &connections, caller)).ok();
+                }
+            }
+        }
+    }
+}
