@@ -475,7 +475,7 @@ fn apply_conf(state: &mut State, index: LogIndex, term: Term, command: ConfComma
     let id = command.header.id;
     let applied = |result, change| Applied { index, term, id, result, change };
     if !command.is_bootstrap() && !state.seen.admit(id) {
-        // Without an id, its caller goes on waiting, and gets a timeout.
+        // Without an id, its caller learns only that the result is unknown.
         return Applied { id: RequestId::default(), ..applied(None, Change::None) };
     }
     let permitted = permit::check_named_admin(&state.auth, &command.header.user);

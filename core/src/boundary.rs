@@ -205,6 +205,9 @@ pub enum FurtherInput {
     /// Replaces the [`quotas`](crate::quotas) for prefixes. The next turns count the groups, and until then the earlier
     /// rules apply. A turn should follow.
     PrefixQuotas(Arc<QuotaRules>),
+    /// The connections with this member have closed, and it has not answered a new one within a few round trips. The
+    /// node acts as on [`PeerEnded`](FurtherInput::PeerEnded), although only the network may have failed.
+    PeerDisconnected(MemberId),
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
@@ -278,6 +281,19 @@ pub enum FurtherOutput {
     ObstructingResponse(WaiterId),
     /// This turn refuses the waiter with [`Status::TooManyRequests`], because of the quota of this group.
     QuotaExceeded(WaiterId, Box<GroupUse>),
+    /// The node has given up this leader because of [`FurtherInput::PeerDisconnected`].
+    LeaderDisconnected(MemberId),
+    /// With [`FurtherInput::OrderedElections`]: this leader hands over, because its disk has been much slower than
+    /// those of a majority for seconds.
+    #[non_exhaustive]
+    SlowDisk {
+        /// The member that is asked to lead.
+        successor: MemberId,
+        /// How long the last entry has taken to reach this disk.
+        own_ns: u64,
+        /// How long it has taken until a majority had acknowledged it.
+        majority_ns: u64,
+    },
 }
 
 /// How long a client may hold memory without reading while others wait for it. Their requests outlast this time.

@@ -36,6 +36,7 @@ mod clients;
 mod cluster;
 mod commit;
 mod decoding;
+mod disk_race;
 mod etcd_move;
 mod figures;
 mod further;
@@ -228,6 +229,7 @@ impl Node {
             Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
             Input::PasswordHashed { job, hash } => {
                 let (caller, command) = self.requests.authentication.on_password_hashed(job, hash);
+                self.memory.promises.on_hashed(self.requests.proposals.next_counter());
                 self.requests.propose(turn, view, caller, command);
             }
             Input::PasswordChecked { job, fits, entropy } => {
@@ -250,11 +252,7 @@ impl Node {
                 self.log_proposals(turn);
                 self.on_peer(turn, from, message);
             }
-            Input::Unreachable { member } => {
-                self.cluster.on_unreachable(member, turn.now);
-                self.log_proposals(turn);
-                self.consensus.report_unreachable(member);
-            }
+            Input::Unreachable { member } => self.on_unreachable(turn, member),
             Input::Recalled { moments } => {
                 if let Some(compactor) = &mut self.auto_compactor {
                     compactor.recall(turn.now, &moments);

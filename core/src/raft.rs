@@ -41,6 +41,7 @@ use durability::DurabilityTracker;
 use removal_notice::RemovalNotice;
 pub(crate) use restraint::{Position, Restraint};
 use storage::RaftStorage;
+pub(crate) use succession::Evidence;
 use succession::Succession;
 
 /// Term of the entries that a new cluster starts with. Elections start with the next term.
@@ -156,6 +157,8 @@ pub struct Consensus {
     /// Number of elections started, so that each gets a different timeout.
     attempt: u64,
     succession: Succession,
+    /// On a leader: the followers that it had heard at its last check of the quorum.
+    counted_followers: Vec<u64>,
     restraint: Restraint,
     /// Whether this member may be unable to win any election, because of a move from etcd.
     may_lose: bool,
@@ -233,6 +236,7 @@ impl Consensus {
             seed,
             attempt: 0,
             succession: Succession::default(),
+            counted_followers: Vec::new(),
             restraint: Restraint::default(),
             may_lose: false,
             durability,
@@ -455,10 +459,13 @@ impl Consensus {
             return None;
         }
         let followers = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.config.id.0);
-        let connected = followers.filter(|(_, progress)| progress.recent_active);
+        let connected =
+            followers.filter(|(id, progress)| progress.recent_active || self.counted_followers.contains(id));
         connected
-            .map(|(_, progress)| match progress.state {
-                ProgressState::Snapshot => progress.matched.max(progress.pending_snapshot),
+            .map(|(id, progress)| match progress.state {
+                ProgressState::Snapshot if !self.has_entries_for(MemberId(*id)) => {
+                    progress.matched.max(progress.pending_snapshot)
+                }
                 _ => progress.matched,
             })
             .min()

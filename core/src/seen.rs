@@ -77,6 +77,14 @@ impl AppliedRequests {
         is_new
     }
 
+    /// Whether `admit` would refuse `id`.
+    pub fn contains(&self, id: RequestId) -> bool {
+        self.members.get(&id.member).is_some_and(|window| {
+            let has_counter = id.counter <= window.floor || window.above.contains(&id.counter);
+            id.epoch < window.epoch || (id.epoch == window.epoch && has_counter)
+        })
+    }
+
     /// A hash of the newest run of each member, and of the number of its applied proposals.
     /// Members compare it, so all releases must compute the same one.
     pub(crate) fn fingerprint(&self) -> u64 {

@@ -95,6 +95,10 @@ pub enum Event {
     LeaderEnded {
         member: Id,
     },
+    /// The connections with the leader have closed and it answers no new one, so this member has stopped to follow it.
+    LeaderDisconnected {
+        member: Id,
+    },
     /// This member asks for votes.
     Campaign {
         term: u64,
@@ -324,6 +328,7 @@ pub enum HandOverReason {
     Request,
     Shutdown,
     StalledDisk,
+    SlowDisk,
 }
 
 /// What a member has seen of the client that holds a lease. It is recorded at the first renewal from an address, at the

@@ -95,6 +95,8 @@ struct Election {
     votes: BTreeSet<(u64, Id)>,
     /// The latest request for a transfer of leadership, until its reply.
     request: Option<(WaiterId, HandOverReason)>,
+    /// Whether the leader has begun a transfer because of its slow disk.
+    has_slow_disk: bool,
 }
 
 /// Of many failures in a row, only the first is recorded, and the first that a certificate has caused.
@@ -287,7 +289,9 @@ impl Observer {
             MessageType::MsgTimeoutNow if election.handed_over_term < term => {
                 election.handed_over_term = term;
                 let requested = election.request.take().filter(|_| !node.gauges().is_stalled);
-                let reason = requested.map_or(HandOverReason::StalledDisk, |(_, reason)| reason);
+                let is_slow = std::mem::take(&mut election.has_slow_disk) && !node.gauges().is_stalled;
+                let of_disk = if is_slow { HandOverReason::SlowDisk } else { HandOverReason::StalledDisk };
+                let reason = requested.map_or(of_disk, |(_, reason)| reason);
                 Event::HandedOver { term, to, reason }
             }
             _ => return,
@@ -324,7 +328,13 @@ impl Observer {
     /// Call it for each further output of a turn, after `after_turn`.
     pub fn on_output(&mut self, output: &FurtherOutput) {
         match output {
-            FurtherOutput::LeaderEnded(leader) => self.on_leader_ended(leader.0),
+            FurtherOutput::LeaderEnded(leader) => {
+                self.on_leader_gone(leader.0, Event::LeaderEnded { member: leader.0 })
+            }
+            FurtherOutput::LeaderDisconnected(leader) => {
+                self.on_leader_gone(leader.0, Event::LeaderDisconnected { member: leader.0 })
+            }
+            FurtherOutput::SlowDisk { .. } => self.on_slow_disk(),
             FurtherOutput::LeaseEnded(lease) => {
                 self.is_due |= lease.has_expired;
                 let now_ms = self.now_ms;
@@ -337,15 +347,27 @@ impl Observer {
         }
     }
 
+    /// The handover may already be among the events of this turn.
+    fn on_slow_disk(&mut self) {
+        let recorded = self.events.iter_mut().rev().find_map(|(at_ms, event)| match event {
+            Event::HandedOver { reason, .. } if *at_ms == self.now_ms => Some(reason),
+            _ => None,
+        });
+        match recorded {
+            Some(reason) => *reason = HandOverReason::SlowDisk,
+            None => self.election.has_slow_disk = true,
+        }
+    }
+
     /// The silence is recorded at once, since the leader may be back before it has become long.
-    fn on_leader_ended(&mut self, member: Id) {
+    fn on_leader_gone(&mut self, member: Id, event: Event) {
         if let Some(Link { next_message, .. }) = self.links.get_mut(&member)
             && next_message.becomes_long(0)
         {
             let ms = self.now_ms - next_message.since_ms;
             self.record(Event::Silent { member, ms });
         }
-        self.record(Event::LeaderEnded { member });
+        self.record(event);
     }
 
     /// A connection to a member has failed for a reason, or is established (`None`).

@@ -53,6 +53,7 @@ impl Incident {
                 | Event::Heard { .. }
                 | Event::Reconnected { .. }
                 | Event::LeaderEnded { .. }
+                | Event::LeaderDisconnected { .. }
                 | Event::SlowLink { .. }
                 | Event::SlowLinkEnded { .. }
                 | Event::DiskStalled { .. }

@@ -100,7 +100,8 @@ fn orders_elections(incident: &Incident) -> bool {
 /// Whether the replay must hide the end of a process from the others, as a power loss does.
 fn is_silent(incident: &Incident, trouble: &Trouble) -> bool {
     let is_evidence = |entry: &Entry| {
-        entry.event == Event::LeaderEnded { member: trouble.member }
+        matches!(entry.event, Event::LeaderEnded { member } | Event::LeaderDisconnected { member }
+            if member == trouble.member)
             && trouble.overlaps(entry.at_ms, entry.at_ms)
     };
     orders_elections(incident) && !incident.entries().any(|(_, entry)| is_evidence(entry))

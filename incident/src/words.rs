@@ -99,7 +99,10 @@ pub fn event(names: &Names, member: Id, event: &Event) -> String {
         Event::Heard { member, ms } => format!("hears {} again after {}", name(member), duration(*ms)),
         Event::Disconnected { member, why } => format!("has no connection to {}: {why}", name(member)),
         Event::LeaderEnded { member } => {
-            format!("finds that the process of the leader {} has ended", name(member))
+            format!("finds the port of the leader {} closed", name(member))
+        }
+        Event::LeaderDisconnected { member } => {
+            format!("has lost all connections with the leader {}, which answers no new one", name(member))
         }
         Event::Reconnected { member } => format!("is connected to {} again", name(member)),
         Event::SlowLink { member, round_trip_ms, .. } => {
@@ -147,6 +150,7 @@ pub(crate) fn hand_over(reason: HandOverReason) -> &'static str {
         HandOverReason::Request => "because a client has requested it",
         HandOverReason::Shutdown => "because it shuts down",
         HandOverReason::StalledDisk => "because its disk has stalled",
+        HandOverReason::SlowDisk => "because its disk is much slower than those of the others",
     }
 }
 

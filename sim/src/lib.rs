@@ -34,6 +34,8 @@ pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;
 #[cfg(not(madsim))]
+pub mod exceptions;
+#[cfg(not(madsim))]
 pub mod pairs;
 #[cfg(not(madsim))]
 pub mod record;

@@ -217,6 +217,12 @@ marks! {
     SnapshotReadFromFile,
     /// A follower gave up its leader because of evidence.
     LeaderEnded,
+    /// A leader began a transfer because its disk was much slower than the others.
+    SlowDiskHandedOver,
+    /// A healed majority served its clients, while the other members stayed cut off.
+    MajorityServed,
+    /// A process was paused or ended between two slices of a job.
+    StrikeBetweenSlices,
     /// A member had evidence that the leader had ended, which still led.
     FalseEvidence,
     /// An operator deleted leaked keys during NOSPACE.

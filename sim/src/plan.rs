@@ -76,6 +76,8 @@ pub struct MemberPlan {
     pub clock_rate: f64,
     /// During the faults, its work takes so many times as long as `Timing::work_unit_ns`.
     pub slowness: u64,
+    /// An election timeout that is shorter than that of the cluster.
+    pub election_ticks: Option<u32>,
     pub limits: Limits,
     pub sizes: Sizes,
     pub layout: LayoutConfig,
@@ -200,6 +202,8 @@ pub struct DurationPlan {
     pub ttl_ns_max: u64,
     /// Longest time for which a step stops a disk or a process.
     pub stalls_ns_max: u64,
+    /// Whether a majority must make progress before the other members heal.
+    pub heals_majority_first: bool,
 }
 
 /// All parameters of a run.
@@ -257,6 +261,8 @@ impl Plan {
         let mut plan = Plan::draw_with(seed, profile, size, &Feature::draw(seed, profile, size));
         plan.add_costs();
         plan.order_elections();
+        plan.add_lasting_faults();
+        plan.add_narrow_moments();
         if plan.settings.begins_with_etcd {
             plan.settings.differs_from_etcd = *Rng::named(seed, "differences").pick(&[0.0, 0.0, 0.3]);
         }
@@ -347,6 +353,7 @@ impl Plan {
                 recovery_ns_min: 0,
                 ttl_ns_max: 8 * SECOND,
                 stalls_ns_max: 0,
+                heals_majority_first: false,
             },
             script: Vec::new(),
             recording: None,
@@ -433,7 +440,16 @@ impl Plan {
         self.members.len() + self.membership.joining.len()
     }
 
-    /// The election timeout in true time, on the slowest clock that the plan allows.
+    pub fn election_ticks_of(&self, m: usize) -> u32 {
+        self.member(m).election_ticks.unwrap_or(u32::MAX).min(self.settings.election_ticks)
+    }
+
+    /// The election timeout of a member, by its own clock.
+    pub fn election_ns_of(&self, m: usize) -> u64 {
+        u64::from(self.election_ticks_of(m)) * self.settings.heartbeat_ns
+    }
+
+    /// The longest election timeout in true time, on the slowest clock that the plan allows.
     pub fn election_ns(&self) -> u64 {
         let ns = u64::from(self.settings.election_ticks) * self.settings.heartbeat_ns;
         (ns as f64 / (1.0 - self.drift)) as u64
@@ -510,6 +526,7 @@ fn draw_members(
         members.push(MemberPlan {
             clock_rate,
             slowness: 1,
+            election_ticks: None,
             limits,
             sizes: Sizes::default(),
             layout,

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use crate::check::{self, Checked, Violation};
 use crate::coverage::Coverage;
+use crate::exceptions::Excuses;
 use crate::marks::{Mark, Marks};
 use crate::pairs::Pairs;
 use crate::plan::{Plan, Profile};
@@ -98,6 +99,7 @@ pub fn program() -> &'static str {
 pub struct Report {
     pub counts: Counts,
     pub marks: Marks,
+    pub excuses: Excuses,
     pub coverage: Coverage,
     pub pairs: Pairs,
     pub checked: Checked,
@@ -167,7 +169,16 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
     marks.hit_if(Mark::UnansweredLost, checked.unanswered_lost > 0);
     let pairs = Pairs::of(&output.plan, &marks);
     let trace_hash = output.trace.hash();
-    Ok(Report { counts: output.counts, marks, coverage, pairs, checked, replayed, trace_hash })
+    Ok(Report {
+        counts: output.counts,
+        marks,
+        excuses: output.excuses.clone(),
+        coverage,
+        pairs,
+        checked,
+        replayed,
+        trace_hash,
+    })
 }
 
 /// Runs a plan twice. Both traces must be identical.
@@ -210,6 +221,7 @@ pub struct SeedResults {
     pub counts: Counts,
     /// For each mark, the number of runs that have hit it.
     pub marks: Marks,
+    pub excuses: Excuses,
     pub coverage: Coverage,
     pub pairs: Pairs,
     pub checked: Checked,
@@ -270,6 +282,7 @@ impl SeedResults {
     fn add(&mut self, report: &Report) {
         self.counts.add(&report.counts);
         self.marks.count_run(&report.marks);
+        self.excuses.add(&report.excuses);
         self.pairs.add(&report.pairs);
         self.coverage.add(&report.coverage);
         self.checked.add(&report.checked);
@@ -282,6 +295,7 @@ impl SeedResults {
         self.counts.add(&other.counts);
         self.marks.add(&other.marks);
         self.coverage.add(&other.coverage);
+        self.excuses.add(&other.excuses);
         self.pairs.add(&other.pairs);
         self.checked.add(&other.checked);
         self.replayed += other.replayed;

@@ -24,6 +24,7 @@ mod from_etcd;
 pub mod holders;
 mod introductions;
 mod machines;
+mod majority;
 mod messages;
 mod network;
 mod outputs;
@@ -32,6 +33,7 @@ mod recovery;
 mod releases;
 mod requests;
 mod script;
+mod strikes;
 mod turn;
 mod views;
 mod wipes;
@@ -40,6 +42,7 @@ use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
 
 use crate::check::Violation;
+use crate::exceptions::Excuses;
 use crate::history::{History, Moment};
 use crate::marks::Marks;
 use crate::plan::{MemberMachine, Plan};
@@ -88,6 +91,7 @@ pub struct RunOutput {
     /// The timelines at the end of the fault phase, if members keep them.
     pub incident: Option<Incident>,
     pub marks: Marks,
+    pub excuses: Excuses,
     pub counts: Counts,
     /// The original plan.
     pub plan: Box<Plan>,
@@ -221,7 +225,7 @@ impl World {
         let mut crash_points: Vec<u64> =
             self.machines.iter().map(|machine| machine.crash_point_count).collect();
         crash_points.resize(self.env.plan.members_max(), 0);
-        let Environment { history, failed, trace, record, marks, counts, performed, .. } = self.env;
+        let Environment { history, failed, trace, record, marks, excuses, counts, performed, .. } = self.env;
         RunOutput {
             plan: self.original_plan,
             history,
@@ -230,6 +234,7 @@ impl World {
             record,
             incident: self.ending.incident,
             marks,
+            excuses,
             counts,
             performed,
             holders: self.holders.into_iter().map(|process| process.record).collect(),

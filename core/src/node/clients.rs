@@ -7,7 +7,7 @@ use super::{Node, Turn, View};
 use crate::admit::Admitted;
 use crate::auth::Identity;
 use crate::base::{Instant, StreamId, WaiterId};
-use crate::boundary::{FurtherOutput, Input, StreamOp};
+use crate::boundary::{Effect, FurtherOutput, Input, StreamOp};
 use crate::peer::Caller;
 use crate::read::{Query, Read};
 use crate::request::{Credentials, Request, Response};
@@ -15,6 +15,25 @@ use crate::status::Status;
 
 impl Node {
     pub(super) fn on_client(
+        &mut self,
+        turn: &mut Turn<'_>,
+        waiter: WaiterId,
+        credentials: &Credentials,
+        request: Request,
+    ) {
+        let memory_count = self.memory.promises.count();
+        let quota_count = self.prefix_quotas.promises.count();
+        self.route_request(turn, waiter, credentials, request);
+
+        // A request that is refused must not keep space from others.
+        if matches!(turn.effects.last(), Some(Effect::Reply { waiter: answered, .. }) if *answered == waiter)
+        {
+            self.memory.promises.truncate(memory_count);
+            self.prefix_quotas.promises.truncate(quota_count);
+        }
+    }
+
+    fn route_request(
         &mut self,
         turn: &mut Turn<'_>,
         waiter: WaiterId,

@@ -135,8 +135,8 @@ impl ClusterView {
     }
 
     /// The voter that should lead next: one that responds to heartbeats, and of those the one connected for longest.
-    pub fn successor(&self, members: &Members, now: Instant) -> Option<MemberId> {
-        let others = members.voters().map(|voter| voter.id).filter(|id| *id != self.id);
+    pub fn successor<'a>(&self, voters: impl Iterator<Item = &'a Member>, now: Instant) -> Option<MemberId> {
+        let others = voters.map(|voter| voter.id).filter(|id| *id != self.id);
         // A member that stopped a moment ago still counts as connected, but has missed its last heartbeats.
         let is_silent = |id| {
             let silent_ns = now.since_ns(self.connections[&id].last_message);

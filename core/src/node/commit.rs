@@ -151,6 +151,8 @@ impl Node {
         self.watch.on_store_replaced(&self.machine.state.kv);
         self.relief.iter_mut().for_each(Relief::on_state_replaced);
         turn.note(Note::SnapshotInstalled { index });
+        self.requests.end_skipped_proposals(turn, &self.machine.state);
+        self.end_skipped_promises();
         self.detect_newer_run(turn);
         self.phase.on_state_replaced(turn, &self.config, &self.machine.state, self.requests.epoch());
         self.cluster.connect(turn, &self.consensus, self.machine.state.members.iter());

@@ -6,6 +6,7 @@ use super::relief::Relief;
 use super::{Node, PastSize};
 use crate::base::{LogIndex, WaiterId};
 use crate::boundary::{Effect, FurtherInput, FurtherOutput};
+use crate::raft::Evidence;
 
 impl Node {
     /// Handles an optional input, between two turns.
@@ -27,7 +28,8 @@ impl Node {
             FurtherInput::OrderedElections { round_trip_ns } => {
                 self.consensus.order_elections(self.config.heartbeat_ns, round_trip_ns)
             }
-            FurtherInput::PeerEnded(member) => self.consensus.on_ended(member),
+            FurtherInput::PeerEnded(member) => self.consensus.on_ended(member, Evidence::ClosedPort),
+            FurtherInput::PeerDisconnected(member) => self.consensus.on_ended(member, Evidence::NoAnswer),
             FurtherInput::Ledger(contents) => self.on_ledger(contents),
             FurtherInput::LedgerStored => self.trust.on_ledger_stored(),
             FurtherInput::Introduced(introduction) => self.on_introduced(*introduction),

@@ -1,5 +1,6 @@
 //! The leader that this member follows, and the duties of a leader.
 
+use super::disk_race::{DiskRace, LogProgress, SlowDisk};
 use super::pending::Event;
 use super::publish::Phase;
 use super::transfer::SnapshotSenders;
@@ -8,6 +9,7 @@ use crate::base::{Instant, MemberId};
 use crate::boundary::{FurtherOutput, Note};
 use crate::lease::Deadlines;
 use crate::peer::Caller;
+use crate::raft::Evidence;
 use crate::request::Response;
 use crate::sizes::Sizes;
 use crate::state::State;
@@ -21,6 +23,7 @@ pub(super) struct Leadership {
     /// The time of the previous turn. The renewals of this one have arrived since.
     pub renewed_at: Instant,
     pub snapshots: SnapshotSenders,
+    pub disk_race: DiskRace,
 }
 
 impl Leadership {
@@ -30,6 +33,7 @@ impl Leadership {
             deadlines: deadlines.with_checkpoints(config.lease_checkpoint_ns),
             renewed_at: Instant::default(),
             snapshots: SnapshotSenders::default(),
+            disk_race: DiskRace::default(),
         }
     }
 
@@ -46,7 +50,10 @@ impl Node {
     /// Follows the messages of a turn, since they may be older than the evidence that the leader has ended.
     pub(super) fn fill_vacancy(&mut self, turn: &Turn<'_>) {
         self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
-        self.outputs.extend(self.consensus.fill_vacancy(turn.now).map(FurtherOutput::LeaderEnded));
+        self.outputs.extend(self.consensus.fill_vacancy(turn.now).map(|(leader, evidence)| match evidence {
+            Evidence::ClosedPort => FurtherOutput::LeaderEnded(leader),
+            Evidence::NoAnswer => FurtherOutput::LeaderDisconnected(leader),
+        }));
     }
 
     /// Notices a change of leader.
@@ -95,20 +102,50 @@ impl Node {
         if !self.consensus.is_leader() || self.consensus.is_sole_voter() {
             return turn.reply(caller, Ok(Response::MoveLeader));
         }
-        match self.cluster.successor(&self.machine.state.members, turn.now) {
+        match self.cluster.successor(self.machine.state.members.voters(), turn.now) {
             Some(target) => self.move_leader(turn, caller, target),
             None => turn.reply(caller, Err(Status::Unhealthy)),
         }
     }
 
-    /// On each tick: a leader whose disk has stalled transfers leadership to another voter.
+    /// On each tick: a leader whose disk has stalled transfers leadership to another voter. If their disks are slow
+    /// too, they could not store their votes in time, and nobody would lead.
     pub(super) fn transfer_from_stalled_disk(&mut self, turn: &Turn<'_>) {
         if self.consensus.is_stalled()
             && self.consensus.is_leader()
             && !self.consensus.is_sole_voter()
-            && let Some(target) = self.cluster.successor(&self.machine.state.members, turn.now)
+            && let Some(leadership) = &self.leadership
+            && !leadership.disk_race.may_majority_exceed(self.config.election_timeout_ns() / 2)
+            && let Some(target) = self.cluster.successor(self.machine.state.members.voters(), turn.now)
         {
             self.consensus.transfer_leader(target);
+        }
+    }
+
+    /// A leader whose disk is much slower than those of a majority transfers leadership to one of these.
+    fn transfer_from_slow_disk(&mut self, turn: &Turn<'_>) {
+        let Some(leadership) = &mut self.leadership else { return };
+        let consensus = &mut self.consensus;
+        let log = LogProgress {
+            last: consensus.last_index(),
+            committed: consensus.committed(),
+            persisted: consensus.persisted(),
+        };
+        let Some(SlowDisk { index, own_ns, majority_ns }) = leadership.disk_race.follow(turn.now, log) else {
+            return;
+        };
+        if !consensus.has_ordered_elections()
+            || consensus.is_transferring()
+            || self.machine.state.follows_etcd()
+        {
+            return;
+        }
+
+        let keeps_up = |id| consensus.matched(id) >= Some(index.max(log.committed));
+        let quick = self.machine.state.members.voters().filter(|voter| keeps_up(voter.id));
+        if let Some(successor) = self.cluster.successor(quick, turn.now) {
+            consensus.transfer_leader(successor);
+            self.outputs.extend([FurtherOutput::SlowDisk { successor, own_ns, majority_ns }]);
         }
     }
 
@@ -155,8 +192,9 @@ impl Node {
         self.requests.send_promotions(turn, view, &self.cluster);
         if self.consensus.is_leader() {
             self.log_proposals(turn);
+            self.transfer_from_slow_disk(turn);
         } else {
-            // A proposal that is lost is repeated only after seconds.
+            // A proposal that is lost may be repeated only after an election timeout.
             let leader = self.consensus.leader().filter(|leader| !self.cluster.is_unreachable(*leader));
             self.requests.proposals.forward(turn, leader);
         }
@@ -178,6 +216,7 @@ impl Node {
             }
         }
         if let Some(leadership) = &mut self.leadership {
+            leadership.snapshots.cancel_needless(&mut self.consensus);
             leadership.snapshots.send(turn, &View::new(&self.config, &self.machine, &self.consensus));
         }
     }

@@ -4,11 +4,11 @@
 //! member that another one's entries fill raises NOSPACE (`quota`).
 
 use super::Node;
-use super::promises::{Promise, Promises};
+use super::promises::{AWAITS_HASH, Promise, Promises};
 use crate::admit::Admitted;
 use crate::base::{Instant, KeyRange, StreamId, WaiterId};
 use crate::boundary::FurtherOutput;
-use crate::command::Action;
+use crate::command::{Action, RequestId};
 use crate::footprint::block_bytes;
 use crate::lease::{DEADLINE_BYTES, LEASE_BYTES, LEASE_RESERVE_BYTES};
 use crate::memory::{MemoryAccount, ProgramMemory, Room, Shares};
@@ -29,7 +29,7 @@ const SMALL_WRITE_BYTES: u64 = 4 << 10;
 pub(super) struct Memory {
     pub limit_bytes: Option<u64>,
     pub program: ProgramMemory,
-    promises: Promises,
+    pub promises: Promises,
     /// The highest counter of an applied proposal of this run.
     pub applied_counter: u64,
 }
@@ -114,6 +114,12 @@ impl Node {
     /// A proposal whose client has left may still be on its way to the leader, so it counts until a later one is
     /// applied, or until its timeout.
     fn end_promises(&mut self, now: Instant) {
+        if !self.requests.proposals.refused.is_empty() {
+            let refused = std::mem::take(&mut self.requests.proposals.refused);
+            self.memory.promises.withdraw(|promise| refused.contains(&promise.counter));
+            self.prefix_quotas.promises.withdraw(|promise| refused.contains(&promise.counter));
+        }
+
         let applied_counter = self.memory.applied_counter;
         let has_ended = |promise: &Promise| {
             !self.requests.proposals.contains(promise.counter)
@@ -122,6 +128,15 @@ impl Node {
         };
         self.memory.promises.end(applied_counter, has_ended);
         self.prefix_quotas.promises.end(applied_counter, has_ended);
+    }
+
+    /// Ends the promises of the proposals that a snapshot contains.
+    pub(super) fn end_skipped_promises(&mut self) {
+        let id = |counter| RequestId { member: self.config.id(), epoch: self.requests.epoch(), counter };
+        let is_skipped = |promise: &Promise| self.machine.state.seen.contains(id(promise.counter));
+
+        self.memory.promises.withdraw(is_skipped);
+        self.prefix_quotas.promises.withdraw(is_skipped);
     }
 
     /// On each tick: names the clients that have to give way.
@@ -152,17 +167,15 @@ impl Node {
         let promised_bytes = self.memory.promises.total_bytes();
         let bytes = if !self.is_replaying() {
             growth.check(&self.memory(), limit_bytes, promised_bytes, &state.kv)?
-        } else if growth.added_bytes() == 0
-            || promised_bytes + growth.added_bytes() <= Shares::of(limit_bytes).queue_bytes / 2
-        {
-            // Only the end of the replay shows how much room there is, so little is admitted until then.
-            growth.added_bytes()
         } else {
-            return Err(Refusal::OfRequest(Status::TooManyRequests));
+            // Only the end of the replay shows how much room there is, so little is admitted until then.
+            check_promise(growth.added_bytes(), promised_bytes, Shares::of(limit_bytes).queue_bytes / 2)?;
+            growth.added_bytes()
         };
         if bytes > 0 {
             let counter = self.requests.proposals.next_counter();
-            self.memory.promises.add(Promise { counter, at: now, bytes, tag: 0 });
+            let tag = if matches!(admitted, Admitted::HashPassword { .. }) { AWAITS_HASH } else { 0 };
+            self.memory.promises.add(Promise { counter, at: now, bytes, tag });
         }
         Ok(())
     }

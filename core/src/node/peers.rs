@@ -5,6 +5,18 @@ use crate::base::MemberId;
 use crate::peer::{Caller, PeerMessage};
 
 impl Node {
+    /// Messages to `member` may have been lost.
+    pub(super) fn on_unreachable(&mut self, turn: &mut Turn<'_>, member: MemberId) {
+        let is_news = !self.cluster.is_unreachable(member);
+        if is_news && self.consensus.leader() == Some(member) && !self.machine.state.follows_etcd() {
+            self.requests.proposals.repeat_forwarded();
+        }
+
+        self.cluster.on_unreachable(member, turn.now);
+        self.log_proposals(turn);
+        self.consensus.report_unreachable(member);
+    }
+
     pub(super) fn on_peer(&mut self, turn: &mut Turn<'_>, from: MemberId, message: PeerMessage) {
         if from == self.config.id()
             || self.machine.state.members.is_removed(from)
@@ -46,7 +58,7 @@ impl Node {
                 self.cluster.versions.releases.insert(from, (version, turn.now));
             }
             PeerMessage::Forward { commands } => {
-                self.requests.proposals.log_forwarded(&mut self.consensus, commands)
+                self.requests.proposals.log_forwarded(&mut self.consensus, &self.machine.state.seen, commands)
             }
             PeerMessage::Request { epoch, number, request } => {
                 let caller = Caller::Peer { member: from, epoch, number };

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::base::Instant;
 
+/// The tag of a promise of memory whose proposal gets its counter only when a password has been hashed.
+pub(super) const AWAITS_HASH: u32 = 1;
+
 #[derive(Default)]
 pub(super) struct Promises {
     /// Oldest first.
@@ -41,6 +44,13 @@ impl Promises {
         self.total_bytes += promise.bytes;
     }
 
+    /// Ties the oldest promise with the tag `AWAITS_HASH` to its proposal.
+    pub fn on_hashed(&mut self, counter: u64) {
+        if let Some(promise) = self.open.iter_mut().find(|promise| promise.tag == AWAITS_HASH) {
+            *promise = Promise { counter, tag: 0, ..*promise };
+        }
+    }
+
     pub fn count(&self) -> usize {
         self.open.len()
     }
@@ -67,8 +77,15 @@ impl Promises {
             self.total_bytes -= promise.bytes;
         }
         if self.open.front().is_some_and(|lost| lost.counter < applied_counter) {
-            self.open.retain(|promise| !has_ended(promise));
-            self.total_bytes = self.open.iter().map(|promise| promise.bytes).sum();
+            self.withdraw(has_ended);
         }
+    }
+
+    /// Forgets proposals out of order.
+    pub fn withdraw(&mut self, has_ended: impl Fn(&Promise) -> bool) {
+        self.open.retain(|promise| !has_ended(promise));
+        self.total_bytes = self.open.iter().map(|promise| promise.bytes).sum();
+        self.sums.clear();
+        self.summed_count = 0;
     }
 }

@@ -8,7 +8,7 @@
 //! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows
 //! the takeover, so a proposal that has not been applied by then can safely be repeated.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -22,10 +22,8 @@ use crate::members::Members;
 use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::{Consensus, Dropped};
 use crate::request::Identity;
+use crate::seen::AppliedRequests;
 use crate::status::Status;
-
-/// Election timeouts in which a forwarded command should reach the log. Its request then has five seconds left.
-const PATIENCE_ELECTIONS: u64 = 2;
 
 /// Proposals that wait for a leader or for their result.
 pub(super) struct Proposals {
@@ -38,6 +36,8 @@ pub(super) struct Proposals {
     queued: VecDeque<Queued>,
     /// In the log, or forwarded to the leader; by counter.
     in_flight: BTreeMap<u64, Queued>,
+    /// The counters of those for which the log had no room in the last turn.
+    pub refused: BTreeSet<u64>,
     /// A membership change from another member. It waits until this one, as the leader of the term, has applied the
     /// previous change and the entries of earlier terms.
     forwarded_change: Option<(Term, Bytes)>,
@@ -58,18 +58,16 @@ struct Queued {
     leader_of: Option<Term>,
     /// It was already proposed to a leader, so it may be in a log: it can time out, but not be refused.
     is_repeat: bool,
-    /// `None`: it has not been forwarded to the current leader.
-    forwarded: Option<Forwarded>,
+    /// `None`: the current leader has not been offered it, or is this member and has logged it.
+    offer: Option<Offer>,
 }
 
-/// What a follower knows about a proposal that it has forwarded, and has not applied.
+/// What a member knows about a proposal that the leader may lack.
 #[derive(Clone, Copy)]
-enum Forwarded {
-    At(Instant),
-    /// It is late. Unless it is in the log up to this index, it counts as lost.
+enum Offer {
+    ForwardedAt(Instant),
+    /// Unless it is in the log up to this index, it counts as lost.
     DueBy(LogIndex),
-    /// The same leader has been sent a second copy. More would swell the log if this member merely lags.
-    Twice,
 }
 
 /// A command that a client wants to have applied.
@@ -106,6 +104,7 @@ impl Proposals {
             counter: 0,
             queued,
             in_flight,
+            refused: BTreeSet::new(),
             forwarded_change: None,
             awaits_takeover: 0,
             unrepeatable: 0,
@@ -171,7 +170,7 @@ impl Proposals {
             waiting,
             leader_of,
             is_repeat: false,
-            forwarded: None,
+            offer: None,
         });
     }
 
@@ -232,26 +231,73 @@ impl Proposals {
     /// After a change of leader: queues everything that clients wait for once more.
     pub fn repeat(&mut self) {
         self.repeat_if(|_| true);
-        self.queued.iter_mut().for_each(|queued| queued.forwarded = None);
+        self.queued.iter_mut().for_each(|queued| queued.offer = None);
     }
 
-    /// On each tick: queues the commands once more that were lost on their way to the leader, or that it has dropped.
-    /// A late command may only be waiting in the log, and repeating it would add to the overload that delays it.
-    pub fn repeat_lost(&mut self, now: Instant, view: &View<'_>) {
-        if view.consensus.is_leader() || view.state.follows_etcd() {
-            return;
+    /// Messages to the leader were lost: queues the commands once more, ahead of later ones. Each gets one such copy,
+    /// since a full connection loses messages too.
+    pub fn repeat_forwarded(&mut self) {
+        self.repeat_if(|queued| {
+            queued.offer.is_some() && !queued.is_repeat && matches!(queued.proposal, Proposal::Command(_))
+        });
+    }
+
+    /// On each tick: queues the proposals once more that were lost on their way to the leader, or that it has dropped.
+    /// A late one may only be waiting in the log, and repeating it would add to the overload that delays it.
+    ///
+    /// Returns the callers of the membership changes that it gives up, because they are no longer safe.
+    pub fn repeat_lost(
+        &mut self,
+        now: Instant,
+        view: &View<'_>,
+        is_safe: impl Fn(&ConfChangeKind) -> bool,
+    ) -> Vec<Caller> {
+        if view.state.follows_etcd() {
+            return Vec::new();
         }
-        let patience_ns = PATIENCE_ELECTIONS * view.config.election_timeout_ns();
+
         for queued in self.in_flight.values_mut() {
-            if matches!(queued.forwarded, Some(Forwarded::At(at)) if now.since_ns(at) >= patience_ns) {
-                queued.forwarded = Some(Forwarded::DueBy(view.consensus.last_index()));
+            // A leader drops all membership changes but one, and they are too small and rare to overload it.
+            let patience_ns = match queued.proposal {
+                Proposal::Conf(_) => view.config.heartbeat_ns,
+                Proposal::Command(_) => view.config.election_timeout_ns(),
+            };
+            if matches!(queued.offer, Some(Offer::ForwardedAt(at)) if now.since_ns(at) >= patience_ns) {
+                queued.offer = Some(Offer::DueBy(view.consensus.last_index()));
             }
         }
-        // A leader drops a membership change on purpose, if it was checked without knowing of another one.
-        self.repeat_if(|queued| match (&queued.proposal, queued.forwarded) {
-            (Proposal::Command(_), Some(Forwarded::DueBy(index))) => index <= view.state.applied,
-            _ => false,
-        });
+
+        let applied = view.state.applied;
+        let is_lost = |queued: &Queued| matches!(queued.offer, Some(Offer::DueBy(index)) if index <= applied);
+        let is_unsafe = |queued: &Queued| match &queued.proposal {
+            Proposal::Conf(bytes) => {
+                ConfCommand::decode(bytes.clone()).is_ok_and(|conf| !is_safe(&conf.change))
+            }
+            Proposal::Command(_) => false,
+        };
+        let given_up = self.take_callers(|queued| is_lost(queued) && is_unsafe(queued));
+        self.repeat_if(is_lost);
+        given_up
+    }
+
+    /// Removes the proposals that count as applied although this member has seen no result, and returns their callers.
+    /// A snapshot has skipped them, or too many later ones have overtaken them.
+    pub fn take_skipped(&mut self, applied: &AppliedRequests) -> Vec<Caller> {
+        let Proposals { member, epoch, .. } = *self;
+        self.take_callers(|queued| applied.contains(RequestId { member, epoch, counter: queued.counter }))
+    }
+
+    fn take_callers(&mut self, is_over: impl Fn(&Queued) -> bool) -> Vec<Caller> {
+        let mut callers = Vec::new();
+        let mut stays = |queued: &Queued| {
+            let caller = queued.waiting.caller.filter(|_| is_over(queued));
+            callers.extend(caller);
+            caller.is_none()
+        };
+
+        self.in_flight.retain(|_, queued| stays(queued));
+        self.queued.retain(stays);
+        callers
     }
 
     /// After a change of leader while etcd may lead.
@@ -297,7 +343,7 @@ impl Proposals {
                     refused.extend(self.log_batch(consensus, std::mem::take(&mut batch)));
                     match consensus.propose_conf(bytes) {
                         Err(Dropped::PendingConf) => self.queued.push_back(queued),
-                        result => refused.extend(self.on_logged(queued, result)),
+                        result => refused.extend(self.on_logged(consensus, queued, result)),
                     }
                 }
             }
@@ -306,20 +352,30 @@ impl Proposals {
         refused
     }
 
-    /// Appends the commands that another member forwards. If this member is not the leader, it drops them: the sender
-    /// repeats them when it learns of another leader.
-    pub fn log_forwarded(&mut self, consensus: &mut Consensus, commands: Vec<Proposal>) {
+    /// Appends the commands that another member forwards. The sender repeats those that this one drops.
+    pub fn log_forwarded(
+        &mut self,
+        consensus: &mut Consensus,
+        applied: &AppliedRequests,
+        commands: Vec<Proposal>,
+    ) {
         if !consensus.is_leader() {
             return;
         }
+
+        // A member that lags repeats commands that have long been applied.
+        let is_new = |command: Command| !applied.contains(command.header.id);
+        let is_new_change = |change: ConfCommand| !applied.contains(change.header.id);
         let mut batch = Vec::new();
         for proposal in commands {
             match proposal {
                 // A command that cannot be decoded would stop every member that applies it.
-                Proposal::Command(bytes) if Command::decode(bytes.clone()).is_ok() => batch.push(bytes),
-                // The sender has checked this change without knowing of the other one. Its caller gets a timeout.
+                Proposal::Command(bytes) if Command::decode(bytes.clone()).is_ok_and(is_new) => {
+                    batch.push(bytes)
+                }
+                // The sender has checked this change without knowing of the other one, and will check it again.
                 Proposal::Conf(_) if consensus.is_committing_change() => {}
-                Proposal::Conf(bytes) if ConfCommand::decode(bytes.clone()).is_ok() => {
+                Proposal::Conf(bytes) if ConfCommand::decode(bytes.clone()).is_ok_and(is_new_change) => {
                     self.forwarded_change = Some((consensus.term(), bytes));
                     self.log_forwarded_change(consensus);
                 }
@@ -346,15 +402,23 @@ impl Proposals {
         }
         let commands: Vec<Bytes> = batch.iter().map(|queued| queued.proposal.bytes().clone()).collect();
         let result = propose(consensus, commands, self.imitates_etcd);
-        batch.into_iter().filter_map(|queued| self.on_logged(queued, result)).collect()
+        batch.into_iter().filter_map(|queued| self.on_logged(consensus, queued, result)).collect()
     }
 
     /// Returns the caller if the proposal was refused, and cannot be in a log.
-    fn on_logged(&mut self, queued: Queued, result: Result<(), Dropped>) -> Option<(Caller, Status)> {
+    fn on_logged(
+        &mut self,
+        consensus: &Consensus,
+        queued: Queued,
+        result: Result<(), Dropped>,
+    ) -> Option<(Caller, Status)> {
         if result.is_err() && !queued.is_repeat {
+            self.refused.insert(queued.counter);
             return queued.waiting.caller.map(|caller| (caller, Status::TooManyRequests));
         }
-        self.in_flight.insert(queued.counter, queued);
+
+        let offer = result.is_err().then(|| Offer::DueBy(consensus.last_index()));
+        self.in_flight.insert(queued.counter, Queued { offer, ..queued });
         None
     }
 
@@ -372,11 +436,8 @@ impl Proposals {
         let queued = std::mem::take(&mut self.queued);
         let commands = queued.iter().map(|queued| queued.proposal.clone()).collect();
         for queued in queued {
-            let forwarded = match queued.forwarded {
-                Some(Forwarded::DueBy(_)) => Forwarded::Twice,
-                _ => Forwarded::At(turn.now),
-            };
-            self.in_flight.insert(queued.counter, Queued { forwarded: Some(forwarded), ..queued });
+            self.in_flight
+                .insert(queued.counter, Queued { offer: Some(Offer::ForwardedAt(turn.now)), ..queued });
         }
         turn.send(leader, PeerMessage::Forward { commands });
     }
@@ -421,6 +482,7 @@ impl Proposals {
         let Proposals {
             queued,
             in_flight,
+            refused: _,
             forwarded_change,
             member: _,
             epoch: _,

@@ -247,10 +247,28 @@ impl Requests {
         for (caller, status) in self.proposals.expire(turn.now, cluster, &view.state.members) {
             self.reply(turn, view.state, caller, Err(status));
         }
-        self.proposals.repeat_lost(turn.now, view);
+        if view.is_state_whole() {
+            self.end_skipped_proposals(turn, view.state);
+        }
+        self.repeat_lost_proposals(turn, view, cluster);
         self.pending.expire(turn);
         self.expire_promotions(turn, has_leader);
         self.authentication.expire_tokens(turn.now);
+    }
+
+    /// Tells the callers at once whose results this member can no longer learn.
+    pub fn end_skipped_proposals(&mut self, turn: &mut Turn<'_>, state: &State) {
+        for caller in self.proposals.take_skipped(&state.seen) {
+            self.reply(turn, state, caller, Err(Status::TimeoutDueToConnectionLost));
+        }
+    }
+
+    fn repeat_lost_proposals(&mut self, turn: &mut Turn<'_>, view: &View<'_>, cluster: &ClusterView) {
+        let is_safe = |change: &_| membership::check_strict(view, cluster, turn.now, change).is_ok();
+        for caller in self.proposals.repeat_lost(turn.now, view, is_safe) {
+            // The first copy may still arrive, so this must not look like a refusal.
+            turn.reply(caller, Err(Status::Timeout));
+        }
     }
 
     /// Removes callers that no longer wait. One pass serves all of them: when a thousand clients time out together, a

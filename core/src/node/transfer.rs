@@ -119,6 +119,22 @@ impl SnapshotSenders {
         true
     }
 
+    /// Cancels the transfers that have not begun if their members have caught up with the log. raft-rs decides after
+    /// each message, and the acknowledgement may be the next one.
+    pub fn cancel_needless(&mut self, consensus: &mut Consensus) {
+        if self.by_member.is_empty() {
+            return;
+        }
+
+        self.by_member.retain(|member, transfer| {
+            let is_needless = transfer.sender.is_none() && consensus.has_entries_for(*member);
+            if is_needless {
+                consensus.report_snapshot(*member, false);
+            }
+            !is_needless
+        });
+    }
+
     /// Sends the chunks that the windows of the transfers allow.
     pub fn send(&mut self, turn: &mut Turn<'_>, view: &View<'_>) {
         let View { config, state, consensus, .. } = view;

@@ -32,6 +32,16 @@ impl Consensus {
         LogIndex(self.raw.raft.raft_log.committed)
     }
 
+    /// On a leader: whether all entries that a follower has not acknowledged are in memory.
+    pub(crate) fn has_entries_for(&self, member: MemberId) -> bool {
+        self.matched(member).is_some_and(|matched| matched.0 + 1 >= self.raw.raft.raft_log.first_index())
+    }
+
+    /// Last entry on this member's disk.
+    pub(crate) fn persisted(&self) -> LogIndex {
+        LogIndex(self.raw.raft.raft_log.persisted)
+    }
+
     /// Last entry of the log, committed or not.
     pub fn last_index(&self) -> LogIndex {
         LogIndex(self.raw.raft.raft_log.last_index())

@@ -11,6 +11,8 @@ impl Consensus {
         for message in messages {
             match message.get_msg_type() {
                 MessageType::MsgSnapshot => self.output.needing_snapshot.push(MemberId(message.to)),
+                // A leader that was deposed in this turn would keep these until its new term is durable.
+                MessageType::MsgAppend if message.term < self.raw.raft.term => {}
                 _ => self.durability.hold(message, by_leader),
             }
         }

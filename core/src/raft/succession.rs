@@ -21,12 +21,18 @@ const TURN_NS_MIN: u64 = 10_000_000;
 /// Orders candidates: the last term and index of the log, and then the place in the order. The greater is the better.
 type Standing = (u64, u64, Reverse<u64>);
 
+/// Why a member seems to have ended.
+pub(crate) enum Evidence {
+    ClosedPort,
+    NoAnswer,
+}
+
 #[derive(Default)]
 pub(super) struct Succession {
     /// `None`: the program has not asked for ordered elections.
     pace: Option<Pace>,
     /// The members of whose end there is new evidence.
-    ended: Vec<MemberId>,
+    ended: Vec<(MemberId, Evidence)>,
     /// The last request for a pre-vote since the leader was heard. Its sender may have noticed the vacancy first.
     early_request: Option<Message>,
     vacancy: Option<Vacancy>,
@@ -100,18 +106,23 @@ impl Consensus {
         }
     }
 
-    pub(crate) fn on_ended(&mut self, member: MemberId) {
-        self.succession.ended.push(member);
+    pub(crate) fn on_ended(&mut self, member: MemberId, evidence: Evidence) {
+        self.succession.ended.push((member, evidence));
+    }
+
+    pub(crate) fn has_ordered_elections(&self) -> bool {
+        self.succession.pace.is_some()
     }
 
     /// After the inputs of a turn: acts on evidence, and asks for pre-votes if it is this member's turn. Returns the
-    /// leader if it has ended.
-    pub(crate) fn fill_vacancy(&mut self, now: Instant) -> Option<MemberId> {
+    /// leader if it gives it up.
+    pub(crate) fn fill_vacancy(&mut self, now: Instant) -> Option<(MemberId, Evidence)> {
         let ended = std::mem::take(&mut self.succession.ended);
         self.close_outdated_vacancy();
         self.announce_restart();
         let pace = self.pace()?;
-        let ended_leader = self.leader().filter(|leader| ended.contains(leader) && !self.is_leader());
+        let ended_leader =
+            ended.into_iter().find(|(member, _)| self.leader() == Some(*member) && !self.is_leader());
         if ended_leader.is_some() {
             self.open_vacancy();
         }
@@ -159,7 +170,13 @@ impl Consensus {
         if message.get_msg_type() != MessageType::MsgRequestPreVote || message.term != self.raw.raft.term + 1
         {
             self.succession.early_request.take_if(|_| is_from_leader);
-            return self.step_checked(message);
+
+            let has_led = self.is_leader();
+            self.step_checked(message);
+            if has_led && self.leader().is_none() && self.vote().is_none() {
+                self.wait_for_rival();
+            }
+            return;
         }
         if self.follows_in_order() {
             if !is_from_leader && !self.is_leader_silent() {
@@ -170,6 +187,17 @@ impl Consensus {
         }
         if self.weigh_candidate(&message) {
             self.step_checked(message);
+        }
+    }
+
+    /// A higher term has deposed this leader. Its candidate may lose, since voters that hear a leader again ignore it.
+    /// So this member takes a turn if it has not heard of a winner after a heartbeat interval.
+    fn wait_for_rival(&mut self) {
+        self.open_vacancy();
+
+        let own = self.own_standing();
+        if let (Some(pace), Some(vacancy)) = (self.pace(), &mut self.succession.vacancy) {
+            vacancy.support(own, pace);
         }
     }
 

@@ -15,12 +15,27 @@ impl Consensus {
             return;
         }
         self.tick_succession();
+        self.remember_followers();
         if self.is_sole_voter() && !self.is_leader() {
             self.campaign_alone();
         } else if self.raw.tick() && !self.is_leader() {
             self.attempt += 1;
         }
         self.redraw_election_timeout();
+    }
+
+    /// raft-rs forgets whom it has heard whenever it checks its quorum. These followers still count as connected for
+    /// half an election timeout, so that the log keeps their entries until they have answered again.
+    fn remember_followers(&mut self) {
+        let ticks = self.raw.raft.election_elapsed as u32 + 1;
+        if ticks > self.config.election_ticks / 2 {
+            self.counted_followers.clear();
+        }
+
+        if self.is_leader() && ticks >= self.config.election_ticks {
+            let heard = self.raw.raft.prs().iter().filter(|(_, progress)| progress.recent_active);
+            self.counted_followers.extend(heard.map(|(id, _)| *id));
+        }
     }
 
     /// Starts an election of the only voter as soon as its log is durable. No other member can be elected, so there is

@@ -167,6 +167,7 @@ impl Codec for FurtherInput {
             FurtherInput::AwaitObjections { wait_ns } => wait_ns.put(e.u8(22)),
             FurtherInput::MistakenForAnother(introduction) => introduction.encode().put(e.u8(23)),
             FurtherInput::PrefixQuotas(rules) => rules.to_string().put(e.u8(25)),
+            FurtherInput::PeerDisconnected(member) => member.put(e.u8(26)),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -210,6 +211,7 @@ impl Codec for FurtherInput {
                     .map_err(|_| DecodeError("a rule for a prefix is invalid"))?;
                 Ok(FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)))
             }
+            26 => Codec::get(d).map(FurtherInput::PeerDisconnected),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

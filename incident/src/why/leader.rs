@@ -11,6 +11,9 @@ use crate::incident::Incident;
 use crate::trouble::{self, Cause, ONGOING, Trouble};
 use crate::words::{date_and_time, duration, hand_over, printable, time};
 
+const REMOVED: &str = "It was removed from the cluster.";
+const PROXY: &str = "The restart of a proxy between the members can do that.";
+
 /// The time in which one member has led.
 #[derive(Clone, Copy, Debug)]
 pub struct Leadership {
@@ -269,7 +272,9 @@ fn succession(
     if forced_ms(&forced::starts(incident), &lost, next).is_some() {
         return format!("{elected}, as the only member, because it was started with --force-new-cluster.");
     }
-    if let Some(at_ms) = seen_to_end_ms(incident, lost, next.from_ms) {
+    if let Some(at_ms) =
+        seen_to_end_ms(incident, lost, next.from_ms).filter(|_| !has_survived(incident, lost))
+    {
         let name = incident.names().of(lost.member);
         return format!(
             "{elected}, {} after {name}'s process was seen to end.",
@@ -286,10 +291,29 @@ fn succession(
 
 /// When a follower has first found the port of its leader closed, up to `until_ms`.
 fn seen_to_end_ms(incident: &Incident, lost: Leadership, until_ms: i64) -> Option<i64> {
+    first_evidence_ms(incident, lost, &Event::LeaderEnded { member: lost.member }, until_ms)
+}
+
+/// Whether the process that has led has itself seen a later term.
+fn has_survived(incident: &Incident, lost: Leadership) -> bool {
+    let entries = incident.timeline(lost.member).into_iter().flat_map(|timeline| &timeline.entries);
+    let later = entries.filter(|entry| entry.at_ms > lost.from_ms).map(|entry| &entry.event);
+    later
+        .take_while(|event| !matches!(event, Event::Started(_)))
+        .any(|event| matches!(event, Event::Leader { term, .. } if *term > lost.term))
+}
+
+/// Whether the others have dropped a leader from their members when its leadership ended.
+fn was_removed(incident: &Incident, lost: Leadership) -> bool {
+    let (election_ms, heartbeat_ms) = incident.timing_at(lost.until_ms);
+    voters(incident, lost.until_ms - election_ms).contains(&lost.member)
+        && !voters(incident, lost.until_ms + 2 * heartbeat_ms).contains(&lost.member)
+}
+
+fn first_evidence_ms(incident: &Incident, lost: Leadership, event: &Event, until_ms: i64) -> Option<i64> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let span = lost.from_ms.max(lost.until_ms - election_ms)..=until_ms;
-    let evidence =
-        incident.entries().filter(|(_, entry)| entry.event == Event::LeaderEnded { member: lost.member });
+    let evidence = incident.entries().filter(|(_, entry)| entry.event == *event);
     evidence.map(|(_, entry)| entry.at_ms).filter(|at_ms| span.contains(at_ms)).min()
 }
 
@@ -337,7 +361,22 @@ fn explain(
         }
     }
     answer.blame(incident, lost.member, &blamed);
-    if answer.causes.is_empty() && is_seen_to_end {
+
+    let disconnection = Event::LeaderDisconnected { member: lost.member };
+    if answer.causes.is_empty() && was_removed(incident, lost) {
+        answer.causes.push(Cause::Removed);
+        answer.sentences.push(REMOVED.to_owned());
+    } else if answer.causes.is_empty() && is_seen_to_end && has_survived(incident, lost) {
+        answer
+            .sentences
+            .push("It kept running, but its connections were closed, and new ones were refused.".to_owned());
+        answer.sentences.push(PROXY.to_owned());
+    } else if !is_seen_to_end && first_evidence_ms(incident, lost, &disconnection, lost.until_ms).is_some() {
+        answer.sentences.push("Its connections were closed, and it answered no new ones.".to_owned());
+        if answer.causes.is_empty() {
+            answer.sentences.push(PROXY.to_owned());
+        }
+    } else if answer.causes.is_empty() && is_seen_to_end {
         answer.sentences.push("Its port was closed, and no timeline shows why.".to_owned());
     } else if answer.causes.is_empty() {
         let (election_ms, _) = incident.timing_at(lost.until_ms);
@@ -356,11 +395,11 @@ fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
             let cause = match reason {
                 HandOverReason::Request => Cause::Transfer,
                 HandOverReason::Shutdown => Cause::Shutdown,
-                HandOverReason::StalledDisk => Cause::StalledDisk,
+                HandOverReason::StalledDisk | HandOverReason::SlowDisk => Cause::StalledDisk,
             };
             Some((cause, format!("It handed over to {} {}.", incident.names().of(to), hand_over(reason))))
         }
-        Event::Removed => Some((Cause::Removed, "It was removed from the cluster.".to_owned())),
+        Event::Removed => Some((Cause::Removed, REMOVED.to_owned())),
         _ => None,
     })
 }

@@ -23,6 +23,41 @@ impl Plan {
         }
     }
 
+    /// Lets a minority stay cut off after the faults, and gives one member a slow disk.
+    pub(super) fn add_lasting_faults(&mut self) {
+        if self.properties().is_undisturbed || self.profile == Profile::Divergence {
+            return;
+        }
+
+        let rng = &mut Rng::named(self.seed, "lasting faults");
+        self.duration.heals_majority_first = rng.chance(0.4);
+
+        if rng.chance(0.06) && self.members.len() >= 3 {
+            self.members[0].disk.sync_ns = (30 * MS, 60 * MS);
+        }
+    }
+
+    /// Gives the members unequal election timeouts, and strikes between the slices of their jobs.
+    pub(super) fn add_narrow_moments(&mut self) {
+        const ELECTION_TICKS_MIN: u64 = 5;
+
+        if self.properties().is_undisturbed || self.profile == Profile::Divergence {
+            return;
+        }
+
+        let rng = &mut Rng::named(self.seed, "narrow moments");
+        if self.crashes.max > 0 {
+            self.timing.strike = *rng.pick(&[0.0, 0.0, 0.02, 0.3]);
+        }
+
+        let ticks_max = self.settings.election_ticks.into();
+        if ticks_max > ELECTION_TICKS_MIN && rng.chance(0.25) {
+            for member in self.all_members_mut() {
+                member.election_ticks = Some(rng.between(ELECTION_TICKS_MIN, ticks_max) as u32);
+            }
+        }
+    }
+
     pub(super) fn add_extra_conditions(&mut self) {
         let seed = self.seed;
         let profile = self.profile;

@@ -72,6 +72,8 @@ pub struct Timing {
     pub needless_turns: f64,
     /// Mean time between pauses of a random member, preferably the leader; 0: none.
     pub pause_every_ns: u64,
+    /// Probability that a process is paused or ended between two slices of a job.
+    pub strike: f64,
 }
 
 /// Behaviour of the network between members.
@@ -191,6 +193,7 @@ impl Draw<'_> {
             pause: *rng.pick(&[0.0, 0.0, 0.0001, 0.001]),
             pause_ns: (100 * MS, 5 * SECOND),
             needless_turns: 0.0,
+            strike: 0.0,
             pause_every_ns: *rng.pick(&[0, 0, 8 * SECOND]),
         };
         match self.profile {

@@ -32,6 +32,7 @@ impl Plan {
             *member = MemberPlan {
                 clock_rate: 1.0,
                 slowness: 1,
+                election_ticks: None,
                 limits: Limits::default(),
                 sizes: Sizes::default(),
                 layout: LayoutConfig::default(),

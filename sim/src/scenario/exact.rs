@@ -115,6 +115,7 @@ fn member(member: &mut MemberPlan, f: &mut Fields<'_>) -> Read<()> {
         (disk.copies_on_write, disk.keeps_failed_pages) = (false, false);
         (disk.stall, disk.sync_fails) = (0.0, 0.0);
     }
+    f.option("election_ticks", Number(2, 1000), &mut member.election_ticks)?;
     f.unless(1, "slowness", Number(1, 1000), &mut member.slowness)?;
     f.unless(REQUEST_BYTES_MAX, "request_bytes_max", COUNT, &mut member.request_bytes_max)?;
     f.option("quota_bytes", COUNT, quota_bytes)?;

@@ -56,6 +56,7 @@ impl Format<Nodes> for NodesFormat {
 pub fn settings(plan: &mut Plan, f: &mut Fields<'_>) -> Read<()> {
     f.table("until", |f| {
         f.set("virtual", TIME, &mut plan.duration.fault_phase_ns)?;
+        f.field("majority_first", FLAG, &mut plan.duration.heals_majority_first)?;
         f.set("then_recover", TIME, &mut plan.duration.recovery_ns_min)
     })?;
     f.option("plant", PLANTED, &mut plan.planted)?;

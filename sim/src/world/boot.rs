@@ -25,6 +25,7 @@ use super::machines::machine::Machine;
 use super::machines::process::{Process, ProcessClock};
 use super::machines::storage::{DiskQueueKind, Done, Storage};
 use crate::disk::SimDisk;
+use crate::exceptions::Exception;
 use crate::history::ProcessRun;
 use crate::marks::Mark;
 use crate::plan::{Plan, SECOND};
@@ -60,7 +61,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
         heartbeat_ns: plan.settings.heartbeat_ns,
         lease_checkpoint_ns: plan.settings.lease_checkpoint_ns,
         auto_compaction: plan.settings.auto_compaction,
-        election_ticks: plan.settings.election_ticks,
+        election_ticks: plan.election_ticks_of(m),
         pre_vote: true,
         watch_progress_ns: plan.settings.watch_progress_ns,
         auth_token_ttl_ns: plan.settings.auth_token_ttl_ns,
@@ -159,6 +160,7 @@ impl World {
             return self.refuse(m, loss.to_string());
         }
         if found.is_some_and(|found| !self.may_start_without_last_append(m, found)) {
+            self.env.excuses.count(Exception::VanishedAppend);
             return self
                 .refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
         }

@@ -18,6 +18,7 @@ mod memory;
 mod monitors;
 mod notes;
 pub mod past;
+mod pressure;
 mod quorum;
 mod quotas;
 mod raft;
@@ -62,6 +63,7 @@ use members::Configs;
 use memory::Sending;
 use monitors::Monitors;
 use notes::Noted;
+use pressure::Pressure;
 use quotas::QuotaUse;
 use raft::{Elections, FirstSeen};
 use reports::{Replayed, Reportable};
@@ -137,6 +139,7 @@ pub struct RunObservations {
     pub is_needless: bool,
     pub waits: Waits,
     pace: Pace,
+    pressure: Pressure,
     pub deadlines: Deadlines,
     pub replayed: Replayed,
     noted: Noted,

@@ -10,6 +10,7 @@ use super::environment::Phase;
 use super::event::Event;
 use super::faults::pick_member;
 use super::wipes::reports_data_loss;
+use crate::exceptions::Exception;
 use crate::marks::Mark;
 use crate::record::Class;
 use crate::rng::derive;
@@ -20,6 +21,22 @@ impl World {
         let mut rng = self.env.random.rng_for("end", m as u64, self.env.clock.now_ns);
         let power = self.env.phase != Phase::Faults || rng.chance(self.env.plan.crashes.power);
         self.end_run(m, power, why);
+    }
+
+    /// Whether a random end of this process is held back.
+    pub(super) fn is_spared(&mut self, m: usize) -> bool {
+        self.env.excuses.accept(Exception::LeavingLeader, self.machines.is_leaving(m))
+    }
+
+    pub(super) fn crash_at_random(&mut self, m: usize) {
+        if !self.is_spared(m) {
+            let power = self.env.random.faults.chance(self.env.plan.crashes.power);
+            self.env.record_action(
+                None,
+                Action::Crash { members: MemberGroup::one(m), power, down: Down::Random },
+            );
+            self.end_run(m, power, "at a random moment");
+        }
     }
 
     /// The process may crash after an event. Returns whether it has crashed.
@@ -36,7 +53,7 @@ impl World {
             Some(power) => power,
             None if self.faults.crashes_left > 0
                 && self.env.random.faults.chance(probability)
-                && !self.machines.is_leaving(m) =>
+                && !self.is_spared(m) =>
             {
                 self.env.phase != Phase::Faults || self.env.random.faults.chance(self.env.plan.crashes.power)
             }
@@ -128,14 +145,7 @@ impl World {
         if self.env.phase == Phase::Faults && self.faults.crashes_left > 0 {
             let prefers_leader = self.env.plan.crashes.prefers_leader;
             let m = pick_member(&mut self.env, &self.machines, &self.checks, prefers_leader);
-            if !self.machines.is_leaving(m) {
-                let power = self.env.random.faults.chance(self.env.plan.crashes.power);
-                self.env.record_action(
-                    None,
-                    Action::Crash { members: MemberGroup::one(m), power, down: Down::Random },
-                );
-                self.end_run(m, power, "at a random moment");
-            }
+            self.crash_at_random(m);
             self.env.schedule_fault(self.env.plan.crashes.every_ns, Event::Crash);
         }
     }
@@ -155,7 +165,7 @@ impl World {
     pub(super) fn black_out(&mut self, why: &str) {
         self.note_blackout();
         for m in 0..self.machines.len() {
-            if !self.machines.is_leaving(m) {
+            if !self.is_spared(m) {
                 self.end_run(m, true, why);
             }
         }

@@ -39,6 +39,7 @@ impl World {
                 }
                 DiskQueueKind::Checkpoint => process.storage.feed_checkpoint_queue(),
                 DiskQueueKind::Spare => {}
+                DiskQueueKind::Removal => process.storage.feed_removal_queue(),
             }
             let machine = &mut self.machines[m];
             machine.disk.now_ns = self.env.clock.now_ns;
@@ -73,7 +74,7 @@ impl World {
     fn on_full(&mut self, m: usize, kind: DiskQueueKind) {
         let machine = &mut self.machines[m];
         let process = machine.process.as_mut().expect("it is running");
-        if kind != DiskQueueKind::Log || !self.checks.logs[m].is_booted() {
+        if !matches!(kind, DiskQueueKind::Log | DiskQueueKind::Removal) || !self.checks.logs[m].is_booted() {
             let done = process.storage.queue(kind).fail();
             return self.on_failed(m, kind, done, DiskError::NoSpace);
         }
@@ -111,7 +112,10 @@ impl World {
             }
             Done::Checkpointed => self.machines.complete(&mut self.env, m, Completion::Checkpointed(true)),
             Done::Prepared => process.storage.layout.prepared(true),
-            Done::Nothing => {}
+            Done::Reclaimed if process.storage.removal_queue.is_idle() => {
+                self.run_queue(m, DiskQueueKind::Removal)
+            }
+            Done::Reclaimed | Done::Nothing => {}
         }
     }
 
@@ -129,7 +133,7 @@ impl World {
                 self.machines.complete(&mut self.env, m, Completion::Checkpointed(false));
                 self.run_queue(m, kind);
             }
-            Done::Appended { .. } | Done::Nothing => {
+            Done::Appended { .. } | Done::Reclaimed | Done::Nothing => {
                 // The process ends. If the disk was full, an operator enlarges it.
                 self.env.counts.stopped_by_disk_error += 1;
                 self.env.marks.hit(Mark::StoppedByDiskError);

@@ -13,6 +13,7 @@ use super::event::Event;
 use super::recorded_plan::{PerformedAction, PerformedActions};
 use super::recovery::{expiry_slack_ns, progress_ns, progress_slack_ns, token_slack_ns};
 use crate::check::Violation;
+use crate::exceptions::Excuses;
 use crate::history::{History, Moment, RunBounds};
 use crate::marks::Marks;
 use crate::plan::{Plan, PlantedFault, Profile, RunProperties};
@@ -40,6 +41,7 @@ pub struct Environment {
     /// Everything that was done to the world.
     pub performed: PerformedActions,
     pub marks: Marks,
+    pub excuses: Excuses,
     pub counts: Counts,
     pub failed: Option<Violation>,
 }
@@ -70,6 +72,7 @@ impl Environment {
             has_timelines: false,
             performed: PerformedActions::default(),
             marks: Marks::default(),
+            excuses: Excuses::default(),
             counts: Counts::default(),
             failed: None,
             plan,

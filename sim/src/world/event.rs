@@ -150,8 +150,14 @@ pub enum Event {
     NextStep {
         number: u32,
     },
+    /// A process is paused or ended between two slices of a job.
+    Strike {
+        run: u32,
+    },
     /// The fault phase ends, unless a script continues it.
     Recovery,
+    /// The requests to the healed majority are judged, and sent again.
+    MajorityRound,
     /// A leader must exist by now.
     LeaderDue,
     /// The recovery phase ends, and all members lose power once more.
@@ -181,6 +187,7 @@ impl Event {
                 | Event::Crash
                 | Event::Blackout
                 | Event::Pause
+                | Event::Strike { .. }
                 | Event::PauseBeforeTurn { .. }
                 | Event::Clog
                 | Event::Partition
@@ -253,6 +260,7 @@ impl World {
             Event::PauseBeforeTurn { run } => self.if_running(run, |world, m| {
                 pause_at_random(&mut world.env, &mut world.machines, &world.checks, m)
             }),
+            Event::Strike { run } => self.if_running(run, World::strike),
             Event::Clog => on_clog_due(env, machines, &mut self.network),
             Event::Partition => self.faults.on_partition_due(env, machines, &mut self.network, &self.checks),
             Event::Wipe => self.on_wipe_due(),
@@ -269,6 +277,7 @@ impl World {
             Event::Step { number } => self.on_step(number),
             Event::NextStep { number } => self.on_next_step(number),
             Event::Recovery => self.begin_recovery(),
+            Event::MajorityRound => self.on_majority_round(),
             Event::LeaderDue => self.checks.check_leader(env),
             Event::FinalPowerLoss => self.begin_final_power_loss(),
             Event::Probe => self.on_probe(),

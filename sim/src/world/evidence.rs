@@ -54,7 +54,11 @@ impl World {
         self.env.trace.line(self.env.clock.now_ns, || format!("m{m} has evidence that m{ended} has ended"));
         let id = self.machines[ended].id;
         self.checks.on_evidence(m, id);
-        self.machines[m].process.as_mut().expect("it is running").node.pass(FurtherInput::PeerEnded(id));
+
+        let is_running = self.checks.leader() == Some(ended);
+        let evidence =
+            if is_running { FurtherInput::PeerDisconnected(id) } else { FurtherInput::PeerEnded(id) };
+        self.machines[m].process.as_mut().expect("it is running").node.pass(evidence);
         self.machines.on_lost(&mut self.env, m, ended);
     }
 }

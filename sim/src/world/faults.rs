@@ -16,6 +16,7 @@ use super::checks::Checks;
 use super::environment::Environment;
 use super::event::Event;
 use super::machines::Machines;
+use super::strikes::Job;
 use crate::plan::Plan;
 use partitions::Cut;
 use planted::FaultInjector;
@@ -24,6 +25,7 @@ use planted::FaultInjector;
 #[derive(Debug)]
 pub struct Faults {
     pub crashes_left: u32,
+    pub struck_jobs: Vec<Job>,
     cuts: BTreeMap<u32, Cut>,
     next_cut: u32,
     /// The number of writes whose clients receive no response.
@@ -34,6 +36,7 @@ pub struct Faults {
 impl Faults {
     pub fn new(plan: &Plan) -> Faults {
         Faults {
+            struck_jobs: Vec::new(),
             crashes_left: plan.crashes.max,
             cuts: BTreeMap::new(),
             next_cut: 0,

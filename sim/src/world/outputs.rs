@@ -5,6 +5,8 @@ use holdfast_core::boundary::{FurtherInput, FurtherOutput};
 use holdfast_core::checkpoint::files::checkpoint_file;
 
 use super::World;
+use super::environment::Phase;
+use crate::exceptions::Exception;
 use crate::marks::Mark;
 use crate::record::Class;
 
@@ -32,13 +34,17 @@ impl World {
                 FurtherOutput::UnreadResponse(waiter) | FurtherOutput::ObstructingResponse(waiter) => {
                     self.machines.on_response_sent(&mut self.env, waiter.0 as u32)
                 }
-                FurtherOutput::LeaderEnded(_) => self.env.marks.hit(Mark::LeaderEnded),
+                FurtherOutput::SlowDisk { .. } => self.env.marks.hit(Mark::SlowDiskHandedOver),
+                FurtherOutput::LeaderEnded(_) | FurtherOutput::LeaderDisconnected(_) => {
+                    self.env.marks.hit(Mark::LeaderEnded)
+                }
                 FurtherOutput::StoreLedger(ref contents) => self.store_ledger(m, contents.clone()),
                 FurtherOutput::Doubting(ref why) => {
                     self.env.log(Some(m), Class::Node, || format!("m{m}: {why}"))
                 }
                 FurtherOutput::DoubtEnded { is_proved: true, .. } => self.env.marks.hit(Mark::DoubtResolved),
                 FurtherOutput::DoubtEnded { .. } if self.checks.leader().is_none() => {
+                    self.env.excuses.accept(Exception::LeaseAfterWait, self.env.phase != Phase::Faults);
                     self.env.history.waited_until = self.env.current_moment();
                 }
                 FurtherOutput::LogRepaired => self.env.marks.hit(Mark::DamagedLogRepaired),

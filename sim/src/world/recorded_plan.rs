@@ -158,7 +158,7 @@ fn without_random_faults(plan: &Plan) -> Plan {
     (crashes.every_ns, crashes.blackout_every_ns, crashes.flips_max) = (0, 0, 0);
     (crashes.at_effect, crashes.at_disk_op) = (0.0, 0.0);
     (crashes.while_dirty, crashes.after_vote, crashes.after_received) = (0.0, 0.0, 0.0);
-    (plan.timing.pause, plan.timing.pause_every_ns) = (0.0, 0);
+    (plan.timing.pause, plan.timing.pause_every_ns, plan.timing.strike) = (0.0, 0, 0.0);
     plan.network.clog_every_ns = 0;
     plan.partitions.every_ns = 0;
     (plan.wipes, plan.releases) = (WipePlan::none(), ReleasePlan::none());

@@ -13,6 +13,7 @@ use super::clients::leaks;
 use super::clients::streams::Slot;
 use super::environment::Phase;
 use super::event::Event;
+use super::majority::HealedMajority;
 use crate::disk::DiskFaults;
 use crate::plan::{MS, Plan, SECOND};
 use crate::record::Class;
@@ -44,12 +45,18 @@ pub struct Ending {
     pub faults_are_over: bool,
     /// The timelines at the end of the fault phase, if members keep them.
     pub incident: Option<Incident>,
+    pub majority: HealedMajority,
     postponements_left: u32,
 }
 
 impl Default for Ending {
     fn default() -> Ending {
-        Ending { faults_are_over: false, incident: None, postponements_left: POSTPONEMENTS_MAX }
+        Ending {
+            faults_are_over: false,
+            incident: None,
+            majority: HealedMajority::default(),
+            postponements_left: POSTPONEMENTS_MAX,
+        }
     }
 }
 
@@ -137,17 +144,29 @@ impl World {
         self.network.heal();
         self.network.end_filters();
         self.machines.restart_machines(&mut self.env);
-        self.clients.read_all_streams(&mut self.env);
         self.settle_members();
         self.upgrade_all_members();
         (0..self.machines.len()).for_each(|m| self.set_etcd_difference(m, None));
+        if !self.heal_majority() {
+            self.heal_all();
+        }
+    }
+
+    /// The time after the end of the faults within which a majority must have a leader.
+    pub(super) fn leader_due_ns(&self) -> u64 {
+        let plan = &self.env.plan;
+        let stall_ns =
+            stall_ns(plan) + suspension_ns(plan) + plan.timing.pause_ns.1 + plan.crashes.restart_ns.1;
+        LEADER_TIMEOUTS_MAX * plan.election_ns() + stall_ns
+    }
+
+    /// From now on, all members and clients must make progress.
+    pub(super) fn heal_all(&mut self) {
+        self.clients.read_all_streams(&mut self.env);
         self.env.history.recovery_since = self.env.moment();
         self.env.log(None, Class::Phase, || "recovery".to_owned());
-        let stall_ns = stall_ns(&self.env.plan)
-            + suspension_ns(&self.env.plan)
-            + self.env.plan.timing.pause_ns.1
-            + self.env.plan.crashes.restart_ns.1;
-        let due_ns = LEADER_TIMEOUTS_MAX * self.env.plan.election_ns() + stall_ns;
+
+        let due_ns = self.leader_due_ns();
         if due_ns < self.recovery_ns() {
             self.env.clock.schedule_after(due_ns, Event::LeaderDue);
         }

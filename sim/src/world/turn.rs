@@ -12,6 +12,7 @@ use super::faults::planted::complete_too_early;
 use super::machines::storage::{DiskQueueKind, LogWork};
 use crate::check::matching::goes_through_log;
 use crate::describe;
+use crate::exceptions::Exception;
 use crate::history::Op;
 use crate::marks::Mark;
 use crate::oracle::members::Change;
@@ -23,6 +24,7 @@ const TURNS_MAX: u64 = 3_000_000;
 impl World {
     pub(super) fn on_tick(&mut self, m: usize) {
         if self.waits_for_operator(m) {
+            self.env.excuses.count(Exception::VoterGone);
             return self.switch_off(m, "because it is damaged, and waits for a voter that is gone");
         }
         self.machines.scrub_log(&mut self.env, m);
@@ -110,6 +112,7 @@ impl World {
             self.clients.note_lulls(&mut self.env, &self.machines, m, has_ticked_in_vain);
         }
         // 4. The next turn is scheduled, unless the process crashes first.
+        self.consider_strike(m);
         self.machines.schedule_next_turn(&mut self.env, m);
         if self.env.counts.turns.is_multiple_of(self.env.plan.digest_turns) {
             self.checks.take_digest(&mut self.env, &self.machines, m);

@@ -12,6 +12,7 @@ use super::World;
 use super::environment::Phase;
 use super::event::Event;
 use crate::disk::SimDisk;
+use crate::exceptions::Exception;
 use crate::marks::Mark;
 use crate::record::Class;
 use crate::rng::derive;
@@ -24,7 +25,7 @@ impl World {
         let candidates: Vec<usize> = (0..self.machines.len())
             .filter(|m| self.checks.may_be_wiped(&self.env, &self.machines, *m))
             .collect();
-        if !candidates.is_empty() {
+        if !self.env.excuses.accept(Exception::DisksOfMajority, candidates.is_empty()) {
             let leader = self.checks.leader().filter(|leader| candidates.contains(leader));
             let m = match leader {
                 Some(leader) if self.env.random.faults.chance(0.3) => leader,
@@ -88,10 +89,12 @@ impl World {
         let is_deposed = raft_message.term < lost_term;
         match raft_message.get_msg_type() {
             MessageType::MsgRequestVote => {
+                self.env.excuses.count(Exception::UnnoticedEmptyDisk);
                 self.switch_off(m, "before it votes with an empty disk");
                 return false;
             }
             MessageType::MsgHeartbeat | MessageType::MsgAppend if is_deposed => {
+                self.env.excuses.count(Exception::UnnoticedEmptyDisk);
                 self.switch_off(m, "before it follows a deposed leader with an empty disk");
                 return false;
             }

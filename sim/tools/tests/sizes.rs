@@ -9,7 +9,11 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 10] = [
+const CONSTANTS: [(&str, &[&str]); 11] = [
+    (
+        "It decides whether a disk is slow.",
+        &["DELAY_NS_MIN", "LOSING_NS_MIN", "SCORE_MIN", "SLOWER_TIMES_MIN"],
+    ),
     (
         "It bounds the quotas for prefixes.",
         &["GROUPS_MAX", "NAME_BYTES_MAX", "PREFIX_BYTES_MAX", "RULES_MAX"],

@@ -34,9 +34,7 @@ impl Requests {
                 return turn.reply(caller, Err(status));
             }
         }
-        if view.config.admit.strict_reconfig
-            && let Err(status) = check_strict(view, cluster, turn.now, &change)
-        {
+        if let Err(status) = check_strict(view, cluster, turn.now, &change) {
             return turn.reply(caller, Err(status));
         }
         if view.is_overloaded(0) {
@@ -102,12 +100,16 @@ impl Requests {
     }
 }
 
-fn check_strict(
+pub(super) fn check_strict(
     view: &View<'_>,
     cluster: &ClusterView,
     now: Instant,
     change: &ConfChangeKind,
 ) -> Result<(), Status> {
+    if !view.config.admit.strict_reconfig {
+        return Ok(());
+    }
+
     let others = view.state.members.iter().map(|member| member.id);
     // A member whose connection has broken may be down or not. So it counts as connected, but not for long enough.
     // For its own removal that does not matter, since only the others have to be healthy.

@@ -76,6 +76,12 @@ impl RecoveryQueues {
             FurtherOutput::DoubtEnded { .. } => {
                 warn!("this member has stopped waiting, and continues with its log")
             }
+            &FurtherOutput::SlowDisk { successor, own_ns, majority_ns, .. } => warn!(
+                successor = format!("{successor:x}"),
+                took = ?Duration::from_nanos(own_ns),
+                "majority-took" = ?Duration::from_nanos(majority_ns),
+                "transferring leadership, because this disk is much slower than those of the other members"
+            ),
             FurtherOutput::LogRepaired => info!("repaired the damaged log"),
             _ => {}
         }

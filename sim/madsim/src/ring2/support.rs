@@ -3,7 +3,7 @@
 use std::fmt;
 
 use holdfast_core::state::STATE_VERSION;
-use holdfast_scenarios::{Action, Condition, Part, ScenarioStep, StepUser, When};
+use holdfast_scenarios::{Action, Condition, Part, ScenarioStep, StepRequest, StepUser, When};
 
 use super::stubs;
 use holdfast_sim::plan::Plan;
@@ -23,15 +23,13 @@ impl fmt::Display for Unsupported {
 }
 
 /// Keys and tables that a scenario for ring 2 must not contain, and why.
-const TABLES: [(&str, &str); 8] = [
+const TABLES: [(&str, &str); 6] = [
     ("from_etcd", "all members run this release"),
     ("workload", "ring 2 has its own random workload"),
     ("fault", "ring 2 has its own random faults"),
     ("auth", "ring 2 has no users and roles"),
     ("network", "ring 2 cannot delay single messages"),
     ("slow", "ring 2 cannot slow down single links"),
-    ("prefix_quota_bytes", "members have no file of quotas in ring 2"),
-    ("memory_limit_bytes", "all members share one process in ring 2"),
 ];
 
 /// File with the list of `describe_all`, relative to the root of the workspace.
@@ -66,10 +64,24 @@ pub fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Unsupported> {
             what: "`state_version`: all members run this release".to_owned(),
         });
     }
+    if plan.all_members().any(|member| member.memory_limit_bytes.or(member.prefix_quota_bytes).is_some()) {
+        let what = "members have no memory limit and no file of quotas in ring 2".to_owned();
+        return Err(Unsupported { line: 1, what });
+    }
     for step in &plan.script {
+        if plan.is_like_lab() && gives_up_early(step) {
+            let what = "in ring 2, a member does not learn that a client has given up".to_owned();
+            return Err(Unsupported { line: step.line, what });
+        }
         check_step(step).map_err(|what| Unsupported { line: step.line, what: what.to_owned() })?;
     }
     Ok(())
+}
+
+/// Whether a step leaves a request open beside later ones, with a shorter timeout than usual.
+fn gives_up_early(step: &ScenarioStep) -> bool {
+    let Action::Call { call, .. } = &step.action else { return false };
+    !call.waits && call.timeout_ns < StepRequest::new(call.request.clone()).timeout_ns
 }
 
 fn check_step(step: &ScenarioStep) -> Result<(), &'static str> {

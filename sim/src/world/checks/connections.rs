@@ -53,7 +53,7 @@ impl Checks {
         m: usize,
         inputs: &[Input],
     ) {
-        let silence_ns = env.history.bounds.election_ns;
+        let silence_ns = env.plan.election_ns_of(m);
         let now = machines[m].process.as_ref().expect("it takes a turn").clock.at(env.clock.now_ns);
         let connections = &mut self.runs[m].connections;
         for input in inputs {
@@ -91,7 +91,7 @@ impl Checks {
         request: &Request,
         now: Instant,
     ) -> Option<Verdict> {
-        let silence_ns = env.history.bounds.election_ns;
+        let silence_ns = env.plan.election_ns_of(m);
         let removed = match request {
             Request::MemberRemove { id } => Some(*id),
             Request::MemberAdd { .. } => None,

@@ -118,7 +118,7 @@ pub struct Load {
     /// Requests and stream operations that members received in this second and in the two before it.
     requests: [u64; 3],
     /// Total size of all requests so far, and number of keys that large transactions put.
-    pub requested_bytes: u64,
+    requested_bytes: u64,
     keys: u64,
     /// The most leases that a member has had.
     pub leases_max: usize,

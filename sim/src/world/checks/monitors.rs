@@ -9,6 +9,7 @@ mod checkpoints;
 mod comparisons;
 mod etcd_move;
 mod figures;
+mod leadership;
 mod lease_timers;
 mod loyalty;
 mod peers;
@@ -18,6 +19,7 @@ mod replication;
 mod space;
 mod streams;
 mod transfers;
+mod vacancies;
 
 use holdfast_core::Node;
 use holdfast_core::base::{Instant, LogIndex, MemberId, WaiterId};
@@ -25,6 +27,7 @@ use holdfast_core::boundary::{Effect, EtcdDifference, Input, Note};
 use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
 
+use super::timeouts::{REVOCATION_RETRY_NS, request_ns};
 use super::{Checks, MemberLog, Turn};
 use crate::oracle::model::ModelCommand;
 use crate::plan::MemberPlan;
@@ -62,6 +65,8 @@ trait Monitor {
 struct Before<'a> {
     env: &'a Environment,
     plan: &'a MemberPlan,
+    election_ticks: u32,
+    election_ns: u64,
     node: &'a Node,
     gauges: &'a Gauges,
     now: Instant,
@@ -84,6 +89,8 @@ impl Before<'_> {
 struct After<'a> {
     env: &'a Environment,
     plan: &'a MemberPlan,
+    election_ticks: u32,
+    election_ns: u64,
     turn: &'a Turn<'a>,
     /// The gauges before the turn.
     before: &'a Gauges,
@@ -93,13 +100,25 @@ struct After<'a> {
     is_booted: bool,
     /// Whether a snapshot has replaced the state between two inputs of the turn.
     has_new_state: bool,
-    /// Whether the process, as a leader, has had a reason to drop proposals.
-    may_drop: bool,
+    wake_at: Option<Instant>,
+    /// When the process, as a leader, has last had a reason to drop proposals.
+    dropped_at: Option<Instant>,
     has_damaged_files: bool,
     etcd_difference: Option<EtcdDifference>,
 }
 
 impl After<'_> {
+    fn may_drop(&self) -> bool {
+        self.dropped_at == Some(self.turn.now)
+    }
+
+    /// Whether the leader may still wait for a command of its own that it has dropped.
+    fn may_have_dropped(&self) -> bool {
+        let retry_ns =
+            request_ns(self.env, self.turn.member).max(REVOCATION_RETRY_NS) + self.env.plan.election_ns();
+        self.dropped_at.is_some_and(|at| self.turn.now.since_ns(at) <= retry_ns)
+    }
+
     /// Whether the member has led during the whole turn.
     fn has_led(&self) -> bool {
         self.before.is_leader && self.turn.gauges.is_leader && self.before.term == self.turn.gauges.term
@@ -134,6 +153,7 @@ pub struct Monitors {
     comparisons: comparisons::Comparisons,
     etcd_move: etcd_move::EtcdMove,
     figures: figures::Figures,
+    leadership: leadership::Leadership,
     lease_timers: lease_timers::LeaseTimers,
     loyalty: loyalty::Loyalty,
     peers: peers::Peers,
@@ -143,6 +163,7 @@ pub struct Monitors {
     space: space::Space,
     streams: streams::Streams,
     transfers: transfers::Transfers,
+    vacancies: vacancies::Vacancies,
 }
 
 /// Makes the same call on each monitor. Dynamic calls would take longer than most monitors do.
@@ -154,6 +175,7 @@ macro_rules! each_monitor {
         $monitors.comparisons.$($call)+;
         $monitors.etcd_move.$($call)+;
         $monitors.figures.$($call)+;
+        $monitors.leadership.$($call)+;
         $monitors.lease_timers.$($call)+;
         $monitors.loyalty.$($call)+;
         $monitors.peers.$($call)+;
@@ -163,6 +185,7 @@ macro_rules! each_monitor {
         $monitors.space.$($call)+;
         $monitors.streams.$($call)+;
         $monitors.transfers.$($call)+;
+        $monitors.vacancies.$($call)+;
     };
 }
 
@@ -172,8 +195,17 @@ impl Monitors {
         for (number, input) in inputs.iter().enumerate() {
             self.is_booted |= matches!(input, Input::Persisted { .. });
             let is_booted = self.is_booted;
-            let before =
-                &Before { env, plan, node, gauges: &self.gauges, now, is_booted, is_first: number == 0 };
+            let before = &Before {
+                env,
+                plan,
+                election_ticks: env.plan.election_ticks_of(m),
+                election_ns: env.plan.election_ns_of(m),
+                node,
+                gauges: &self.gauges,
+                now,
+                is_booted,
+                is_first: number == 0,
+            };
             each_monitor!(self.on_input(before, input));
         }
     }
@@ -203,6 +235,7 @@ impl Checks {
             comparisons: comparisons::Comparisons::new(now),
             etcd_move: Default::default(),
             figures: figures::Figures::new(machines[m].directory.past_size),
+            leadership: Default::default(),
             lease_timers: Default::default(),
             loyalty: loyalty::Loyalty::new(env.plan.orders_elections(m)),
             peers: peers::Peers::new(gauges.committed),
@@ -212,6 +245,7 @@ impl Checks {
             space: Default::default(),
             streams: Default::default(),
             transfers: Default::default(),
+            vacancies: Default::default(),
         });
     }
 
@@ -226,6 +260,8 @@ impl Checks {
         self.runs[m].is_idle = false;
         if let Some(monitors) = &mut self.runs[m].monitors {
             monitors.loyalty.has_reason = true;
+            monitors.leadership.has_reason = true;
+            monitors.vacancies.due = None;
         }
     }
 
@@ -233,6 +269,7 @@ impl Checks {
     pub fn on_forgetful_follower(&mut self, m: usize, follower: MemberId) {
         if let Some(monitors) = &mut self.runs[m].monitors {
             monitors.replication.acknowledged.remove(&follower);
+            monitors.leadership.forget(follower);
         }
     }
 
@@ -250,14 +287,16 @@ impl Checks {
         let after = After {
             env,
             plan,
+            election_ticks: env.plan.election_ticks_of(m),
+            election_ns: env.plan.election_ns_of(m),
             turn,
             before: &std::mem::replace(&mut monitors.gauges, turn.gauges),
             log: &self.logs[m],
             logs: &self.logs,
             is_booted: monitors.is_booted,
             has_new_state: turn.effects.iter().any(is_installed),
-            may_drop: run.pace.may_hand_over
-                || self.load.requested_bytes >= plan.limits.proposals_bytes_max / 2,
+            wake_at: run.wake_at,
+            dropped_at: run.pressure.dropped_at,
             etcd_difference: run.etcd_difference,
             has_damaged_files: machines[m].disk.counts.damaged > 0,
         };

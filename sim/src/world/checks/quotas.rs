@@ -13,6 +13,7 @@ use holdfast_core::status::Status;
 use super::Checks;
 use crate::check::matching::goes_through_log;
 use crate::describe;
+use crate::history::{LogEntry, Op};
 use crate::oracle::model::ModelCommand;
 use crate::oracle::wire::{entry_bytes, quota_bytes};
 use crate::world::environment::{Environment, op_of};
@@ -32,6 +33,9 @@ pub struct QuotaUse {
     revision: i64,
     /// The records that compactions had removed after the last turn.
     removed_count: u64,
+    /// Whether it was nearly full or knew an alarm after its last turn, and the time of the last turn in which it did.
+    may_refuse: bool,
+    pub refusing_until_ns: u64,
     /// Since when the data has exceeded the quota without an alarm.
     pub alarm_due_since: Option<u64>,
 }
@@ -125,15 +129,30 @@ impl Checks {
         let removed_now = removed_count
             .saturating_sub(std::mem::replace(&mut self.runs[m].quota.removed_count, removed_count));
         let unseen_bytes = (1 + removed_now) * COST_PER_BYTE_MAX * self.load.request_bytes_max;
-        let member = &mut self.members[m];
-        if let Some(quota) = env.plan.member(m).quota_bytes {
-            member.may_have_been_full |= member.state_bytes_max + unseen_bytes >= quota;
-        }
-        if let Some(limit_bytes) = env.plan.member(m).memory_limit_bytes {
+        let plan = env.plan.member(m);
+        let is_near_quota = |quota| process.node.state().kv.bytes() + unseen_bytes >= quota;
+        let is_near_limit = |limit_bytes| {
             let account = process.node.memory();
-            member.may_have_been_full |=
-                account.data_bytes() + account.watcher_bytes + unseen_bytes >= limit_bytes / 2;
+            account.data_bytes() + unseen_bytes >= account.data_bytes_max(limit_bytes)
+        };
+        let is_full =
+            plan.quota_bytes.is_some_and(is_near_quota) || plan.memory_limit_bytes.is_some_and(is_near_limit);
+        self.members[m].may_have_been_full |= is_full;
+
+        let quota_use = &mut self.runs[m].quota;
+        let may_refuse = is_full || process.node.state().has_alarm(Alarm::NoSpace);
+        if std::mem::replace(&mut quota_use.may_refuse, may_refuse) || may_refuse {
+            quota_use.refusing_until_ns = env.clock.now_ns;
         }
+    }
+
+    /// Whether its member has been full or has known an alarm while a request was open.
+    pub(super) fn may_lack_space(&self, env: &Environment, op: usize) -> bool {
+        let Op { member, call, .. } = &env.history.ops[op];
+        let is_alarm = |entry: &LogEntry| matches!(entry.command, ModelCommand::NoSpace(_));
+
+        self.runs[*member].quota.refusing_until_ns >= call.at_ns
+            || env.history.log[self.arrival(env, op).applied as usize..].iter().any(is_alarm)
     }
 
     /// Checks a newly committed NOSPACE alarm.

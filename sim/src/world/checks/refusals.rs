@@ -10,6 +10,7 @@ use super::memory::may_wait_for_memory;
 use super::monitors::prefix_quotas::limited_puts;
 use crate::check::matching::goes_through_log;
 use crate::check::members::is_about_members;
+use crate::exceptions::Exception;
 use crate::oracle::wire::entry_bytes;
 use crate::world::environment::Environment;
 
@@ -41,9 +42,13 @@ impl Checks {
                 entry_bytes(request, "", 0)
                     .is_some_and(|bytes| bytes + user_bytes > env.plan.member(m).request_bytes_max)
             }
-            Err(Status::NoSpace) => self.members.iter().any(|member| member.may_have_been_full),
-            Err(Status::TooManyRequests) => self.may_be_overloaded(env, m, request),
-
+            Err(Status::NoSpace) => self.may_lack_space(env, op),
+            Err(Status::TooManyRequests) => {
+                is_judged_elsewhere(env, m, request) || {
+                    let overloads = self.overloads(env, m, request);
+                    env.excuses.accept_any(&overloads)
+                }
+            }
             Err(Status::Unhealthy) => is_about_members(request) || *request == Request::HandOver,
             Err(Status::NotLeader) => *request != Request::HandOver,
             // `check_memory` checks the rest.
@@ -70,22 +75,33 @@ impl Checks {
     pub(super) fn is_stalled(&self, env: &Environment, m: usize) -> bool {
         let run = &self.runs[m];
         let ticks = run.last_turn.stalled_ticks.max(run.append_ticks.unwrap_or(0));
-        ticks >= env.plan.settings.election_ticks.into()
+        ticks >= env.plan.election_ticks_of(m).into()
     }
 
-    fn may_be_overloaded(&self, env: &Environment, m: usize, request: &Request) -> bool {
-        // `check_memory` checks the refusals of reads. A membership change is also refused while another one is open.
-        if (may_wait_for_memory(request) && !goes_through_log(request)) || is_about_members(request) {
-            return true;
-        }
-        // Its own monitor judges the refusals for a prefix.
-        if env.plan.member(m).prefix_quota_bytes.is_some() && !limited_puts(request).is_empty() {
-            return true;
-        }
+    /// The reasons for `too many requests`, and whether each applies.
+    fn overloads(&self, env: &Environment, m: usize, request: &Request) -> [(Exception, bool); 4] {
         let status = self.statuses[m];
-        let limits = &env.plan.member(m).limits;
-        status.committed - status.applied_before > limits.proposals_max as u64
-            || self.load.requested_bytes >= limits.proposals_bytes_max / 2
-            || env.plan.member(m).memory_limit_bytes.is_some()
+        let plan = env.plan.member(m);
+        let pressure = &self.runs[m].pressure;
+        let lacks_memory = plan.memory_limit_bytes.is_some_and(|bytes| pressure.may_lack_memory(bytes));
+
+        [
+            (
+                Exception::UnappliedEntries,
+                status.committed - status.applied_before > plan.limits.proposals_max as u64,
+            ),
+            (Exception::UncommittedBytes, pressure.is_log_full),
+            (Exception::PromisedMemory, lacks_memory && goes_through_log(request)),
+            (
+                Exception::ForwardedPromotion,
+                matches!(request, Request::MemberPromote { .. }) && !(status.leads && status.led),
+            ),
+        ]
     }
+}
+
+/// `check_memory` judges the refusals of reads, and a monitor those for a prefix.
+fn is_judged_elsewhere(env: &Environment, m: usize, request: &Request) -> bool {
+    (may_wait_for_memory(request) && !goes_through_log(request))
+        || (env.plan.member(m).prefix_quota_bytes.is_some() && !limited_puts(request).is_empty())
 }

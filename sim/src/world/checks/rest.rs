@@ -44,7 +44,7 @@ impl Checks {
 fn needless_file(env: &Environment, machine: &Machine, process: &Process) -> Option<String> {
     let storage = &process.storage;
     let mut needless = Vec::new();
-    if storage.log_queue.is_idle() {
+    if storage.log_queue.is_idle() && storage.removal_queue.is_idle() {
         needless.extend(storage.reclaimed.iter().filter(|file| machine.disk.length(file).is_some()).cloned());
     }
     // A damaged checkpoint stays until another one has been written.
@@ -78,6 +78,7 @@ fn misjudged_log(plan: &MemberPlan, machine: &Machine, process: &Process) -> Opt
     let storage = &process.storage;
     let disk = &machine.disk;
     if !storage.log_queue.is_idle()
+        || !storage.removal_queue.is_idle()
         || !storage.spare_queue.is_idle()
         || disk.counts.syncs_failed + disk.counts.damaged > 0
     {

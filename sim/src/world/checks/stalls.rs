@@ -24,7 +24,7 @@ impl Checks {
     pub fn check_stalled_leader(&self, env: &mut Environment, machines: &Machines, m: usize) {
         let process = machines[m].process.as_ref().expect("it took a turn");
         let Some(ticks) = self.runs[m].append_ticks else { return };
-        if !self.statuses[m].leads || !exceeds_two_timeouts(ticks, env.plan.settings.election_ticks) {
+        if !self.statuses[m].leads || !exceeds_two_timeouts(ticks, env.plan.election_ticks_of(m)) {
             return;
         }
         if process.node.configuration().is_some_and(|(voters, _)| voters.len() > 1) {

@@ -19,6 +19,7 @@ use crate::world::environment::Environment;
 pub struct Witness {
     /// The events that have not appeared yet, without the details that `outline` removes.
     due: VecDeque<Event>,
+    election_ticks: i64,
     now_ms: i64,
     ticked_ms: i64,
     /// How far the wall clock was ahead at the last tick.
@@ -62,8 +63,13 @@ fn ms(now: Instant) -> i64 {
 }
 
 impl Witness {
-    pub fn new(now: Instant, wall_ms: i64) -> Witness {
-        Witness { ticked_ms: ms(now), offset_ms: wall_ms - ms(now), ..Witness::default() }
+    pub fn new(now: Instant, wall_ms: i64, election_ticks: u32) -> Witness {
+        Witness {
+            election_ticks: election_ticks.into(),
+            ticked_ms: ms(now),
+            offset_ms: wall_ms - ms(now),
+            ..Witness::default()
+        }
     }
 
     pub fn before_turn(
@@ -86,7 +92,7 @@ impl Witness {
                     {
                         self.votes.insert((message.term, from.0));
                     }
-                    let next = self.wait_for_message(env);
+                    let next = self.wait_for_message();
                     let wait = self.links.get_mut(&from.0).map(|wait| std::mem::replace(wait, next));
                     let silence = wait.and_then(|wait| wait.end(self.now_ms));
                     self.due.extend(silence.map(|ms| Event::Heard { member: from.0, ms }));
@@ -100,14 +106,14 @@ impl Witness {
         }
     }
 
-    fn wait_for_message(&self, env: &Environment) -> Wait {
-        Wait { since_ms: self.now_ms, ticks_left: (i64::from(env.plan.settings.election_ticks) - 2).max(5) }
+    fn wait_for_message(&self) -> Wait {
+        Wait { since_ms: self.now_ms, ticks_left: (self.election_ticks - 2).max(5) }
     }
 
     fn on_tick(&mut self, env: &Environment, node: &Node) {
         let heartbeat_ms = (env.plan.settings.heartbeat_ns / MS).cast_signed();
         let late_ms = self.now_ms - std::mem::replace(&mut self.ticked_ms, self.now_ms) - heartbeat_ms;
-        if late_ms >= heartbeat_ms * i64::from(env.plan.settings.election_ticks) / 2 {
+        if late_ms >= heartbeat_ms * self.election_ticks / 2 {
             self.due.push_back(Event::Paused { ms: late_ms });
         }
         if !node.is_replaying() {
@@ -122,18 +128,18 @@ impl Witness {
         self.due.extend(stall.map(|ms| Event::DiskStalled { ms }));
     }
 
-    fn on_effect(&mut self, env: &Environment, effect: &Effect) {
+    fn on_effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Reply {
                 result: Ok(Response::LeaseGrant { id, .. } | Response::LeaseKeepAlive { id, ttl: 1.., .. }),
                 ..
             } => self.confirmed_ms.entry(id.0).or_default().push(self.now_ms),
             Effect::Append { .. } => {
-                let ticks_left = (i64::from(env.plan.settings.election_ticks) / 2).max(2);
+                let ticks_left = (self.election_ticks / 2).max(2);
                 self.append = Some(Wait { since_ms: self.now_ms, ticks_left });
             }
             Effect::Connect { member, .. } => {
-                let wait = self.wait_for_message(env);
+                let wait = self.wait_for_message();
                 self.links.entry(member.0).or_insert(wait);
             }
             Effect::Disconnect { member } => drop(self.links.remove(&member.0)),
@@ -143,12 +149,12 @@ impl Witness {
         }
     }
 
-    fn on_leader_ended(&mut self, member: u64) {
+    fn on_leader_gone(&mut self, member: u64, event: Event) {
         if let Some(wait) = self.links.get_mut(&member).filter(|wait| wait.ticks_left > 0) {
             wait.ticks_left = 0;
             self.due.push_back(Event::Silent { member, ms: self.now_ms - wait.since_ms });
         }
-        self.due.push_back(Event::LeaderEnded { member });
+        self.due.push_back(event);
     }
 
     fn on_sent(&mut self, message: &Message) {
@@ -197,11 +203,16 @@ impl Checks {
     pub fn check_timeline(&mut self, env: &mut Environment, turn: &Turn<'_>) {
         let m = turn.member;
         let Some(witness) = &mut self.runs[m].witness else { return };
-        turn.effects.iter().for_each(|effect| witness.on_effect(env, effect));
+        turn.effects.iter().for_each(|effect| witness.on_effect(effect));
         for output in turn.outputs {
             match output {
                 FurtherOutput::LeaseEnded(lease) => witness.due.extend(end_of(lease)),
-                FurtherOutput::LeaderEnded(leader) => witness.on_leader_ended(leader.0),
+                FurtherOutput::LeaderEnded(leader) => {
+                    witness.on_leader_gone(leader.0, Event::LeaderEnded { member: leader.0 })
+                }
+                FurtherOutput::LeaderDisconnected(leader) => {
+                    witness.on_leader_gone(leader.0, Event::LeaderDisconnected { member: leader.0 })
+                }
                 FurtherOutput::Doubting(why) => witness.due.push_back(Event::Doubting { why: why.clone() }),
                 &FurtherOutput::DoubtEnded { is_proved, .. } => {
                     witness.due.push_back(Event::DoubtEnded { is_proved })

@@ -9,10 +9,13 @@ use holdfast_core::request::{AuthRequest, Request};
 use holdfast_core::status::Status;
 use holdfast_scenarios::{Action, FilterAction};
 
+use super::members::is_quorum;
+use super::memory::may_wait_for_memory;
 use super::{Checks, Turn};
 use crate::check::matching::goes_through_log;
 use crate::check::members::is_about_members;
 use crate::describe;
+use crate::exceptions::Exception;
 use crate::history::Op;
 use crate::plan::{MS, SECOND};
 use crate::world::environment::{Environment, op_of};
@@ -32,8 +35,10 @@ pub const REVOCATION_RETRY_NS: u64 = 7 * SECOND;
 pub struct Troubles {
     /// A member was slow, or its leader changed.
     pub slow_ns: u64,
-    /// A leader may have dropped proposals: it was overloaded, had to hand over, or was an etcd.
+    /// A leader may have dropped proposals: it was overloaded, or had to hand over.
     dropped_ns: u64,
+    /// An etcd may have led.
+    etcd_ns: Option<u64>,
     /// The number of lost messages, and the times of the last two.
     lost_count: u64,
     lost_ns: [u64; 2],
@@ -51,12 +56,12 @@ pub struct Pace {
     target_ns: u64,
     /// When it last knew no leader that it could reach.
     alone_ns: u64,
-    /// When it last installed a snapshot, which may hide the result of a write.
-    snapshot_ns: Option<u64>,
+    /// When it last installed a snapshot.
+    snapshot_ns: u64,
+    /// When it last was slow.
+    slow_ns: u64,
     /// What it has forwarded to its current leader and that has not arrived, with the time.
     forwards: Vec<(Vec<Proposal>, u64)>,
-    /// Whether it has had a reason to transfer its leadership.
-    pub may_hand_over: bool,
 }
 
 impl Checks {
@@ -69,10 +74,6 @@ impl Checks {
     ) {
         let now_ns = env.clock.now_ns;
         match input {
-            Input::Client { request: Request::MoveLeader { .. } | Request::HandOver, .. } => {
-                self.runs[m].pace.may_hand_over = true;
-                self.troubles.dropped_ns = now_ns;
-            }
             Input::Unreachable { member } => {
                 let process = machines[m].process.as_ref().expect("it takes a turn");
                 if process.node.election_status().leader == Some(*member) {
@@ -89,7 +90,7 @@ impl Checks {
                 if let Some(position) = forwards.iter().rposition(|(sent, _)| sent == commands)
                     && now_ns - forwards.remove(position).1 > STEP_NS_MAX
                 {
-                    self.troubles.slow_ns = now_ns;
+                    self.note_slow(sender, now_ns);
                 }
             }
             _ => {}
@@ -101,10 +102,11 @@ impl Checks {
         match effect {
             Effect::Note(Note::LeaderChanged { leader, .. }) => {
                 self.troubles.slow_ns = now_ns;
+                pace.alone_ns = now_ns;
                 // The next leader must receive everything again.
                 pace.forwards.retain(|_| leader.is_none());
             }
-            Effect::Note(Note::SnapshotInstalled { .. }) => pace.snapshot_ns = Some(now_ns),
+            Effect::Note(Note::SnapshotInstalled { .. }) => pace.snapshot_ns = now_ns,
             Effect::Send { message: PeerMessage::Forward { commands }, .. } => {
                 pace.forwards.push((commands.clone(), now_ns));
             }
@@ -118,16 +120,14 @@ impl Checks {
         let now_ns = env.clock.now_ns;
         turn.effects.iter().for_each(|effect| self.note_trouble_of_effect(now_ns, m, effect));
         if self.is_slow(m, now_ns) {
-            self.troubles.slow_ns = now_ns;
+            self.note_slow(m, now_ns);
         }
         let status = self.statuses[m];
-        let limits = &env.plan.member(m).limits;
-        let is_stalled = self.is_stalled(env, m);
-        let is_overloaded = turn.gauges.last_index - status.applied_before >= limits.committed_max as u64 / 2
-            || self.load.requested_bytes >= limits.proposals_bytes_max / 2;
-        let may_drop = (status.leads || status.led) && (is_stalled || is_overloaded);
-        if may_drop || turn.node.state().follows_etcd() {
+        if self.runs[m].pressure.dropped_at == Some(turn.now) {
             self.troubles.dropped_ns = now_ns;
+        }
+        if turn.node.state().follows_etcd() {
+            self.troubles.etcd_ns = Some(now_ns);
         }
         for _ in self.troubles.lost_count..env.counts.messages_lost {
             self.troubles.lost_ns = [self.troubles.lost_ns[1], now_ns];
@@ -140,7 +140,6 @@ impl Checks {
             pace.target_ns = now_ns;
         }
         let run = &mut self.runs[m];
-        run.pace.may_hand_over |= is_stalled;
         let times = [
             (turn.has_tick, &mut run.pace.ticked_ns),
             (turn.is_idle, &mut run.pace.idle_ns),
@@ -148,6 +147,11 @@ impl Checks {
             (!status.has_leader, &mut run.pace.alone_ns),
         ];
         times.into_iter().filter(|(is_now, _)| *is_now).for_each(|(_, at_ns)| *at_ns = now_ns);
+    }
+
+    fn note_slow(&mut self, m: usize, now_ns: u64) {
+        self.runs[m].pace.slow_ns = now_ns;
+        self.troubles.slow_ns = now_ns;
     }
 
     fn is_slow(&self, m: usize, now_ns: u64) -> bool {
@@ -165,59 +169,96 @@ impl Checks {
                 continue;
             };
             let op = &env.history.ops[number];
-            let has_new_state = self.runs[m].pace.snapshot_ns >= Some(op.call.at_ns);
-            // The leader measures the time of a promotion.
-            if (has_new_state && goes_through_log(&op.request))
-                || matches!(op.request, Request::MemberPromote { .. })
-            {
-                continue;
+            let waited_ns = turn.now.since_ns(arrived);
+            let is_early = waited_ns < request_ns(env, turn.member);
+
+            let mut reasons = reasons_to_give_up(env, turn, op, is_early, &self.runs[m].pace);
+            if !is_early {
+                reasons.extend(self.troubles_of_cluster(env, machines, op));
+                reasons.extend(self.troubles_of_request(env, op));
             }
-            let why = if turn.now.since_ns(arrived) < request_ns(env) {
-                "before its time is over"
-            } else if !self.may_time_out(env, machines, op) {
-                "although the cluster works well"
-            } else {
-                continue;
-            };
-            let request = describe::request(&op.request);
-            env.fail("timeout", format!("m{m} answers {request} with {status:?}, {why}"));
+            if !env.excuses.accept_any(&reasons) {
+                let why =
+                    if is_early { "before its time is over" } else { "although the cluster works well" };
+                let request = describe::request(&op.request);
+                env.fail("timeout", format!("m{m} answers {request} with {status:?}, {why}"));
+            }
         }
     }
 
-    fn may_time_out(&self, env: &Environment, machines: &Machines, op: &Op) -> bool {
+    /// What may have kept a member from serving any request.
+    fn troubles_of_cluster(&self, env: &Environment, machines: &Machines, op: &Op) -> Reasons {
         let now_ns = env.clock.now_ns;
-        let pace = &self.runs[op.member].pace;
         let since_ns = now_ns.saturating_sub(serving_ns(env));
-        let is_slow = |m: usize| machines[m].process.is_some() && self.is_slow(m, now_ns);
-        let is_lost = |(_, sent_ns): &&(_, u64)| *sent_ns >= op.call.at_ns && now_ns - sent_ns > STEP_NS_MAX;
-        let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
-        let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
-        let has_own_reason = match &op.request {
-            // A transfer may fail, a snapshot may hide a result, and a leader commits one change at a time.
-            Request::MoveLeader { .. } | Request::HandOver | Request::Downgrade { .. } => true,
-            request if is_about_members(request) => true,
-            Request::LeaseKeepAlive { .. } => {
-                env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns
-            }
-            // A forwarded proposal is repeated once, after two election timeouts.
-            _ if pace.forwards.iter().filter(is_lost).count() > 1 => true,
-            _ => pace
-                .forwards
-                .iter()
-                .rfind(is_lost)
-                .is_some_and(|(_, sent_ns)| sent_ns + 2 * env.plan.election_ns() >= since_ns),
+        let leader =
+            self.leader().filter(|leader| self.statuses[*leader].term == self.statuses[op.member].term);
+
+        let was_alone = |m: usize| self.runs[m].pace.alone_ns >= since_ns;
+        let is_prompt = |m: usize| {
+            machines[m].process.is_some() && self.runs[m].pace.slow_ns < since_ns && !self.is_slow(m, now_ns)
         };
-        let term = self.statuses[op.member].term;
-        let has_true_leader = self.leader().is_some_and(|leader| self.statuses[leader].term == term);
-        has_own_reason
-            || !has_true_leader
-            || self.configs.is_removed(machines[op.member].id)
-            || ((is_login || !goes_through_log(&op.request)) && self.troubles.lost_ns[0] >= since_ns)
-            || self.troubles.slow_ns.max(pace.alone_ns) >= since_ns
-            || self.troubles.dropped_ns + serving_ns(env) >= op.call.at_ns
-            || (0..machines.len()).any(is_slow)
-            || delays_messages(env, since_ns)
+        let has_prompt_quorum = is_prompt(op.member)
+            && leader.is_none_or(is_prompt)
+            && is_quorum(self.configs.voters(), |m| is_prompt(m) && (m == op.member || !was_alone(m)));
+
+        vec![
+            (Exception::NoLeader, leader.is_none() || was_alone(op.member)),
+            (Exception::SlowQuorum, !has_prompt_quorum),
+            (Exception::RemovedMember, self.configs.is_removed(machines[op.member].id)),
+            (Exception::DroppedProposal, self.troubles.dropped_ns >= since_ns),
+            (Exception::MoveFromEtcd, self.troubles.etcd_ns >= Some(op.call.at_ns)),
+            (Exception::DelayedMessages, delays_messages(env, since_ns)),
+        ]
     }
+
+    /// What may have kept a member from serving this kind of request.
+    fn troubles_of_request(&self, env: &Environment, op: &Op) -> Reasons {
+        let now_ns = env.clock.now_ns;
+        let since_ns = now_ns.saturating_sub(serving_ns(env));
+
+        let is_login = matches!(op.request, Request::Auth(AuthRequest::Authenticate { .. }));
+        let is_write = goes_through_log(&op.request);
+        let forwards = &self.runs[op.member].pace.forwards;
+        let lost_count = forwards.iter().filter(|(_, sent_ns)| *sent_ns >= since_ns).count();
+
+        let is_renewal = matches!(op.request, Request::LeaseKeepAlive { .. });
+        let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
+        let is_revocation_late =
+            env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns;
+
+        vec![
+            (Exception::FailedTransfer, matches!(op.request, Request::MoveLeader { .. } | Request::HandOver)),
+            (Exception::LateRevocation, is_renewal && is_revocation_late),
+            (Exception::LostCopies, is_proposed(&op.request) && lost_count > 1),
+            (Exception::LostQuestions, (is_login || !is_write) && self.troubles.lost_ns[0] >= since_ns),
+        ]
+    }
+}
+
+fn is_proposed(request: &Request) -> bool {
+    goes_through_log(request) || is_about_members(request) || matches!(request, Request::Downgrade { .. })
+}
+
+/// Exceptions, and whether each applies.
+type Reasons = Vec<(Exception, bool)>;
+
+/// Why a member may know, even before the time of a request is over, that it will not learn the result.
+fn reasons_to_give_up(env: &Environment, turn: &Turn<'_>, op: &Op, is_early: bool, pace: &Pace) -> Reasons {
+    let has_new_state = pace.snapshot_ns == env.clock.now_ns;
+    let was_listing = is_early
+        && may_wait_for_memory(&op.request)
+        && (op.call.at_ns..env.clock.now_ns).contains(&pace.snapshot_ns);
+    let has_followed = !turn.gauges.is_leader || pace.alone_ns >= op.call.at_ns;
+    let is_promotion = matches!(op.request, Request::MemberPromote { .. });
+    let is_checked_again =
+        is_about_members(&op.request) && env.plan.membership.strict_reconfig && turn.has_tick;
+
+    vec![
+        (Exception::SkippedBySnapshot, has_new_state && is_proposed(&op.request)),
+        (Exception::ResponseAfterSnapshot, was_listing && goes_through_log(&op.request)),
+        (Exception::ForwardedPromotion, is_promotion && has_followed),
+        (Exception::UnsafeChange, is_checked_again && is_early),
+    ]
 }
 
 /// The time in which a cluster without slow members serves any request: members notice a change of leader within two
@@ -240,8 +281,8 @@ fn delays_messages(env: &Environment, since_ns: u64) -> bool {
 }
 
 /// How long a request may wait in a member, by its clock.
-pub fn request_ns(env: &Environment) -> u64 {
-    REQUEST_NS + 2 * env.history.bounds.election_ns
+pub fn request_ns(env: &Environment, m: usize) -> u64 {
+    REQUEST_NS + 2 * env.plan.election_ns_of(m)
 }
 
 pub fn is_timeout(status: Status) -> bool {

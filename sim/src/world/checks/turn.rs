@@ -36,7 +36,10 @@ impl Checks {
         let now = process.clock.at(env.clock.now_ns);
         let run = &mut self.runs[m];
         if !std::mem::replace(&mut run.has_taken_turn, true) {
-            run.witness = machine.timeline.began.map(|(began, wall_ms)| Witness::new(began, wall_ms));
+            run.witness = machine
+                .timeline
+                .began
+                .map(|(began, wall_ms)| Witness::new(began, wall_ms, env.plan.election_ticks_of(m)));
         }
         run.has_tick = matches!(inputs.last(), Some(Input::Tick));
         run.was_replaying = process.node.is_replaying();
@@ -52,6 +55,7 @@ impl Checks {
         }
         for input in inputs {
             self.runs[m].waits.on_input(now, input);
+            self.runs[m].pressure.on_input(now, input, self.load.request_bytes_max);
             self.runs[m].deadlines.on_input(&process.node, now, input);
             self.note_trouble_of_input(env, machines, m, input);
         }
@@ -90,12 +94,17 @@ impl Checks {
         m: usize,
         effects: &Effects,
     ) {
+        if env.failed.is_some() {
+            return;
+        }
+        let turn = &self.turn(env, machines, m, effects);
+        self.note_pressure(env, turn);
+
         // A node that halts does not finish its turn.
-        if env.failed.is_some() || effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
+        if effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
             return;
         }
         self.runs[m].wake_at = effects.wake_at;
-        let turn = &self.turn(env, machines, m, effects);
         self.note_troubles(env, machines, turn);
         self.check_timeouts(env, machines, turn);
         self.check_waits(env, turn);

@@ -28,6 +28,9 @@ pub struct Storage {
     pub checkpoint_waiting: Option<CheckpointStep>,
     pub scrubbing: Scrubbing,
     pub spare_queue: DiskQueue,
+    pub removal_queue: DiskQueue,
+    /// The operations that the removal queue performs next.
+    removals: Vec<DiskOp>,
     /// File and offset of the last planned append.
     pub append_at: (String, u64),
     /// The segments to which it has stopped appending, each with a frame that is in a later one.
@@ -51,6 +54,8 @@ impl Storage {
             checkpoint_waiting: None,
             scrubbing: Scrubbing::default(),
             spare_queue: DiskQueue::default(),
+            removal_queue: DiskQueue::default(),
+            removals: Vec::new(),
             append_at: (String::new(), 0),
             full_segments: Vec::new(),
             reclaimed: Vec::new(),
@@ -69,8 +74,8 @@ impl Storage {
             Some(LogWork::Reclaim { through }) => {
                 let needless = self.full_segments.extract_if(.., |(_, later)| *later <= through);
                 self.reclaimed.extend(needless.map(|(file, _)| file));
-                let ops = self.layout.reclaim(through);
-                self.log_queue.start(ops, Done::Nothing);
+                self.removals.extend(self.layout.reclaim(through));
+                self.log_queue.start(Vec::new(), Done::Reclaimed);
             }
             Some(LogWork::Append { frames, through }) => {
                 let ops = self.layout.append(&frames, through);
@@ -103,6 +108,12 @@ impl Storage {
         }
     }
 
+    pub fn feed_removal_queue(&mut self) {
+        if self.removal_queue.is_idle() && !self.removals.is_empty() {
+            self.removal_queue.start(std::mem::take(&mut self.removals), Done::Nothing);
+        }
+    }
+
     /// Creates the next segment before it is needed.
     pub fn feed_spare_queue(&mut self) {
         if self.spare_queue.is_idle()
@@ -117,6 +128,7 @@ impl Storage {
             DiskQueueKind::Log => &mut self.log_queue,
             DiskQueueKind::Checkpoint => &mut self.checkpoint_queue,
             DiskQueueKind::Spare => &mut self.spare_queue,
+            DiskQueueKind::Removal => &mut self.removal_queue,
         }
     }
 }
@@ -124,9 +136,13 @@ impl Storage {
 /// The completion to report for a finished plan of file operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Done {
-    Appended { through: Lsn },
+    Appended {
+        through: Lsn,
+    },
     Checkpointed,
     Prepared,
+    /// The log has given up segments, which still have to be removed.
+    Reclaimed,
     Nothing,
 }
 
@@ -139,6 +155,8 @@ pub enum DiskQueueKind {
     Checkpoint,
     /// Spare segments.
     Spare,
+    /// Reclaimed segments.
+    Removal,
 }
 
 /// The result of advancing a queue by one operation.

@@ -111,6 +111,7 @@ fn refusals() -> Vec<WorldExample> {
         }),
         valid("a full member raises NOSPACE, and refuses a put", |w| {
             w.checks.members[0].may_have_been_full = true;
+            w.checks.runs[0].quota.refusing_until_ns = u64::MAX;
             w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id);
             refuse(w, Status::NoSpace);
         }),

@@ -74,7 +74,7 @@ fn notes() -> Vec<WorldExample> {
 
 /// The first member learns of its removal in a turn with a tick, and adds these events to its timeline.
 fn record(w: &mut World, events: &[Event]) {
-    w.checks.runs[0].witness = Some(Witness::new(Instant(0), 0));
+    w.checks.runs[0].witness = Some(Witness::new(Instant(0), 0, w.env.plan.election_ticks_of(0)));
     w.checks.runs[0].has_tick = true;
     let entries: Vec<Entry> = events.iter().map(|event| Entry::new(0, event.clone())).collect();
     let effects = Effects { list: vec![Effect::Note(Note::Removed)], wake_at: None };

@@ -120,7 +120,7 @@ impl Comparisons {
         let Some(open) = self.open.take_if(|open| open.check == check) else {
             return Err(("comparison", format!("ends a {check:?} comparison that has not begun")));
         };
-        let has_timed_out = after.turn.now.since_ns(open.began) >= request_ns(after.env);
+        let has_timed_out = after.turn.now.since_ns(open.began) >= request_ns(after.env, after.turn.member);
         let other_count = after.turn.node.state().members.iter().count().saturating_sub(1);
         let has_other_members = after.has_changed_members(open.applied);
         if has_timed_out || self.has_lost_message || has_other_members || other_count == 0 {

@@ -52,7 +52,8 @@ impl Monitor for EtcdMove {
     fn on_end(&mut self, after: &After<'_>) -> Verdict {
         let turn = after.turn;
         let must_take_over = turn.node.state().follows_etcd() && after.has_led() && !after.plan.runs_etcd;
-        let is_idle = must_take_over && !after.may_drop && turn.gauges.applied == turn.gauges.last_index;
+        let is_idle =
+            must_take_over && !after.may_have_dropped() && turn.gauges.applied == turn.gauges.last_index;
         self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(turn.now));
         require!(
             "takeover",

@@ -100,7 +100,7 @@ impl Monitor for LeaseTimers {
         {
             check_inherited(after)?;
         }
-        if turn.has_tick && !after.may_drop && !turn.node.is_applying() {
+        if turn.has_tick && !after.may_have_dropped() && !turn.node.is_applying() {
             self.forget_ended(after);
             state.leases.iter(None).try_for_each(|lease| self.check_lease(after, &lease))?;
         }
@@ -122,7 +122,7 @@ fn check_inherited(after: &After<'_>) -> Verdict {
         let left_ns = turn.node.lease_deadline(lease.id).map(|deadline| deadline.since_ns(turn.now));
         // The lease has no deadline yet, or may have been renewed already.
         let Some(left_ns) = left_ns.filter(|left_ns| *left_ns != ttl_ns(&lease)) else { return Ok(()) };
-        let due_ns = recorded_ns(&lease) + after.env.history.bounds.election_ns;
+        let due_ns = recorded_ns(&lease) + after.election_ns;
         let is_right = left_ns >= due_ns && (left_ns - due_ns).is_multiple_of(SECOND);
         require!("lease_deadline", is_right, "gives lease {} {left_ns} ns instead of {due_ns}", lease.id);
         *counts.entry(left_ns / SECOND).or_default() += 1;

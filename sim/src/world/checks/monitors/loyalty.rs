@@ -74,7 +74,7 @@ impl Monitor for Loyalty {
             Input::Peer { message: PeerMessage::SnapshotChunk(_), .. } => self.has_received_snapshot = true,
             _ => {}
         }
-        self.has_reason |= self.ticks_without_heartbeat >= before.env.plan.settings.election_ticks;
+        self.has_reason |= self.ticks_without_heartbeat >= before.election_ticks;
     }
 
     fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
@@ -107,7 +107,7 @@ impl Monitor for Loyalty {
         if after.turn.gauges.applied != after.before.applied {
             self.ticks_without_message = 0;
         }
-        let is_overdue = self.ticks_without_message > after.env.plan.settings.election_ticks;
+        let is_overdue = self.ticks_without_message > after.election_ticks;
         if leader.is_some_and(|leader| is_overdue || self.ended.contains(&leader)) {
             require!("no_progress", !self.has_to_act(after), "keeps a leader that has ended or is silent");
         }

@@ -58,7 +58,7 @@ impl Peers {
         } else {
             self.leader.is_none_or(has_stayed)
         };
-        if (1..2 * after.env.history.bounds.election_ns).contains(&self.leader_since.since_ns(arrived)) {
+        if (1..2 * after.election_ns).contains(&self.leader_since.since_ns(arrived)) {
             Status::TimeoutDueToLeaderFail
         } else if is_connected {
             Status::Timeout
@@ -72,9 +72,8 @@ impl Peers {
         let silence_ns = PING_TICKS * before.env.plan.settings.heartbeat_ns;
         let last = |id: &MemberId| self.connections.get(id).map(|connection| connection.last);
         let is_silent = |id: &MemberId| last(id).is_none_or(|last| before.now.since_ns(last) > silence_ns);
-        let is_reachable = |id: &MemberId| {
-            last(id) > self.lost_at.get(id).map(|at| at.plus_ns(before.env.history.bounds.election_ns))
-        };
+        let is_reachable =
+            |id: &MemberId| last(id) > self.lost_at.get(id).map(|at| at.plus_ns(before.election_ns));
         let voters = before.node.state().members.voters().map(|voter| voter.id);
         let (silent, others): (Vec<_>, Vec<_>) = voters.partition(is_silent);
         if others.iter().any(is_reachable) { silent } else { Vec::new() }
@@ -91,6 +90,7 @@ impl Peers {
         let is_leader_removed = self.leader.is_some_and(|id| after.turn.node.state().members.is_removed(id));
         let expected = match (request, self.puts.get(&waiter)) {
             _ if is_leader_removed || after.has_changed_members(after.before.applied) => return Ok(()),
+            _ if after.has_new_state && status == Status::TimeoutDueToConnectionLost => return Ok(()),
             // The other status means that it was never proposed.
             (_, Some(arrived)) if status != Status::ContextDeadlineExceeded => {
                 self.timeout_of_put(after, *arrived)
@@ -121,8 +121,7 @@ impl Peers {
 impl Monitor for Peers {
     fn on_input(&mut self, before: &Before<'_>, input: &Input) {
         let now = before.now;
-        let is_alive =
-            |connection: &Connection| now.since_ns(connection.last) <= before.env.history.bounds.election_ns;
+        let is_alive = |connection: &Connection| now.since_ns(connection.last) <= before.election_ns;
         if let Input::Peer { from, message } = input
             && (before.is_booted || matches!(message, PeerMessage::Raft(_)))
         {

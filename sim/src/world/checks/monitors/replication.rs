@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::{MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, Input};
+use holdfast_core::command::Command;
+use holdfast_core::conf::ConfCommand;
 use holdfast_core::node::Gauges;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::Request;
@@ -32,13 +34,13 @@ pub struct Replication {
 impl Replication {
     /// A leader counts its followers once in each election timeout. A transfer of its leadership restarts that timer.
     fn check_quorum(&mut self, after: &After<'_>) -> Verdict {
-        if !after.has_led() || after.may_drop || after.has_changed_members(after.before.applied) {
+        if !after.has_led() || after.may_drop() || after.has_changed_members(after.before.applied) {
             self.ticks = 0;
             self.heard_at.clear();
         } else if after.turn.has_tick {
             self.ticks += 1;
             let node = after.turn.node;
-            let ticks_max = 2 * u64::from(after.env.plan.settings.election_ticks);
+            let ticks_max = 2 * u64::from(after.election_ticks);
             let is_heard =
                 |id| id == node.id() || self.ticks - self.heard_at.get(&id).unwrap_or(&0) <= ticks_max;
             let voters = || node.state().members.voters();
@@ -70,10 +72,21 @@ impl Monitor for Replication {
             Input::Peer { from, message: PeerMessage::Forward { commands } }
                 if !before.node.state().members.is_removed(*from) =>
             {
-                let count = commands.iter().filter(|command| matches!(command, Proposal::Command(_))).count();
+                let applied = &before.node.state().seen;
+                let is_new = |proposal: &&Proposal| match proposal {
+                    Proposal::Command(bytes) => Command::decode(bytes.clone())
+                        .is_ok_and(|command| !applied.contains(command.header.id)),
+                    Proposal::Conf(bytes) => ConfCommand::decode(bytes.clone())
+                        .is_ok_and(|change| !applied.contains(change.header.id)),
+                };
+                let (changes, writes): (Vec<_>, Vec<_>) = commands
+                    .iter()
+                    .filter(is_new)
+                    .partition(|proposal| matches!(proposal, Proposal::Conf(_)));
+
                 // A leader has only one membership change at a time.
                 let may_change = before.is_first && gauges.applied == gauges.last_index;
-                self.forwarded_count += count as u64 + u64::from(count < commands.len() && may_change);
+                self.forwarded_count += writes.len() as u64 + u64::from(!changes.is_empty() && may_change);
             }
             Input::Client { waiter, request: Request::MemberPromote { id }, .. } => {
                 self.promotion = self.acknowledged.get(id).map(|index| (*waiter, *index));
@@ -118,7 +131,7 @@ impl Monitor for Replication {
         self.check_quorum(after)?;
         if !after.has_led() {
             self.acknowledged.clear();
-        } else if !after.may_drop {
+        } else if !after.may_drop() {
             let count = turn.gauges.last_index - after.before.last_index;
             require!(
                 "retry",

@@ -51,7 +51,7 @@ impl Space {
             || after.before.is_compacting;
         if is_busy
             || !after.has_led()
-            || after.may_drop
+            || after.may_have_dropped()
             || state.follows_etcd()
             || account.watcher_bytes != self.account.watcher_bytes
         {

@@ -1,16 +1,20 @@
-//! Watch events stay within the credit of their stream, the budget of the member, and the size of a batch.
+//! Watch events stay within the credit of their stream, the budget of the member, and the size of a batch. A stream is
+//! ended only if it is not read while others wait.
 //!
 //! The node may delay an operation of a stream, so it may know of less credit than this monitor, but never of more.
 
 use std::collections::BTreeMap;
 
-use holdfast_core::base::{KeyValue, StreamId};
-use holdfast_core::boundary::{Effect, Event, Input, StreamOp, WatchResponse};
+use holdfast_core::base::{Instant, KeyValue, StreamId};
+use holdfast_core::boundary::{Effect, Event, FurtherOutput, Input, StreamOp, WatchResponse};
 
 use super::{After, Before, Monitor, Verdict, require};
+use crate::plan::SECOND;
 
 /// What an event costs besides its keys and values.
 const EVENT_BYTES: u64 = 64;
+/// A client has this long to return credit.
+const UNREAD_NS: u64 = 2 * SECOND;
 
 #[derive(Debug, Default)]
 pub struct Streams {
@@ -27,6 +31,8 @@ struct Stream {
     delivered_bytes: u64,
     returned_bytes: u64,
     watcher_count: u64,
+    /// When it has last returned credit, or has had none to return.
+    read_at: Instant,
 }
 
 impl Stream {
@@ -56,6 +62,9 @@ impl Streams {
         let Some(stream) = self.open.get_mut(&id) else { return Ok(()) };
         let unread_bytes = stream.unread_bytes();
         stream.delivered_bytes += bytes;
+        if unread_bytes == 0 {
+            stream.read_at = after.turn.now;
+        }
         require!(
             "memory",
             unread_bytes < after.plan.limits.watch_credit_bytes,
@@ -73,6 +82,19 @@ impl Streams {
                 "sends two large revisions beyond its budget"
             );
         }
+        Ok(())
+    }
+
+    fn check_end(&self, after: &After<'_>, id: StreamId) -> Verdict {
+        let is_unread = |stream: &Stream| {
+            stream.unread_bytes() > 0 && after.turn.now.since_ns(stream.read_at) >= UNREAD_NS
+        };
+        let has_cause = self.open.len() > 1 && self.open.get(&id).is_some_and(is_unread);
+        require!(
+            "refusal",
+            has_cause || after.holds("delayed inputs"),
+            "ends a stream that is read, or that hinders no other"
+        );
         Ok(())
     }
 
@@ -105,11 +127,14 @@ impl Streams {
 }
 
 impl Monitor for Streams {
-    fn on_input(&mut self, _: &Before<'_>, input: &Input) {
+    fn on_input(&mut self, before: &Before<'_>, input: &Input) {
         let Input::Stream { stream: id, op } = input else { return };
         let stream = self.open.entry(*id).or_default();
         match op {
-            StreamOp::Credit { bytes } => stream.returned_bytes += bytes,
+            StreamOp::Credit { bytes } => {
+                stream.returned_bytes += bytes;
+                stream.read_at = before.now;
+            }
             StreamOp::Close => drop(self.open.remove(id)),
             _ => {}
         }
@@ -135,6 +160,12 @@ impl Monitor for Streams {
         if !after.turn.has_tick {
             return Ok(());
         }
+        for output in after.turn.outputs {
+            if let FurtherOutput::UnreadStream(id) = output {
+                self.check_end(after, *id)?;
+            }
+        }
+
         let node = after.turn.node;
         let count = self.watcher_count();
         let (_, watcher_count, lagging_count) = node.watch_counts();

@@ -5,6 +5,7 @@ mod corpus;
 mod crash_states;
 mod demo;
 mod every_effect;
+mod exceptions;
 mod explain;
 mod failures;
 mod history;
@@ -70,6 +71,8 @@ enum Command {
     Shrink(shrink::ShrinkArgs),
     /// Print the faults and situations that earlier runs in this directory have covered, by commit.
     Stats(stats::Stats),
+    /// Run many seeds, and print what the checks have forgiven and which faults were held back.
+    Exceptions(exceptions::Exceptions),
     /// Plant known bugs one by one in a copy of the sources, and check that the simulator finds each.
     Mutants(mutants::Mutants),
     /// Plant a random sample of the changes that cargo-mutants lists, and count those that random seeds find.
@@ -108,6 +111,7 @@ pub fn main() -> ExitCode {
         Command::Explain(explain) => explain.run(),
         Command::Shrink(shrink) => shrink.run(),
         Command::Stats(stats) => stats.run(),
+        Command::Exceptions(exceptions) => exceptions.run(),
         Command::Mutants(mutants) => mutants.run(),
         Command::Sample(sample) => sample.run(),
         Command::Outcome(seed) => sample::print_outcome(&seed),
