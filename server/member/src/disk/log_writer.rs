@@ -1,15 +1,16 @@
-//! The worker that writes the log: appends frames in order, reports each when it is durable, and reclaims segments. A
-//! second worker creates spare segments before they are needed.
+//! The worker that writes the log: appends frames in order, and reports each when it is durable. Other workers create
+//! spare segments before they are needed, and remove reclaimed ones.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join;
 use holdfast_core::base::Lsn;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::wal::Layout;
 use rustix::io::Errno;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::Disk;
@@ -70,15 +71,32 @@ impl<D: Disk> LogWriter<D> {
     /// Runs until the core loop ends or the disk fails.
     pub async fn run(self) {
         let (_, no_requests) = mpsc::unbounded_channel();
-        self.run_with(no_requests).await;
+        let (remover, removals) = self.remover();
+        join(self.run_with(no_requests, removals), remover.run()).await;
     }
 
-    /// Like `run`, and also responds to a scrubber.
-    pub(crate) async fn run_with(mut self, scrubber: mpsc::UnboundedReceiver<ScrubRequest>) {
-        if let Err(why) = self.write_all(scrubber).await {
+    pub(crate) fn remover(&self) -> (SegmentRemover<D>, Removals) {
+        let (sender, requests) = mpsc::unbounded_channel();
+        let (running, ended) = oneshot::channel();
+        let remover =
+            SegmentRemover { disk: self.disk.clone(), requests, events: self.events.clone(), running };
+        (remover, Removals { requests: sender, ended })
+    }
+
+    /// Like `run`, and also responds to a scrubber. The caller runs the remover.
+    pub(crate) async fn run_with(
+        mut self,
+        scrubber: mpsc::UnboundedReceiver<ScrubRequest>,
+        removals: Removals,
+    ) {
+        if let Err(why) = self.write_all(scrubber, &removals).await {
             // If the loop has already ended, the report is not needed.
             self.events.send(Event::DiskFailed(why)).ok();
         }
+
+        // No file may vanish while the next run reads the directory.
+        drop(removals.requests);
+        removals.ended.await.ok();
         self.watermarks.finish();
     }
 
@@ -96,9 +114,10 @@ impl<D: Disk> LogWriter<D> {
     async fn write_all(
         &mut self,
         mut scrubber: mpsc::UnboundedReceiver<ScrubRequest>,
+        removals: &Removals,
     ) -> Result<(), DiskFailure> {
         let ops = self.layout.clean_up();
-        self.perform(ops, FullDiskAction::Fail).await?;
+        perform(&mut self.disk, ops, FullDiskAction::Fail).await?;
         // If there is no space for the boot record, the member stops. Later appends wait for space.
         let mut on_full_disk = FullDiskAction::Fail;
         while let Some(work) = self.next_work(&mut scrubber).await {
@@ -116,8 +135,8 @@ impl<D: Disk> LogWriter<D> {
                     }
                 }
                 LogWork::Reclaim { through } => {
-                    let ops = self.layout.reclaim(through);
-                    self.perform(ops, on_full_disk).await?;
+                    let sent = removals.requests.send(self.layout.reclaim(through));
+                    sent.map_err(|_| DiskFailure::WorkerEnded("the worker for reclaimed segments"))?;
                 }
                 LogWork::Prepared { ok } => {
                     self.layout.prepared(ok);
@@ -140,16 +159,16 @@ impl<D: Disk> LogWriter<D> {
         for op in self.layout.append(frames, through) {
             match &op {
                 DiskOp::Create { .. } => {
-                    self.perform_one(&op, on_full_disk).await?;
+                    perform_one(&mut self.disk, &op, on_full_disk).await?;
                     // The time to create a new segment does not count as flush time.
                     began = Instant::now();
                 }
                 DiskOp::Write { bytes, .. } => {
-                    self.perform_one(&op, on_full_disk).await?;
+                    perform_one(&mut self.disk, &op, on_full_disk).await?;
                     self.metrics.wal_write_bytes.add(i64::try_from(bytes.len()).unwrap_or(i64::MAX));
                     self.metrics.wal_write_seconds.observe(began.elapsed().as_secs_f64());
                 }
-                op => self.perform_one(op, on_full_disk).await?,
+                op => perform_one(&mut self.disk, op, on_full_disk).await?,
             }
         }
         let took = began.elapsed();
@@ -161,32 +180,67 @@ impl<D: Disk> LogWriter<D> {
         self.watermarks.record_append(&self.layout, &mut self.disk).await;
         Ok(())
     }
+}
 
-    async fn perform(&mut self, ops: Vec<DiskOp>, on_full_disk: FullDiskAction) -> Result<(), DiskFailure> {
-        for op in ops {
-            self.perform_one(&op, on_full_disk).await?;
+/// The worker that removes reclaimed segments. Each takes a flush of the directory, for which no append should wait.
+pub(crate) struct SegmentRemover<D> {
+    disk: D,
+    requests: mpsc::UnboundedReceiver<Vec<DiskOp>>,
+    events: mpsc::UnboundedSender<Event>,
+    running: oneshot::Sender<()>,
+}
+
+/// The log writer's ends of the channels of a `SegmentRemover`.
+pub(crate) struct Removals {
+    requests: mpsc::UnboundedSender<Vec<DiskOp>>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl<D: Disk> SegmentRemover<D> {
+    pub async fn run(mut self) {
+        while let Some(ops) = self.requests.recv().await {
+            // After a failure, the next removal would leave a gap in the log.
+            if let Err(why) = perform(&mut self.disk, ops, FullDiskAction::Wait).await {
+                self.events.send(Event::DiskFailed(why)).ok();
+                break;
+            }
         }
-        Ok(())
+        drop(self.running);
     }
+}
 
-    /// Performs an operation, and waits while the disk is full. No write is acknowledged meanwhile. When an operator
-    /// has freed space, the member continues without a restart. File systems that copy on write, such as btrfs, need
-    /// space even to overwrite a block or to rename a file.
-    ///
-    /// A flush is never repeated: after a failure its pages count as clean. A `Write` is repeated with its own flush,
-    /// and makes them dirty again.
-    async fn perform_one(&mut self, op: &DiskOp, on_full_disk: FullDiskAction) -> Result<(), DiskFailure> {
-        let may_wait = on_full_disk == FullDiskAction::Wait && !matches!(op, DiskOp::Sync { .. });
-        loop {
-            match self.disk.perform(op).await {
-                Err(error) if is_disk_full(&error) && may_wait => {
-                    event_log::disk_full(&describe(op), &error);
-                    tokio::time::sleep(RETRY_INTERVAL).await;
-                }
-                Err(error) if is_out_of_files(&error) => wait_for_files(op, &error).await,
-                result => {
-                    return result.map_err(|error| DiskFailure::Write { operation: describe(op), error });
-                }
+async fn perform(
+    disk: &mut impl Disk,
+    ops: Vec<DiskOp>,
+    on_full_disk: FullDiskAction,
+) -> Result<(), DiskFailure> {
+    for op in ops {
+        perform_one(disk, &op, on_full_disk).await?;
+    }
+    Ok(())
+}
+
+/// Performs an operation, and waits while the disk is full. No write is acknowledged meanwhile. When an operator
+/// has freed space, the member continues without a restart. File systems that copy on write, such as btrfs, need
+/// space even to overwrite a block or to rename a file.
+///
+/// A flush is never repeated: after a failure its pages count as clean. A `Write` is repeated with its own flush,
+/// and makes them dirty again.
+async fn perform_one(
+    disk: &mut impl Disk,
+    op: &DiskOp,
+    on_full_disk: FullDiskAction,
+) -> Result<(), DiskFailure> {
+    let may_wait = on_full_disk == FullDiskAction::Wait && !matches!(op, DiskOp::Sync { .. });
+    loop {
+        match disk.perform(op).await {
+            Err(error) if is_disk_full(&error) && may_wait => {
+                event_log::disk_full(&describe(op), &error);
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            Err(error) if is_out_of_files(&error) => wait_for_files(op, &error).await,
+            result => {
+                return result.map_err(|error| DiskFailure::Write { operation: describe(op), error });
             }
         }
     }

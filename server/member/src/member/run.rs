@@ -142,7 +142,9 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     let Guards { ledger, scrubber, scrub_requests } = guards;
     let reads_back = Arc::clone(&scrubber.has_found_damage);
     worker::start("guards", move || join(ledger.run(), scrubber.run())).map_err(StartError::Thread)?;
-    worker::start("log", move || log.run_with(scrub_requests)).map_err(StartError::Thread)?;
+    let (remover, removals) = log.remover();
+    worker::start("remover", move || remover.run()).map_err(StartError::Thread)?;
+    worker::start("log", move || log.run_with(scrub_requests, removals)).map_err(StartError::Thread)?;
     worker::start("spares", move || create_spares(spares.disk, spares.requests, spares.log))
         .map_err(StartError::Thread)?;
     let watermark = worker::start("watermark", move || watermark.run()).map_err(StartError::Thread)?;
