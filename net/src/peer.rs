@@ -113,13 +113,6 @@ pub struct Failure {
     pub why: String,
 }
 
-impl Failure {
-    /// Whether a host has answered that no process listens. Only the text of an error passes all transports.
-    fn is_port_closed(&self) -> bool {
-        self.why.to_ascii_lowercase().contains("connection refused")
-    }
-}
-
 /// What connections report to the core loop.
 #[derive(Debug)]
 pub enum PeerEvent {

@@ -1,15 +1,20 @@
 //! A leader whose process ends is replaced without an election timeout, and the clients of the others see no error.
 
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_report::is_linux;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, STEADY};
-use holdfast_tests::process::{Program, Server};
+use holdfast_tests::links::Links;
+use holdfast_tests::process::{Program, Schemes, Server};
 use holdfast_tests::wait::until;
 use tonic::Request;
 
 /// Three members whose election timeout is longer than any request waits.
 fn patient_cluster() -> ProcessCluster {
-    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, STEADY);
+    with_long_timeout(ProcessCluster::start(Program::holdfast(), 3, STEADY))
+}
+
+fn with_long_timeout(mut cluster: ProcessCluster) -> ProcessCluster {
     for member in &mut cluster.members {
         member.terminate();
         member.set_flags(&["--election-timeout=50000"]);
@@ -65,4 +70,27 @@ async fn calls_that_require_a_leader_outlast_a_handover() {
         leader.terminate();
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_leader_behind_a_proxy_is_replaced_without_a_timeout() {
+    if !is_linux() {
+        return;
+    }
+    let mut cluster =
+        ProcessCluster::prepare(&std::env::temp_dir(), Program::holdfast(), Schemes::PLAIN, 3, STEADY);
+    let _proxies = Links::between(&mut cluster.members).await;
+    cluster.start_all();
+    let mut cluster = with_long_timeout(cluster);
+
+    end_leader_under_puts(&mut cluster, Server::kill).await;
+
+    let answer = || {
+        String::from_utf8_lossy(&cluster.ctl(&["why", "leader"]).stdout)
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    until("the timelines name the evidence", async || answer().contains("it answered no new ones")).await;
+    assert!(!answer().contains("seen to end"), "{}", answer());
 }

@@ -25,7 +25,7 @@ use super::accept::REMOVED;
 use super::hello::Hello;
 use super::outbox::Outbox;
 use super::receive::{LastReceived, MessageReceiver};
-use super::transport::Target;
+use super::transport::{ConnectError, Target};
 use super::{
     ConnectionKind, FRAME_BYTES_MAX, Failure, PeerEvent, PeerNote, RECEIVE_BYTES_MAX, REPORT_AFTER,
     REPORT_EVERY, Shared,
@@ -73,12 +73,39 @@ enum Ended {
     Refused(String),
     /// The connection could not be opened, or failed later.
     Broken(String),
+    /// A host has answered that no process listens.
+    PortClosed(String),
+}
+
+impl From<ConnectError> for Ended {
+    fn from(error: ConnectError) -> Ended {
+        if error.is_port_closed { Ended::PortClosed(error.why) } else { Ended::Broken(error.why) }
+    }
 }
 
 /// Keeps one connection to a member open until its outbox is closed. The host name is looked up for every attempt.
 /// Without the box, the future would be compiled in the server's crate, which is compiled last and takes longest.
 pub fn dial(dial: Dial) -> BoxFuture<'static, ()> {
-    Box::pin(keep_connected(dial))
+    if dial.kind == ConnectionKind::Snapshots {
+        return Box::pin(keep_connected(dial));
+    }
+
+    let reports = report_silences(dial.shared.clone(), dial.member, Arc::clone(&dial.outbox));
+    Box::pin(async {
+        tokio::select! {
+            biased;
+            () = keep_connected(dial) => {}
+            () = reports => {}
+        }
+    })
+}
+
+/// Runs beside the attempts to connect, since one of these can hang for seconds.
+async fn report_silences(shared: Shared, member: MemberId, outbox: Arc<Outbox>) {
+    loop {
+        outbox.silence().await;
+        shared.report(PeerEvent::Unreachable { member });
+    }
 }
 
 async fn keep_connected(mut dial: Dial) {
@@ -109,6 +136,8 @@ async fn keep_connected(mut dial: Dial) {
             next_pause = if began_at.elapsed() < PAUSE_MIN { PAUSE_MIN } else { Duration::ZERO };
         }
         let refused_at = matches!(ended, Ended::Refused(_)).then(|| url.clone());
+        let is_port_closed = matches!(ended, Ended::PortClosed(_));
+        dial.outbox.set_port_closed(is_port_closed);
         let (pause, why) = match ended {
             Ended::Closed => return,
             Ended::Idle => {
@@ -119,7 +148,7 @@ async fn keep_connected(mut dial: Dial) {
                 dial.on_refused(url.clone(), why.clone());
                 (PAUSE_REFUSED, why)
             }
-            Ended::Broken(why) => {
+            Ended::Broken(why) | Ended::PortClosed(why) => {
                 // Not every failure is logged: the intervals grow.
                 if failures.is_power_of_two() {
                     dial.on_lost(url.clone(), why.clone(), failures == 1, next_pause >= PAUSE_MIN).await;
@@ -129,7 +158,7 @@ async fn keep_connected(mut dial: Dial) {
             }
         };
         let failure = Failure { url, why };
-        let pause = if failure.is_port_closed() { pause.min(PAUSE_CLOSED_MAX) } else { pause };
+        let pause = if is_port_closed { pause.min(PAUSE_CLOSED_MAX) } else { pause };
         if failures == 1 {
             report_at = Instant::now() + REPORT_AFTER;
         } else if Instant::now() >= report_at {
@@ -248,7 +277,7 @@ impl Dial {
         frames: &mpsc::Sender<PeerFrame>,
         outgoing: Frames<PeerFrame>,
     ) -> Result<Streaming<PeerFrame>, Ended> {
-        let channel = self.shared.transport.connect(target).await.map_err(Ended::Broken)?;
+        let channel = self.shared.transport.open(target).await?;
         let identity = &self.shared.identity;
         let introductions = &self.shared.introductions;
         let greeting = introductions.meet(self.member, None).await.map_err(Ended::Broken)?;
@@ -419,6 +448,7 @@ impl Dial {
                 return Some(Ended::Refused(REMOVED.to_owned()));
             }
             Err(error @ RequestError::Version(_)) => return Some(Ended::Refused(error.to_string())),
+            Err(RequestError::Io(error)) => return Some(ConnectError::of(&error).into()),
             Err(error) => return Some(Ended::Broken(reason(&error))),
         };
         *is_connected = true;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_core::peer::PeerMessage;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
 use super::{ConnectionKind, Failure};
 
@@ -13,6 +14,11 @@ use super::{ConnectionKind, Failure};
 /// lost if the other member pauses for a moment. That for snapshots is twice what the leader has in flight.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
 const SNAPSHOT_BYTES_MAX: usize = 8 << 20;
+
+/// A running member answers a new connection within this time and these round trips: for the name, TCP, TLS and the
+/// hello, and one to spare.
+const ANSWER_TIME_MIN: Duration = Duration::from_millis(50);
+const ANSWER_ROUND_TRIPS: u32 = 5;
 
 /// Whether a message was queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +80,8 @@ pub struct Outbox {
     filled_for_accepted: Notify,
     /// Ends the pause before the next attempt to connect.
     woken: Notify,
+    /// Wakes `silence`.
+    cut_off: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +99,14 @@ struct Queue {
     is_port_closed: bool,
     /// That of the last probe on the open connection.
     round_trip: Duration,
+    /// It outlasts a connection, and rises slowly, since a single probe may have waited behind long messages.
+    usual_round_trip: Option<Duration>,
+    /// While there is no connection: when the other member counts as silent.
+    answer_due: Option<Instant>,
+    /// The other member has given a sign of life since the last connection ended.
+    has_answered: bool,
+    /// `answer_due` has passed, and the core has not been told yet.
+    is_silent: bool,
     /// Numbers of the open connections that the other member opened, ascending. The newest one sends the messages. It
     /// may end before an older one.
     accepted: Vec<u64>,
@@ -105,6 +121,13 @@ impl Queue {
     /// Whether the accepted connection with this number sends the messages.
     fn is_for_accepted(&self, number: u64) -> bool {
         !self.is_connected && self.accepted.last() == Some(&number)
+    }
+
+    fn on_answer(&mut self) {
+        self.is_port_closed = false;
+        self.has_answered = true;
+        self.answer_due = None;
+        self.is_silent = false;
     }
 
     fn clear(&mut self) {
@@ -140,6 +163,7 @@ impl Outbox {
             filled: Notify::new(),
             filled_for_accepted: Notify::new(),
             woken: Notify::new(),
+            cut_off: Notify::new(),
         }
     }
 
@@ -221,7 +245,7 @@ impl Outbox {
     pub fn on_connected(&self) {
         let mut queue = self.queue();
         (queue.is_connected, queue.failure) = (true, None);
-        queue.is_port_closed = false;
+        queue.on_answer();
     }
 
     /// Records that the connection that this member opened has ended.
@@ -229,6 +253,7 @@ impl Outbox {
         let mut queue = self.queue();
         queue.is_connected = false;
         queue.round_trip = Duration::ZERO;
+        self.expect_answer(&mut queue);
         drop(queue);
         self.filled_for_accepted.notify_waiters();
     }
@@ -237,7 +262,6 @@ impl Outbox {
     /// messages, as well as further ones until `begin_attempt`, and returns true.
     pub fn on_connect_failed(&self, failure: Failure) -> bool {
         let mut queue = self.queue();
-        queue.is_port_closed = failure.is_port_closed();
         (queue.is_down, queue.failure) = (true, Some(failure));
         let is_cut_off = queue.accepted.is_empty();
         if is_cut_off {
@@ -246,11 +270,50 @@ impl Outbox {
         is_cut_off
     }
 
+    /// Records whether the last attempt has found that no process listens.
+    pub(super) fn set_port_closed(&self, is_closed: bool) {
+        self.queue().is_port_closed = is_closed;
+    }
+
     /// Whether the process of the other member seems to have ended. Behind a firewall that rejects connections, or a
     /// proxy that restarts, it would still have its own connection to this member.
     pub fn has_peer_ended(&self) -> bool {
         let queue = self.queue();
-        queue.is_port_closed && queue.accepted.is_empty()
+        queue.is_port_closed && !queue.has_answered
+    }
+
+    /// Waits until all connections have ended, and the other member has then given no sign of life in time.
+    pub(super) async fn silence(&self) {
+        loop {
+            let changed = self.cut_off.notified();
+            let answer_due = self.queue().answer_due;
+            match answer_due {
+                Some(due) => sleep_until(due).await,
+                None => changed.await,
+            }
+
+            let mut queue = self.queue();
+            if queue.answer_due.take_if(|due| *due <= Instant::now()).is_some() {
+                queue.is_silent = true;
+                return;
+            }
+        }
+    }
+
+    /// Whether the other member has answered no new connection in time. Each such silence is returned once.
+    #[doc(hidden)]
+    pub fn take_silence(&self) -> bool {
+        std::mem::take(&mut self.queue().is_silent)
+    }
+
+    /// Begins to wait for an answer, if the connection that has just ended was the last one.
+    fn expect_answer(&self, queue: &mut Queue) {
+        if !queue.is_connected && queue.accepted.is_empty() {
+            let patience = ANSWER_TIME_MIN + ANSWER_ROUND_TRIPS * queue.usual_round_trip.unwrap_or_default();
+            queue.has_answered = false;
+            queue.answer_due = Some(Instant::now() + patience);
+            self.cut_off.notify_one();
+        }
     }
 
     /// The latest round trip to the other member; zero without a connection.
@@ -259,7 +322,9 @@ impl Outbox {
     }
 
     pub(super) fn set_round_trip(&self, took: Duration) {
-        self.queue().round_trip = took;
+        let mut queue = self.queue();
+        queue.round_trip = took;
+        queue.usual_round_trip = Some(queue.usual_round_trip.map_or(took, |usual| took.min(2 * usual)));
     }
 
     /// Records that only a connection that the other member opens can send messages, until `begin_attempt`.
@@ -276,6 +341,13 @@ impl Outbox {
         self.queue().is_down = false;
     }
 
+    /// Records a hello of the other member, which shows that an attempt to connect is worthwhile.
+    #[doc(hidden)]
+    pub fn on_hello(&self) {
+        self.queue().on_answer();
+        self.wake();
+    }
+
     /// Ends the pause before the next attempt.
     pub fn wake(&self) {
         self.woken.notify_one();
@@ -290,7 +362,7 @@ impl Outbox {
     /// be lost.
     pub fn attach(&self) -> (u64, bool) {
         let mut queue = self.queue();
-        queue.is_port_closed = false;
+        queue.on_answer();
         queue.accepted_count += 1;
         let number = queue.accepted_count;
         let is_lost = !queue.accepted.is_empty() && !queue.is_connected;
@@ -305,6 +377,7 @@ impl Outbox {
         let mut queue = self.queue();
         let was_in_use = queue.is_for_accepted(number);
         queue.accepted.retain(|accepted| *accepted != number);
+        self.expect_answer(&mut queue);
         if queue.accepted.is_empty() && queue.is_down {
             queue.clear();
         }
@@ -375,6 +448,45 @@ mod tests {
 
     fn failure() -> Failure {
         Failure { url: "http://a:1".to_owned(), why: "connection refused".to_owned() }
+    }
+
+    #[tokio::test]
+    async fn closed_port_is_no_evidence_after_a_hello() {
+        let outbox = Outbox::new(ConnectionKind::Messages);
+        outbox.on_connected();
+        outbox.on_disconnected();
+        outbox.set_port_closed(true);
+        assert!(outbox.has_peer_ended());
+
+        outbox.on_hello();
+        outbox.set_port_closed(true);
+        assert!(!outbox.has_peer_ended());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_is_silent_five_round_trips_after_its_last_connection() {
+        let outbox = Outbox::new(ConnectionKind::Messages);
+        let falls_silent_within =
+            async |ms| tokio::time::timeout(Duration::from_millis(ms), outbox.silence()).await.is_ok();
+        outbox.on_connected();
+        outbox.set_round_trip(Duration::from_millis(10));
+        let (accepted, _) = outbox.attach();
+
+        outbox.on_disconnected();
+        assert!(!falls_silent_within(1000).await, "its own connection is open");
+
+        outbox.detach(accepted);
+        assert!(!falls_silent_within(95).await);
+        assert!(falls_silent_within(10).await);
+        assert_eq!(
+            [outbox.take_silence(), outbox.take_silence(), outbox.has_peer_ended()],
+            [true, false, false]
+        );
+
+        outbox.on_connected();
+        outbox.on_disconnected();
+        outbox.on_hello();
+        assert!(!falls_silent_within(1000).await, "it has answered");
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! The transport to a peer URL: TCP or a Unix socket, with TLS for `https` and `unixs`. Under madsim, the simulated
 //! network.
 
+use std::error::Error;
+use std::io;
+
 #[cfg(not(madsim))]
 pub use real::{PeerTransport, Target};
 #[cfg(madsim)]
@@ -8,6 +11,32 @@ pub use simulated::{Block, PeerTransport, Target};
 use tonic::transport::Channel;
 
 use super::dial::reason;
+
+/// Why a connection could not be opened.
+#[derive(Debug)]
+pub(super) struct ConnectError {
+    /// A host has answered that no process listens.
+    pub is_port_closed: bool,
+    pub why: String,
+}
+
+impl ConnectError {
+    pub fn of(error: &(dyn Error + 'static)) -> ConnectError {
+        let causes = std::iter::successors(Some(error), |&cause| cause.source());
+        let mut kinds = causes.filter_map(|cause| cause.downcast_ref().map(io::Error::kind));
+        ConnectError {
+            is_port_closed: kinds.any(|kind| kind == io::ErrorKind::ConnectionRefused),
+            why: reason(error),
+        }
+    }
+}
+
+impl PeerTransport {
+    /// A channel to `target`. Errors: why there is none, for a log line.
+    pub async fn connect(&self, target: &Target) -> Result<Channel, String> {
+        self.open(target).await.map_err(|error| error.why)
+    }
+}
 
 #[cfg(not(madsim))]
 mod real {
@@ -29,7 +58,7 @@ mod real {
     use tonic::codegen::Service;
     use tonic::transport::Endpoint;
 
-    use super::{Channel, reason};
+    use super::{Channel, ConnectError};
 
     /// Time limit for the addresses of a member to accept a connection. It is shorter than the limit for the whole
     /// attempt (`CONNECT_TIMEOUT`), so that the error names the addresses that did not respond.
@@ -54,6 +83,8 @@ mod real {
         url: Url,
         /// Empty for a socket file.
         addresses: Vec<SocketAddr>,
+        /// See `PeerTransport::with_closed_ports`.
+        is_port_closed: bool,
     }
 
     impl Target {
@@ -100,13 +131,12 @@ mod real {
         /// Looks up the host of `url`, without a time limit of its own: the resolver has one.
         /// Errors: why there is no address, for a log line.
         pub async fn look_up(&self, url: &str) -> Result<Target, String> {
-            if self.closed_ports.get(url).is_some_and(|is_closed| is_closed.load(Ordering::Relaxed)) {
-                return Err("connection refused".to_owned());
-            }
+            let is_port_closed =
+                self.closed_ports.get(url).is_some_and(|is_closed| is_closed.load(Ordering::Relaxed));
             let proxy = self.proxies.as_ref().and_then(|proxies| proxies.get(url));
             let url = Url::parse(url)?;
             if let Some(proxy) = proxy {
-                return Ok(Target { url, addresses: vec![*proxy] });
+                return Ok(Target { url, addresses: vec![*proxy], is_port_closed });
             }
             let addresses = if url.scheme.is_socket_file() {
                 Vec::new()
@@ -114,16 +144,15 @@ mod real {
                 let found = dial::look_up(&url.host, &url.port.to_string()).await;
                 found.map_err(|error| format!("dial tcp: {error}"))?
             };
-            Ok(Target { url, addresses })
+            Ok(Target { url, addresses, is_port_closed })
         }
 
-        /// A channel to `target`. Errors: why there is none, for a log line.
-        pub async fn connect(&self, target: &Target) -> Result<Channel, String> {
+        pub(in crate::peer) async fn open(&self, target: &Target) -> Result<Channel, ConnectError> {
             // tonic accepts an https URL only with its own TLS built in. Here the connection itself does TLS.
             let endpoint = Endpoint::from_shared(format!("http://{}", target.authority()));
-            let endpoint = endpoint.map_err(|error| reason(&error))?;
+            let endpoint = endpoint.map_err(|error| ConnectError::of(&error))?;
             let dialer = Dialer { transport: self.clone(), target: target.clone() };
-            endpoint.connect_with_connector(dialer).await.map_err(|error| reason(&error))
+            endpoint.connect_with_connector(dialer).await.map_err(|error| ConnectError::of(&error))
         }
 
         /// A channel to `url`, whose host is looked up first. Errors: why there is none, for a log line.
@@ -147,7 +176,11 @@ mod real {
 
         /// `protocols`: the protocols to offer in the TLS handshake (ALPN).
         pub(crate) async fn stream(&self, target: &Target, protocols: &[&[u8]]) -> io::Result<Stream> {
-            let Target { url, addresses } = target;
+            let Target { url, addresses, is_port_closed } = target;
+            if *is_port_closed {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+
             let is_tls = matches!(url.scheme, Scheme::Https | Scheme::Unixs);
             let connector = match (is_tls, &self.tls) {
                 (true, None) => return Err(io::Error::other("TLS is not set up")),
@@ -264,7 +297,7 @@ mod simulated {
     use tokio::sync::oneshot;
     use tonic::transport::Endpoint;
 
-    use super::{Channel, reason};
+    use super::{Channel, ConnectError};
 
     /// How a member connects to others. Clones share their firewall.
     #[derive(Clone, Debug, Default)]
@@ -329,16 +362,18 @@ mod simulated {
             Ok(Target(url.to_owned()))
         }
 
-        /// A channel to `target`. Errors: why there is none, for a log line.
-        pub async fn connect(&self, target: &Target) -> Result<Channel, String> {
+        pub(in crate::peer) async fn open(&self, target: &Target) -> Result<Channel, ConnectError> {
             let block = self.firewall().get(&target.0).copied();
             match self.is_interrupted.load(Ordering::Relaxed).then_some(Block::Reject).or(block) {
-                Some(Block::Reject) => return Err("connection refused".to_owned()),
+                Some(Block::Reject) => {
+                    return Err(ConnectError { is_port_closed: true, why: "connection refused".to_owned() });
+                }
                 Some(Block::Drop) => return pending().await,
                 None => {}
             }
-            let endpoint = Endpoint::from_shared(target.0.clone()).map_err(|error| reason(&error))?;
-            endpoint.connect().await.map_err(|error| reason(&error))
+            let endpoint =
+                Endpoint::from_shared(target.0.clone()).map_err(|error| ConnectError::of(&error))?;
+            endpoint.connect().await.map_err(|error| ConnectError::of(&error))
         }
     }
 }

@@ -49,11 +49,13 @@ struct LinkFaults {
     /// Sender and receiver.
     cut: BTreeSet<(usize, usize)>,
     is_paused: Vec<bool>,
+    without_power: BTreeSet<usize>,
 }
 
 impl LinkFaults {
     fn flow(&self, from: usize, to: usize) -> Flow {
-        let is_held = self.cut.contains(&(from, to)) || self.is_paused[from] || self.is_paused[to];
+        let is_silent = |member: usize| self.is_paused[member] || self.without_power.contains(&member);
+        let is_held = self.cut.contains(&(from, to)) || is_silent(from) || is_silent(to);
         if is_held { Flow::Held } else { Flow::Open }
     }
 }
@@ -62,8 +64,11 @@ impl Links {
     /// Opens the proxies.
     pub fn open(member_count: usize) -> io::Result<Links> {
         let targets: Vec<_> = (0..member_count).map(|_| watch::Sender::new(None)).collect();
-        let faults =
-            watch::Sender::new(LinkFaults { cut: BTreeSet::new(), is_paused: vec![false; member_count] });
+        let faults = watch::Sender::new(LinkFaults {
+            cut: BTreeSet::new(),
+            is_paused: vec![false; member_count],
+            without_power: BTreeSet::new(),
+        });
         let mut proxies = Vec::new();
         let mut served = Vec::new();
         for (from, source) in targets.iter().enumerate() {
@@ -113,7 +118,13 @@ impl Links {
         }
     }
 
+    /// Hides the end of a member's connections from the others until it starts again.
+    pub fn cut_power(&self, member: usize) {
+        self.faults.send_if_modified(|faults| faults.without_power.insert(member));
+    }
+
     pub fn open_port(&self, member: usize) {
+        self.faults.send_if_modified(|faults| faults.without_power.remove(&member));
         self.closed_ports.iter().for_each(|row| row[member].store(false, Ordering::Relaxed));
     }
 
@@ -192,13 +203,17 @@ impl Proxy {
         let relayed = relay(
             dialed,
             reached,
-            self.faults,
+            self.faults.clone(),
             |faults| faults.flow(from, to),
             |faults| faults.flow(to, from),
         );
+        let end_of_target = async {
+            self.target.wait_for(|current| *current != Some(address)).await.ok();
+            self.faults.wait_for(|faults| faults.flow(to, from) == Flow::Open).await.ok();
+        };
         tokio::select! {
             biased;
-            _ = self.target.wait_for(|current| *current != Some(address)) => Ok(()),
+            () = end_of_target => Ok(()),
             ended = relayed => ended,
         }
     }

@@ -54,7 +54,8 @@ async fn pass<State>(
     let receive = async move {
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
-            let length = from.read(&mut buffer).await?;
+            // A reset passes a link no sooner than any other end.
+            let length = from.read(&mut buffer).await.unwrap_or(0);
             if sender.send((Instant::now(), buffer[..length].to_vec())).await.is_err() || length == 0 {
                 return Ok(());
             }

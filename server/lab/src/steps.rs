@@ -137,7 +137,9 @@ impl Lab {
             Step::Heal(Some(name)) => self.end_partition(members, &name),
             Step::Crash { members: group, power, down } => {
                 for member in group.numbers() {
-                    if !power {
+                    if power {
+                        self.surroundings.links.cut_power(member);
+                    } else {
                         self.surroundings.links.close_port(member);
                     }
                     members[member].kill(&self.surroundings).await;

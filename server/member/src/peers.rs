@@ -80,7 +80,9 @@ impl Peers {
 
     /// The evidence that the process of a member has ended, if there is any.
     pub fn evidence_of_end(&self, member: MemberId) -> Option<FurtherInput> {
-        self.links.get(&member)?.outboxes.messages.has_peer_ended().then_some(FurtherInput::PeerEnded(member))
+        let outbox = &self.links.get(&member)?.outboxes.messages;
+        let silence = outbox.take_silence().then_some(FurtherInput::PeerDisconnected(member));
+        outbox.has_peer_ended().then_some(FurtherInput::PeerEnded(member)).or(silence)
     }
 
     /// The longest round trip to a member in whole milliseconds, if it has changed.
@@ -108,7 +110,7 @@ impl Peers {
     /// even if it is not in the state yet: it may be the leader that sends the missing entries.
     pub fn on_hello(&mut self, from: MemberId, peer_urls: Vec<String>) {
         if let Some(link) = self.links.get(&from) {
-            link.outboxes.messages.wake();
+            link.outboxes.messages.on_hello();
             return;
         }
         let unconfirmed = self.links.values().filter(|link| !link.is_in_state).count();
