@@ -5,6 +5,7 @@
 
 mod change;
 mod judge;
+mod new_lines;
 mod planting;
 mod progress;
 mod report;
@@ -44,6 +45,8 @@ pub struct Sample {
     pub count: usize,
     /// Only files whose path begins with this text are changed.
     pub only: String,
+    /// Every second change is in a line that is newer than this commit.
+    pub since: Option<String>,
     /// Whether to discard an earlier attempt.
     pub fresh: bool,
     /// Determines which changes are drawn.
@@ -68,12 +71,16 @@ impl Sample {
         let tool = folder.join("holdfast-sim");
         let stored = folder.join("progress.tsv");
         let sources = mix(derive(derive(tree.digest, self.base), self.alone_seeds), self.only.as_bytes());
+        let sources = self.since.as_ref().map_or(sources, |commit| mix(sources, commit.as_bytes()));
         let earlier = Progress::read(&stored).filter(|progress| progress.sources == sources && !self.fresh);
         let mut progress = match earlier {
             Some(progress) => progress,
             None => {
                 let mut drawn = change::draw(change::list(&self.workspace)?, self.draw);
                 drawn.retain(|change| change.file.starts_with(&self.only));
+                if let Some(commit) = &self.since {
+                    drawn = new_lines::NewLines::since(&self.workspace, commit)?.alternate(drawn);
+                }
                 let (built, tallies) = planting::build(&tree, &drawn, self.count, print)?;
                 fs::copy(built, &tool).map_err(|error| MutationError::io(&tool, error))?;
                 let progress = Progress { sources, seeds: 0, unexplained: 0, tallies };

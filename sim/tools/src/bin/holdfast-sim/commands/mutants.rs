@@ -100,6 +100,7 @@ impl Mutants {
             workspace: workspace(),
             count: self.count,
             only: self.only.clone().unwrap_or_default(),
+            since: None,
             fresh: self.fresh,
             draw: self.from,
             base: holdfast_sim::seeds::base(),

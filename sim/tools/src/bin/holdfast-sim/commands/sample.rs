@@ -19,6 +19,9 @@ pub struct SampleArgs {
     /// Number from which the changes are drawn. The same number continues an earlier run on the same sources.
     #[arg(long, default_value = "1", value_parser = parse_seed)]
     draw: u64,
+    /// Draw every second change from the lines that are newer than this commit.
+    #[arg(long, value_name = "COMMIT")]
+    since: Option<String>,
     /// Number of seeds; the default is that of the tests in the group `ring-1`.
     #[arg(long, default_value_t = TEST_SEEDS)]
     seeds: u64,
@@ -36,6 +39,7 @@ impl SampleArgs {
             workspace: workspace(),
             count: self.count,
             only: String::new(),
+            since: self.since.clone(),
             fresh: false,
             draw: self.draw,
             base: holdfast_sim::seeds::base(),
