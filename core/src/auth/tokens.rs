@@ -96,6 +96,11 @@ impl Tokens {
         self.allocated_bytes
     }
 
+    pub(crate) fn assert_invariants(&self) {
+        let counted_bytes: u64 = self.by_token.values().map(Token::allocated_bytes).sum();
+        assert_eq!(self.allocated_bytes, counted_bytes, "each token is counted once");
+    }
+
     fn retain(&mut self, is_kept: impl Fn(&Token) -> bool) {
         let removed = self.by_token.extract_if(.., |_, token| !is_kept(token));
         self.allocated_bytes -= removed.map(|(_, token)| token.allocated_bytes()).sum::<u64>();

@@ -115,6 +115,10 @@ impl Authentication {
         self.read_tokens.len()
     }
 
+    pub fn assert_invariants(&self) {
+        self.tokens.assert_invariants();
+    }
+
     /// Sets the user of a linearizable read, once the state contains everything that the read has to see.
     /// Errors: `InvalidAuthToken`.
     /// Source: etcd 3.7.4 server/etcdserver/v3_server.go (Range, doSerialize).

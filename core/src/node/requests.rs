@@ -253,6 +253,7 @@ impl Requests {
         self.repeat_lost_proposals(turn, view, cluster);
         self.pending.expire(turn);
         self.expire_promotions(turn, has_leader);
+        self.repeat_lost_promotions(turn, view);
         self.authentication.expire_tokens(turn.now);
     }
 
@@ -325,6 +326,7 @@ impl Requests {
             self.authentication.kept_token_count() <= self.reads.count(),
             "a token is dropped with its read"
         );
+        self.authentication.assert_invariants();
         self.proposals.assert_invariants();
         self.pending.assert_invariants(consensus.is_booted());
         self.reads.jobs.assert_invariants();

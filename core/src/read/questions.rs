@@ -55,6 +55,14 @@ pub struct Promotion {
     pub deadline: Instant,
     /// The member that received the request is not the leader. The request is sent again after the next tick.
     pub is_refused: bool,
+    /// An earlier copy of the request may have reached a leader.
+    pub is_repeated: bool,
+}
+
+impl Promotion {
+    pub(crate) fn request(&self) -> PeerRequest {
+        PeerRequest::Promote { id: self.id, identity: self.identity.clone() }
+    }
 }
 
 impl Questions {
@@ -123,6 +131,21 @@ impl Questions {
             _ => unreachable!("the number belongs to a read"),
         };
         std::mem::take(&mut self.overdue_reads).into_iter().filter_map(request).collect()
+    }
+
+    /// The promotions that have had no response for so many ticks, with their numbers. They then count as repeated.
+    pub(crate) fn repeat_promotions(&mut self, ticks: u64) -> Vec<(u64, PeerRequest)> {
+        let mut requests = Vec::new();
+        for (number, asked) in &mut self.open {
+            if let Question::Promotion(promotion) = &mut asked.question
+                && self.ticks - asked.at_tick > ticks
+            {
+                asked.at_tick = self.ticks;
+                promotion.is_repeated = true;
+                requests.push((*number, promotion.request()));
+            }
+        }
+        requests
     }
 
     /// One heartbeat interval has passed.

@@ -173,6 +173,8 @@ pub struct MemberObservations {
     pub has_run_older_release: bool,
     /// Whether a request may have exceeded its quota.
     pub may_have_been_full: bool,
+    /// Whether it has been well below its quota while its own alarm was raised.
+    pub has_had_room_in_alarm: bool,
     /// The last entry that any of its processes has applied.
     applied_max: u64,
     /// The highest index that its log has had, even if that entry was overwritten.

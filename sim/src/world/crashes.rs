@@ -10,7 +10,6 @@ use super::environment::Phase;
 use super::event::Event;
 use super::faults::pick_member;
 use super::wipes::reports_data_loss;
-use crate::exceptions::Exception;
 use crate::marks::Mark;
 use crate::record::Class;
 use crate::rng::derive;
@@ -23,20 +22,11 @@ impl World {
         self.end_run(m, power, why);
     }
 
-    /// Whether a random end of this process is held back.
-    pub(super) fn is_spared(&mut self, m: usize) -> bool {
-        self.env.excuses.accept(Exception::LeavingLeader, self.machines.is_leaving(m))
-    }
-
     pub(super) fn crash_at_random(&mut self, m: usize) {
-        if !self.is_spared(m) {
-            let power = self.env.random.faults.chance(self.env.plan.crashes.power);
-            self.env.record_action(
-                None,
-                Action::Crash { members: MemberGroup::one(m), power, down: Down::Random },
-            );
-            self.end_run(m, power, "at a random moment");
-        }
+        let power = self.env.random.faults.chance(self.env.plan.crashes.power);
+        self.env
+            .record_action(None, Action::Crash { members: MemberGroup::one(m), power, down: Down::Random });
+        self.end_run(m, power, "at a random moment");
     }
 
     /// The process may crash after an event. Returns whether it has crashed.
@@ -51,10 +41,7 @@ impl World {
         let occurrence = machine.event_counters[trigger as usize].next(self.env.clock.now_ns);
         let power = match machine.take_pending_crash(trigger, occurrence) {
             Some(power) => power,
-            None if self.faults.crashes_left > 0
-                && self.env.random.faults.chance(probability)
-                && !self.is_spared(m) =>
-            {
+            None if self.faults.crashes_left > 0 && self.env.random.faults.chance(probability) => {
                 self.env.phase != Phase::Faults || self.env.random.faults.chance(self.env.plan.crashes.power)
             }
             None => return false,
@@ -165,9 +152,7 @@ impl World {
     pub(super) fn black_out(&mut self, why: &str) {
         self.note_blackout();
         for m in 0..self.machines.len() {
-            if !self.is_spared(m) {
-                self.end_run(m, true, why);
-            }
+            self.end_run(m, true, why);
         }
     }
 

@@ -186,10 +186,4 @@ impl Machines {
             env.clock.schedule_after(pause_ns, Event::Start { member: m as u32 });
         }
     }
-
-    /// Whether a member was removed while it was leader, and is notifying the others. If it stopped now in a cluster of
-    /// two, the other member could not continue, as in etcd. So random faults do not stop it.
-    pub fn is_leaving(&self, m: usize) -> bool {
-        self[m].process.as_ref().is_some_and(|process| process.is_leaving)
-    }
 }

@@ -27,7 +27,7 @@ impl World {
         } else {
             STATE_VERSION
         };
-        if !self.runs_release(m, version) && !self.is_spared(m) {
+        if !self.runs_release(m, version) {
             self.change_release(m, version);
         }
         self.env.schedule_fault(self.env.plan.releases.every_ns, Event::Release);
@@ -53,7 +53,7 @@ impl World {
     /// Upgrades all members to the newest release.
     pub(super) fn upgrade_all_members(&mut self) {
         for m in 0..self.machines.len() {
-            if !self.runs_release(m, STATE_VERSION) && !self.is_spared(m) {
+            if !self.runs_release(m, STATE_VERSION) {
                 self.change_release(m, STATE_VERSION);
             }
         }

@@ -422,9 +422,7 @@ impl World {
         if is_of_all && power {
             self.note_blackout();
         }
-        let mut numbers = members.numbers();
-        // As in a random blackout, a removed leader is not stopped while it notifies the others.
-        numbers.retain(|m| !is_of_all || !self.machines.is_leaving(*m));
+        let numbers = members.numbers();
         // In a recorded plan, `all` would also keep those machines down that this run has not added yet.
         let members = if is_of_all && down != Down::UntilStarted {
             MemberGroup::All

@@ -266,9 +266,6 @@ impl World {
                 machine.is_known = !machine.directory.is_wiped;
                 machine.journal.begin(self.env.clock.now_ns);
             }
-            Note::Removed => {
-                machine.process.as_mut().expect("it is running").is_leaving = self.checks.statuses[m].led;
-            }
             Note::BecameLeader { .. } => {
                 let is_open_write = |op: &Op| op.response.is_none() && goes_through_log(&op.request);
                 let mut waiting = self.clients.list.iter().filter_map(Client::waits_for);

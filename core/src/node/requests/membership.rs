@@ -7,7 +7,7 @@ use crate::base::{Instant, MemberId};
 use crate::conf::ConfChangeKind;
 use crate::members::strict::{self, Activity};
 use crate::node::{ClusterView, Turn, View};
-use crate::peer::{Caller, PeerMessage, PeerRequest, PeerResponse};
+use crate::peer::{Caller, PeerMessage, PeerResponse};
 use crate::read::{Promotion, Question};
 use crate::request::{Identity, Response};
 use crate::status::Status;
@@ -27,7 +27,14 @@ impl Requests {
         if let ConfChangeKind::Promote(id) = change {
             if !view.consensus.is_leader() {
                 let deadline = turn.deadline;
-                self.pending.promotions.push(Promotion { caller, identity, id, deadline, is_refused: false });
+                self.pending.promotions.push(Promotion {
+                    caller,
+                    identity,
+                    id,
+                    deadline,
+                    is_refused: false,
+                    is_repeated: false,
+                });
                 return self.send_promotions(turn, view, cluster);
             }
             if let Err(status) = check_caught_up(view, id) {
@@ -55,7 +62,7 @@ impl Requests {
             }
         } else if let Some(leader) = view.consensus.leader() {
             for promotion in self.pending.promotions.extract_if(.., |promotion| !promotion.is_refused) {
-                let request = PeerRequest::Promote { id: promotion.id, identity: promotion.identity.clone() };
+                let request = promotion.request();
                 let number = self.reads.questions.ask(Question::Promotion(promotion));
                 let message = PeerMessage::Request { epoch: self.proposals.epoch, number, request };
                 turn.send(leader, message);
@@ -77,8 +84,24 @@ impl Requests {
                 let members = members.clone();
                 turn.reply(promotion.caller, Ok(Response::MemberPromote { header, members }));
             }
+            // The first copy may have taken effect, so this must not look like a refusal.
+            _ if promotion.is_repeated => turn.reply(promotion.caller, Err(Status::Timeout)),
             PeerResponse::Refused(status) => turn.reply(promotion.caller, Err(*status)),
             _ => self.pending.promotions.push(Promotion { is_refused: true, ..promotion }),
+        }
+    }
+
+    /// On each tick: repeats the promotions that have had no response for an election timeout.
+    pub(super) fn repeat_lost_promotions(&mut self, turn: &mut Turn<'_>, view: &View<'_>) {
+        let Some(leader) = view.consensus.leader() else { return };
+
+        for (number, request) in self.reads.questions.repeat_promotions(view.config.election_ticks.into()) {
+            if view.consensus.is_leader() {
+                // The former leader cannot tell the result any more.
+                self.on_response(turn, view, number, &PeerResponse::Refused(Status::Timeout));
+            } else {
+                turn.send(leader, PeerMessage::Request { epoch: self.proposals.epoch, number, request });
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
-use holdfast_core::request::Member;
+use holdfast_core::request::{Alarm, Member, Request};
 use raft::eraftpb::MessageType;
 
 use super::Checks;
@@ -135,6 +135,9 @@ impl Checks {
                 let member = *member;
                 env.marks.hit(Mark::QuotaReached);
                 self.check_space_alarm(env, machines, member);
+            }
+            &ModelCommand::Request(Request::AlarmSet { activate: false, member, alarm: Alarm::NoSpace }) => {
+                self.check_disarming(env, machines, member);
             }
             _ => self.observe_corrupt_alarm(env, machines, index),
         }

@@ -22,6 +22,9 @@ use crate::world::machines::Machines;
 /// A request counts against a quota with at most this many times its size.
 const COST_PER_BYTE_MAX: u64 = 3;
 
+/// A member disarms its own alarm below this share of its quota.
+const DISARMING_PERCENT: u64 = 90;
+
 /// What a process has done with its quota.
 #[derive(Debug, Default)]
 pub struct QuotaUse {
@@ -139,6 +142,10 @@ impl Checks {
             plan.quota_bytes.is_some_and(is_near_quota) || plan.memory_limit_bytes.is_some_and(is_near_limit);
         self.members[m].may_have_been_full |= is_full;
 
+        let state = process.node.state();
+        self.members[m].has_had_room_in_alarm |= state.alarms.contains(&(machines[m].id, Alarm::NoSpace))
+            && plan.quota_bytes.is_none_or(|quota| 100 * state.kv.bytes() < DISARMING_PERCENT * quota);
+
         let quota_use = &mut self.runs[m].quota;
         let may_refuse = is_full || process.node.state().has_alarm(Alarm::NoSpace);
         if std::mem::replace(&mut quota_use.may_refuse, may_refuse) || may_refuse {
@@ -153,6 +160,21 @@ impl Checks {
 
         self.runs[*member].quota.refusing_until_ns >= call.at_ns
             || env.history.log[self.arrival(env, op).applied as usize..].iter().any(is_alarm)
+    }
+
+    /// Checks a newly committed end of a NOSPACE alarm.
+    pub fn check_disarming(&self, env: &mut Environment, machines: &Machines, member: MemberId) {
+        let request = Request::AlarmSet { activate: false, member, alarm: Alarm::NoSpace };
+        let has_cause = self.configs.is_removed(member)
+            || machines.number_of(member).is_none_or(|m| self.members[m].has_had_room_in_alarm)
+            || env.history.ops.iter().rev().any(|op| op.request == request);
+
+        if !has_cause {
+            env.fail(
+                "refusal",
+                format!("the alarm of {member:x} is disarmed without a request, and without room"),
+            );
+        }
     }
 
     /// Checks a newly committed NOSPACE alarm.

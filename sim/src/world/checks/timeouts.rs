@@ -175,7 +175,7 @@ impl Checks {
             let mut reasons = reasons_to_give_up(env, turn, op, is_early, &self.runs[m].pace);
             if !is_early {
                 reasons.extend(self.troubles_of_cluster(env, machines, op));
-                reasons.extend(self.troubles_of_request(env, op));
+                reasons.extend(self.troubles_of_request(env, machines, op));
             }
             if !env.excuses.accept_any(&reasons) {
                 let why =
@@ -204,15 +204,26 @@ impl Checks {
         vec![
             (Exception::NoLeader, leader.is_none() || was_alone(op.member)),
             (Exception::SlowQuorum, !has_prompt_quorum),
-            (Exception::RemovedMember, self.configs.is_removed(machines[op.member].id)),
-            (Exception::DroppedProposal, self.troubles.dropped_ns >= since_ns),
             (Exception::MoveFromEtcd, self.troubles.etcd_ns >= Some(op.call.at_ns)),
             (Exception::DelayedMessages, delays_messages(env, since_ns)),
         ]
     }
 
+    /// Whether a message was lost, or any member was slow, down or without a leader, since this time.
+    fn was_disturbed(&self, env: &Environment, machines: &Machines, since_ns: u64) -> bool {
+        let is_troubled = |m: usize| {
+            machines[m].process.is_none()
+                || self.runs[m].pace.alone_ns >= since_ns
+                || self.is_slow(m, env.clock.now_ns)
+        };
+
+        self.troubles.slow_ns.max(self.troubles.lost_ns[1]) >= since_ns
+            || delays_messages(env, since_ns)
+            || (0..machines.announced_count).any(is_troubled)
+    }
+
     /// What may have kept a member from serving this kind of request.
-    fn troubles_of_request(&self, env: &Environment, op: &Op) -> Reasons {
+    fn troubles_of_request(&self, env: &Environment, machines: &Machines, op: &Op) -> Reasons {
         let now_ns = env.clock.now_ns;
         let since_ns = now_ns.saturating_sub(serving_ns(env));
 
@@ -221,13 +232,14 @@ impl Checks {
         let forwards = &self.runs[op.member].pace.forwards;
         let lost_count = forwards.iter().filter(|(_, sent_ns)| *sent_ns >= since_ns).count();
 
+        let is_transfer = matches!(op.request, Request::MoveLeader { .. } | Request::HandOver);
         let is_renewal = matches!(op.request, Request::LeaseKeepAlive { .. });
         let retry_ns = (REVOCATION_RETRY_NS as f64 / (1.0 - env.plan.drift)) as u64;
         let is_revocation_late =
             env.history.bounds.backlog_ns > 0 || self.troubles.dropped_ns + retry_ns >= since_ns;
 
         vec![
-            (Exception::FailedTransfer, matches!(op.request, Request::MoveLeader { .. } | Request::HandOver)),
+            (Exception::FailedTransfer, is_transfer && self.was_disturbed(env, machines, op.call.at_ns)),
             (Exception::LateRevocation, is_renewal && is_revocation_late),
             (Exception::LostCopies, is_proposed(&op.request) && lost_count > 1),
             (Exception::LostQuestions, (is_login || !is_write) && self.troubles.lost_ns[0] >= since_ns),
@@ -256,8 +268,7 @@ fn reasons_to_give_up(env: &Environment, turn: &Turn<'_>, op: &Op, is_early: boo
     vec![
         (Exception::SkippedBySnapshot, has_new_state && is_proposed(&op.request)),
         (Exception::ResponseAfterSnapshot, was_listing && goes_through_log(&op.request)),
-        (Exception::ForwardedPromotion, is_promotion && has_followed),
-        (Exception::UnsafeChange, is_checked_again && is_early),
+        (Exception::UnsafeChange, is_early && (is_checked_again || is_promotion && has_followed)),
     ]
 }
 

@@ -29,8 +29,6 @@ pub struct Process {
     pub disconnected: Vec<(MemberId, u64)>,
     /// Its last exchange of introductions with each run of another process.
     pub meetings: BTreeMap<usize, Meeting>,
-    /// It has applied its own removal while it was leader.
-    pub is_leaving: bool,
     /// The period in which it has last received rules for prefixes.
     rules_period: Option<u64>,
     pub effects: Effects,
@@ -77,7 +75,6 @@ impl Process {
             disconnected: Vec::new(),
             meetings: BTreeMap::new(),
             rules_period: None,
-            is_leaving: false,
             effects: Effects::default(),
         }
     }

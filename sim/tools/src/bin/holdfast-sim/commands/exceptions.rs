@@ -45,10 +45,7 @@ impl Exceptions {
         println!("How often each exception was the only excuse:");
         for exception in exceptions {
             println!("{:>7}  {}: {}", results.excuses.of(exception), exception.name(), exception.reason());
-            match exception.guarantee() {
-                Some(words) => println!("         guarantees.md: \"{words}\""),
-                None => println!("         This is wider than any guarantee."),
-            }
+            println!("         guarantees.md: \"{}\"", exception.guarantee());
         }
 
         results.failures.iter().for_each(failures::report);
