@@ -133,11 +133,10 @@ copy_licences() {
 }
 
 # pack_image: an image with the programs, the libraries that they load, CA roots, and the licences of all these.
-# The archive is an OCI layout, and has the list that `docker load` of any version reads.
+# A second image with the same files is for kubeadm.
 pack_image() {
-    local root=$work/$architecture/root layout=$work/$architecture/image layer=$work/$architecture/layer.tar date library
-    date=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
-    rm -rf "$root" "$layout" && mkdir -p "$root"/{etc/ssl/certs,lib,tmp,usr/local,usr/share/doc,"$(dirname "$loader")",var/lib/etcd}
+    local root=$work/$architecture/root layer=$work/$architecture/layer.tar library
+    rm -rf "$root" && mkdir -p "$root"/{etc/ssl/certs,lib,tmp,usr/local,usr/share/doc,"$(dirname "$loader")",var/lib/etcd}
     cp -r "$tree/bin" "$root/usr/local"
     cp -r "$tree/share/doc/holdfast" "$root/usr/share/doc"
     cp "$libraries/$(basename "$loader")" "$root$loader"
@@ -153,21 +152,33 @@ pack_image() {
     chmod 1777 "$root/tmp" && chmod 700 "$root/var/lib/etcd"
     (cd "$root" && archive --exclude=var/lib/etcd -cf "$layer" -- * && archive --owner=65532 --group=65532 -rf "$layer" var/lib/etcd)
 
+    write_image "$layer" "$dist/$name-image.tar" 65532:65532 "holdfast:$version" holdfast:latest
+    # kubeadm requires the name `etcd`, chooses the flags by the version in the tag, and creates keys that only root can read.
+    write_image "$layer" "$dist/$name-kubeadm-image.tar" 0:0 "holdfast/etcd:${etcd_version#v}-holdfast.$version"
+}
+
+# write_image LAYER FILE USER NAME...: writes an OCI layout as an archive, with the list that `docker load` of any version reads.
+write_image() {
+    local layer=$1 file=$2 user=$3 names=("${@:4}") layout=$work/$architecture/image date
+    local image=$layout:${names[0]#*:}
+    date=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
+
+    rm -rf "$layout"
     umoci init --layout "$layout"
-    umoci new --image "$layout:$version"
-    umoci raw add-layer --image "$layout:$version" --history.created "$date" --history.created_by ci/package "$layer"
-    umoci config --image "$layout:$version" --no-history --created "$date" --os linux --architecture "$architecture" --config.user 65532:65532 \
+    umoci new --image "$image"
+    umoci raw add-layer --image "$image" --history.created "$date" --history.created_by ci/package "$layer"
+    umoci config --image "$image" --no-history --created "$date" --os linux --architecture "$architecture" --config.user "$user" \
         --config.env PATH=/usr/local/bin --config.workingdir /var/lib/etcd --config.cmd /usr/local/bin/etcd \
         --config.exposedports 2379/tcp --config.exposedports 2380/tcp --config.volume /var/lib/etcd
     umoci gc --layout "$layout"
     (
         cd "$layout"
         manifest=blobs/sha256/$(jq -r '.manifests[0].digest | ltrimstr("sha256:")' index.json)
-        jq --arg tag "$version" '[{
+        jq --arg names "${names[*]}" '[{
             Config: ("blobs/sha256/" + (.config.digest | ltrimstr("sha256:"))),
-            RepoTags: ["holdfast:\($tag)", "holdfast:latest"],
+            RepoTags: ($names | split(" ")),
             Layers: [.layers[].digest | "blobs/sha256/" + ltrimstr("sha256:")]
         }]' "$manifest" > manifest.json
-        archive -cf "$dist/$name-image.tar" -- *
+        archive -cf "$file" -- *
     )
 }
