@@ -110,15 +110,20 @@ install_zig() {
     export CARGO_ZIGBUILD_PYTHON_PATH=$tools/$folder/bin/python3
 }
 
-# install_package_tools: what lints, packs and checks the lab's packages and the chart. Sets `python` to an interpreter
-# that has the tools for Python. Those for JavaScript are the console's.
+# install_python_tools: sets `python` to an interpreter that has the tools and libraries for Python.
 # shellcheck disable=SC2034 # The caller reads the variable.
-install_package_tools() {
+install_python_tools() {
     local packages=(hatchling==1.33.0 mypy==2.5.0 pytest==9.2.0 pyyaml==6.0.5 ruff==0.17.8 wheel==0.48.0) folder
     folder=python-$(sha256sum <<< "${packages[*]}" | cut -c 1-8)
     python3 -c 'import ensurepip' 2> /dev/null || debian python3-venv
     once "$folder" create_python_environment "$tools/$folder" "${packages[@]}"
     python=$tools/$folder/bin/python3
+}
+
+# install_package_tools: what lints, packs and checks the lab's packages and the chart. Sets `python`. The tools for
+# JavaScript are the console's.
+install_package_tools() {
+    install_python_tools
     npm --prefix ctl/console ci --loglevel=error > /dev/null
     conda kubernetes-helm 4.2.0
     offer kubernetes-helm-4.2.0 helm
@@ -213,6 +218,14 @@ build_etcd() {
     go_module "$etcd" go.etcd.io/etcd/{tests,server,etcdctl,etcdutl}/v3@$etcd_version
     go_in "$etcd" build -o . go.etcd.io/etcd/{server,etcdctl,etcdutl}/v3
     mv "$etcd/server" "$etcd/etcd"
+}
+
+# install_etcd_server VERSION: builds only the server of a release of etcd, as $tools/etcd-server-VERSION/etcd.
+install_etcd_server() { once "etcd-server-$1" build_etcd_server "$tools/etcd-server-$1" "$1"; }
+
+build_etcd_server() {
+    go_module "$1" "go.etcd.io/etcd/server/v3@$2"
+    go_in "$1" build -o etcd go.etcd.io/etcd/server/v3
 }
 
 # isolated COMMAND...: runs a command as root of its own namespaces. It has only a loopback interface, on which all

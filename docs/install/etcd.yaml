@@ -1,6 +1,7 @@
 # /etc/kubernetes/manifests/etcd.yaml of a control plane node, with the flags that kubeadm writes there.
-# Keep the names, addresses and --initial-cluster of your own file. --from-etcd converts the data of etcd, and
-# docs/operate/migration.md says how a cluster moves, one node at a time.
+# Keep the names, addresses and --initial-cluster of your own file. --from-etcd converts the data of etcd.
+# kubeadm replaces this file at each upgrade, so also set etcd.local.imageRepository and imageTag in its configuration.
+# docs/operate/kubeadm.md has the steps.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,7 +17,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: etcd
-      image: holdfast
+      image: REGISTRY/holdfast/etcd:3.7.4-holdfast.0.1.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd
@@ -40,7 +41,7 @@ spec:
         - --snapshot-count=10000
         - --trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
         - --watch-progress-notify-interval=5s
-      # The keys that kubeadm makes belong to root.
+      # Optional with the image for kubeadm, which runs as root. The keys that kubeadm makes belong to root.
       securityContext:
         runAsUser: 0
         runAsGroup: 0
