@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::link::{Base, Head, Moment, Verdict};
+use crate::link::{Base, ClockStep, Head, Moment, Verdict};
 use crate::names::{BaseName, LinkName, Name, Reservation};
 use crate::objects::{Damage, Fault, Objects, ReadError, unless_damaged};
 
@@ -18,10 +18,12 @@ pub struct Generation {
     pub number: u32,
     /// The last link that is intact.
     pub head: Option<Head>,
-    /// The bases that are kept, oldest first.
+    /// Oldest first: the bases that are kept and, after `Catalog::read_all`, the outdated ones that still exist.
     pub bases: Vec<Base>,
     /// The damage that shows without a read of all objects.
     pub damage: Vec<Damage>,
+    /// Those of the last link and of the links of `bases`, oldest first.
+    pub clock_steps: Vec<ClockStep>,
     /// The links at which a gap ends.
     pub(crate) gaps: BTreeSet<u64>,
     pub(crate) listed_links: BTreeSet<u64>,
@@ -36,6 +38,15 @@ impl Catalog {
         }
         // A list is not atomic, so an object may only seem to be missing while an uploader is at work.
         Catalog::read_once(objects)
+    }
+
+    /// Like `read`, with the bases that `--keep` has given up. A copy that never deletes still has them.
+    pub fn read_all(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+        let mut catalog = Catalog::read(objects)?;
+        for generation in &mut catalog.generations {
+            generation.add_outdated_bases(objects)?;
+        }
+        Ok(catalog)
     }
 
     fn read_once(objects: &dyn Objects) -> Result<Catalog, ReadError> {
@@ -55,7 +66,7 @@ impl Catalog {
         listed.retain(|_, generation| !generation.listed_links.is_empty());
         for (number, mut generation) in listed {
             generation.number = number;
-            generation.read_bases(objects)?;
+            generation.read_kept_bases(objects)?;
             generation.find_missing();
             catalog.generations.push(generation);
         }
@@ -99,23 +110,56 @@ impl Generation {
         Name::Base { generation: self.number, name }
     }
 
-    /// Walks from the last link back from base to base. Where a link is damaged, the one before it shows the way.
-    fn read_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+    pub(crate) fn first_base(&self) -> u64 {
+        self.head.as_ref().map_or(1, |head| head.summary.first_base.max(1))
+    }
+
+    fn read_kept_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+        let mut damage = Vec::new();
         let mut number = self.last_link();
-        while number >= self.head.as_ref().map_or(1, |head| head.summary.first_base.max(1)) {
-            let Some(link) = unless_damaged(objects.link(self.link_name(number)), &mut self.damage)? else {
-                number = self.listed_links.range(..number).next_back().copied().unwrap_or(0);
-                continue;
-            };
-            self.head.get_or_insert_with(|| link.head());
-            let base = link.contents.base;
-            let earlier = base.as_ref().map_or(link.contents.summary.last_base, |base| base.previous_base);
-            number = earlier.min(number - 1);
-            self.gaps.extend(base.as_ref().and_then(|base| base.gap_after.and(Some(base.number))));
-            self.bases.extend(base);
+        while number >= self.first_base() {
+            number = self.walk_back(objects, number, &mut damage)?;
         }
-        self.bases.reverse();
+
+        self.damage = damage;
         Ok(())
+    }
+
+    fn add_outdated_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {
+        let first_base = self.first_base();
+        let mut below = first_base;
+        while let Some(&number) = self.listed_links.range(1..below).next_back() {
+            below = self.walk_back(objects, number, &mut Vec::new())? + 1;
+        }
+
+        self.bases.retain(|base| base.number >= first_base || self.listed_bases.contains(&base.file.name));
+        Ok(())
+    }
+
+    /// Adds the base that a link names, and returns the link of the base before it, or 0. If the link is damaged, the
+    /// one before it shows the way.
+    fn walk_back(
+        &mut self,
+        objects: &dyn Objects,
+        number: u64,
+        damage: &mut Vec<Damage>,
+    ) -> Result<u64, ReadError> {
+        let Some(link) = unless_damaged(objects.link(self.link_name(number)), damage)? else {
+            return Ok(self.listed_links.range(..number).next_back().copied().unwrap_or(0));
+        };
+        self.head.get_or_insert_with(|| link.head());
+
+        let oldest_known = self.clock_steps.first().map_or(u64::MAX, |step| step.link);
+        let steps = link.contents.summary.clock_steps.iter().filter(|step| step.link < oldest_known);
+        self.clock_steps.splice(..0, steps.copied());
+
+        let mut earlier = link.contents.summary.last_base;
+        if let Some(base) = link.contents.base {
+            earlier = base.previous_base;
+            self.gaps.extend(base.gap_after.and(Some(base.number)));
+            self.bases.insert(0, base);
+        }
+        Ok(earlier.min(number - 1))
     }
 
     /// Of several missing links in a row, only the first is named.

@@ -24,6 +24,8 @@ pub enum Continuity {
     AfterGap,
     /// It has another history, or nothing shows that it has the same.
     Doubtful,
+    /// The comparison needs this object.
+    Damaged(Damage),
     /// Another uploader has continued the generation meanwhile, and may have removed what the comparison needs.
     Overtaken,
 }
@@ -72,12 +74,15 @@ pub fn continuity(
 ) -> Result<Continuity, ReadError> {
     let replay = match Replay::run(objects, generation, Goal::Latest, &KeyHashes::default()) {
         Ok(replay) => replay,
-        Err(ReplayError::Unreachable(_)) => {
+        Err(ReplayError::Unreachable(why)) => {
             let catalog = Catalog::read(objects)?;
             let has_grown = catalog
                 .generation(generation.number)
                 .is_some_and(|now| now.last_link() > generation.last_link());
-            return Ok(if has_grown { Continuity::Overtaken } else { Continuity::Doubtful });
+            if has_grown {
+                return Ok(Continuity::Overtaken);
+            }
+            return Ok(why.damage.last().copied().map_or(Continuity::Doubtful, Continuity::Damaged));
         }
         Err(ReplayError::Read(error)) => return Err(error),
     };

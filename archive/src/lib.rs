@@ -13,12 +13,14 @@
 pub mod catalog;
 mod chain;
 pub mod check;
+pub mod clock;
 pub mod cursor;
 pub mod fingerprint;
 pub mod link;
 pub mod names;
 pub mod objects;
 pub mod replay;
+pub mod reservations;
 pub mod restore;
 mod retention;
 pub mod spans;

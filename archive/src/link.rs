@@ -83,6 +83,21 @@ pub struct Summary {
     /// When the generation began.
     #[prost(int64, tag = 11)]
     pub start_unix_ms: i64,
+    /// Oldest first. A step is dropped after the deltas that it concerns.
+    #[prost(message, repeated, tag = 12)]
+    pub clock_steps: Vec<ClockStep>,
+}
+
+/// The clock of an uploader has jumped, or differs from that of the uploader before it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct ClockStep {
+    #[prost(int64, tag = 1)]
+    pub from_ms: i64,
+    #[prost(int64, tag = 2)]
+    pub to_ms: i64,
+    /// The first link that has recorded the step.
+    #[prost(uint64, tag = 3)]
+    pub link: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
@@ -199,11 +214,31 @@ impl Link {
             )));
         }
         let contents = Contents::decode(bytes.slice(MAGIC.len() + 1..)).map_err(|_| altered())?;
+        if !contents.is_possible(name.number) {
+            return Err(altered());
+        }
         Ok(Link { name, hash, contents })
     }
 
     pub fn head(&self) -> Head {
         Head { name: self.name, hash: self.hash.clone(), summary: self.contents.summary.clone() }
+    }
+}
+
+impl Contents {
+    /// Whether an uploader can have written this as the link `number`. Readers calculate with its numbers.
+    fn is_possible(&self, number: u64) -> bool {
+        let Contents { summary, samples, base, .. } = self;
+        let end = Moment { unix_ms: summary.unix_ms, revision: summary.cursor.revision };
+        let moments =
+            samples.iter().map(|sample| sample.moment).chain(base.iter().map(Base::moment)).chain([end]);
+        let mut numbers = moments.flat_map(|moment| [moment.unix_ms, moment.revision]);
+
+        numbers.all(|number| (0..i64::MAX / 2).contains(&number))
+            && summary.first_base.max(summary.last_base) <= number
+            && base
+                .as_ref()
+                .is_none_or(|base| base.number == number && (1..=number).contains(&base.first_link))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The state of a cluster at a moment, and the revision with which a new cluster continues it.
+//! The state of a cluster at a moment.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,16 +9,13 @@ use holdfast_core::lease::LeaseRecord;
 use holdfast_core::mvcc::Record;
 
 use crate::catalog::{Catalog, Generation};
+use crate::clock::Ambiguous;
 use crate::link::Moment;
-use crate::names::Reservation;
-use crate::objects::{BaseState, Damage, Objects};
+use crate::objects::{BaseState, Damage, Objects, ReadError};
 use crate::replay::{Goal, Keys, Replay, ReplayError};
 
 /// The TTL of a lease that no sample has seen. Without a lease, a restored lock would be held for ever.
 pub const UNKNOWN_TTL_S: i64 = 60;
-
-/// More revisions than a cluster is expected to create without a backup.
-const REVISION_STEP: i64 = 1_000_000_000;
 
 /// A state without earlier revisions, since those of an hour may not fit in memory.
 #[derive(Debug)]
@@ -31,10 +28,28 @@ pub struct Restored {
     pub accounts: Option<Vec<u8>>,
     /// The next sample has other users or roles, so these may have changed before the moment.
     pub has_uncertain_accounts: bool,
+    /// The leases that have got `UNKNOWN_TTL_S`.
+    pub guessed_leases: Vec<LeaseId>,
+    /// The base had alarms, which are not restored.
+    pub had_alarms: bool,
     /// The last put of each key, in the order of revisions.
     pub records: Vec<Record>,
     /// Damaged objects without which the moment could be restored.
     pub damage: Vec<Damage>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+    #[error("{0}")]
+    Ambiguous(Ambiguous),
+}
+
+impl From<ReadError> for RestoreError {
+    fn from(error: ReadError) -> RestoreError {
+        RestoreError::Replay(error.into())
+    }
 }
 
 #[derive(Clone)]
@@ -60,7 +75,13 @@ impl Restored {
         generation: &Generation,
         goal: Goal,
         range: &KeyRange,
-    ) -> Result<Restored, ReplayError> {
+    ) -> Result<Restored, RestoreError> {
+        if let Goal::Time(unix_ms) = goal
+            && let Some(ambiguous) = Ambiguous::find(objects, generation, unix_ms)?
+        {
+            return Err(RestoreError::Ambiguous(ambiguous));
+        }
+
         let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
         let Replay {
             keys, base: BaseState { backup, version }, moment, tables, later_tables, damage, ..
@@ -73,9 +94,17 @@ impl Restored {
             Some(tables) => (tables.leases, tables.accounts),
             None => (BTreeMap::from_iter(backup.leases.iter().map(|lease| (lease.id.0, lease.ttl_s))), None),
         };
+        let mut guessed_leases = Vec::new();
         for id in records.iter().map(|record| record.lease.0).filter(|id| *id != 0) {
-            leases.entry(id).or_insert_with(|| later.granted.get(&id).copied().unwrap_or(UNKNOWN_TTL_S));
+            leases.entry(id).or_insert_with(|| {
+                later.granted.get(&id).copied().unwrap_or_else(|| {
+                    guessed_leases.push(LeaseId(id));
+                    UNKNOWN_TTL_S
+                })
+            });
         }
+
+        let had_alarms = !backup.alarms.is_empty();
         let lease =
             |(id, ttl_s)| LeaseRecord { id: LeaseId(id), ttl_s, remaining_s: 0, granted: LogIndex(0) };
         let backup = Backup {
@@ -88,7 +117,17 @@ impl Restored {
         };
         let has_uncertain_accounts =
             later.accounts.is_some() && accounts.is_some() && later.accounts != accounts;
-        Ok(Restored { moment, backup, version, accounts, has_uncertain_accounts, records, damage })
+        Ok(Restored {
+            moment,
+            backup,
+            version,
+            accounts,
+            has_uncertain_accounts,
+            guessed_leases,
+            had_alarms,
+            records,
+            damage,
+        })
     }
 }
 
@@ -97,42 +136,14 @@ impl Catalog {
     /// because revisions can repeat.
     pub fn generation_of(&self, goal: Goal) -> Option<&Generation> {
         let has_goal = |generation: &&Generation| match (goal, generation.extent()) {
-            (Goal::Time(unix_ms), Some((first, last))) => (first.unix_ms..=last.unix_ms).contains(&unix_ms),
+            (Goal::Time(unix_ms), Some((first, last))) => {
+                (first.unix_ms..=last.unix_ms).contains(&unix_ms) || generation.is_ambiguous(unix_ms)
+            }
             _ => true,
         };
         match (&self.generations[..], &self.generations.iter().filter(has_goal).collect::<Vec<_>>()[..]) {
             ([only], _) | (_, &[only]) => Some(only),
             _ => None,
         }
-    }
-
-    /// Chooses a revision that no generation and no earlier restore has used. The members of one cluster get the same
-    /// one, until one of them is restored a second time.
-    pub fn reserve(&self, cluster: u64, member: u64) -> Reservation {
-        let reserved = self.reservations.last().map_or(0, |last| last.revision);
-        let joined = Reservation { revision: reserved, cluster, member };
-        let has_begun = self.reservations.iter().any(|other| Reservation { member, ..*other } == joined);
-        if has_begun && !self.reservations.contains(&joined) {
-            return joined;
-        }
-        let heads = self.generations.iter().filter_map(|generation| generation.head.as_ref());
-        let highest = heads.map(|head| head.summary.cursor.revision).fold(reserved, i64::max);
-        Reservation { revision: highest.saturating_add(REVISION_STEP), cluster, member }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn members_share_a_revision_and_no_later_restore_gets_it() {
-        let mut catalog = Catalog::default();
-        let steps = [(7, 1), (7, 2), (7, 3), (7, 2), (7, 1), (8, 3), (7, 3)].map(|(cluster, member)| {
-            let reservation = catalog.reserve(cluster, member);
-            catalog.reservations.insert(reservation);
-            reservation.revision / REVISION_STEP
-        });
-        assert_eq!(steps, [1, 1, 1, 2, 2, 3, 4]);
     }
 }

@@ -3,6 +3,7 @@
 use crate::catalog::Generation;
 use crate::chain::Chain;
 use crate::link::{Base, Moment};
+use crate::names::Name;
 use crate::objects::{Damage, Objects, ReadError, unless_damaged};
 
 #[derive(Clone, Debug)]
@@ -62,20 +63,32 @@ impl Spans {
         Ok(Spans { spans, damage })
     }
 
-    /// The spans as they are if all objects are intact. It does not find the revisions without times.
-    pub fn assume(generation: &Generation) -> Spans {
-        let mut spans: Vec<Span> = Vec::new();
-        for base in &generation.bases {
-            match (spans.last_mut(), base.gap_after) {
-                (Some(_), None) => continue,
-                (Some(span), Some(last)) => span.last = last.not_before(span.first),
-                (None, _) => {}
+    /// The spans as they are if all listed objects are intact. It does not find the revisions without times.
+    /// Cost: reads one link for each span.
+    pub fn assume(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
+        let mut spans = Vec::new();
+        let mut damage = generation.damage.clone();
+        let mut next_number = 0;
+
+        for base in generation.bases.iter().filter(|base| generation.listed_bases.contains(&base.file.name)) {
+            if base.number < next_number {
+                continue;
             }
-            spans.push(Span::of(base));
+            let continues = |number: &u64| {
+                generation.listed_links.contains(number)
+                    && (*number == base.number || !generation.gaps.contains(number))
+                    && !damage.iter().any(|damage| damage.name == Name::Link(generation.link_name(*number)))
+            };
+
+            let mut span = Span::of(base);
+            if let Some(number) = (base.first_link..).take_while(continues).last() {
+                let last = unless_damaged(objects.link(generation.link_name(number)), &mut damage)?;
+                span.last =
+                    last.map_or(span.first, |link| link.contents.summary.end().not_before(span.first));
+                next_number = number + 1;
+            }
+            spans.push(span);
         }
-        if let (Some(span), Some(head)) = (spans.last_mut(), &generation.head) {
-            span.last = head.summary.end().not_before(span.first);
-        }
-        Spans { spans, damage: generation.damage.clone() }
+        Ok(Spans { spans, damage })
     }
 }

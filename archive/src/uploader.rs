@@ -76,7 +76,9 @@ impl Uploader {
     /// Whether nothing from before `Input::Stop` is left to save.
     pub fn has_stopped(&self) -> bool {
         self.context.stop_unix_ms.is_some_and(|stop_unix_ms| match &self.phase {
-            Phase::Writing(writer) => writer.saved_unix_ms() > stop_unix_ms,
+            Phase::Writing(writer) => {
+                (stop_unix_ms + 1..=self.context.now.unix_ms).contains(&writer.saved_unix_ms())
+            }
             _ => true,
         })
     }

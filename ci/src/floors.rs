@@ -33,6 +33,7 @@ const CORE: Floors = &[
     &["apply", "past", "read"],
     &["admit", "recover", "watch"],
     &["node"],
+    &["to_etcd"],
 ];
 
 const MEMBER: Floors = &[

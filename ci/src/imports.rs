@@ -24,7 +24,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("sim", &["archive", "scenarios", "incident", "core"]),
     ("sim-tools", &["sim", "scenarios", "incident", "core"]),
     ("madsim", &["member", "net", "sim", "scenarios", "core"]),
-    ("tests", &["server", "ctl", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
+    ("tests", &["server", "ctl", "archive", "net", "madsim", "sim", "scenarios", "incident", "core", REPORT]),
     ("bench", &["tests", "server", "net", "sim", "core", REPORT]),
     ("counts", &["core"]),
     (REPORT, &[]),

@@ -48,6 +48,17 @@ pub fn history_chunk(kv: &Mvcc, request: &HistoryRequest) -> Result<HistoryChunk
     read_history(kv, request, &Sizes::default())
 }
 
+/// All chunks of a backup that was made from this store.
+pub fn whole_history<'a>(kv: &'a Mvcc, backup: &Backup) -> impl Iterator<Item = Vec<Record>> + use<'a> {
+    let mut next = Some(HistoryRequest::first(backup));
+    std::iter::from_fn(move || {
+        let request = next?;
+        let chunk = history_chunk(kv, &request).expect("the store does not change");
+        next = chunk.next.map(|from| HistoryRequest { from, ..request });
+        Some(chunk.records)
+    })
+}
+
 pub(crate) fn read_history(
     kv: &Mvcc,
     request: &HistoryRequest,

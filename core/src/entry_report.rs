@@ -3,6 +3,7 @@
 //! Cost: one allocation for each entry, and one for the name of its user.
 
 use crate::auth::Principal;
+use crate::base::LogIndex;
 use crate::command::{Action, AuthChange, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::members::Member;
@@ -15,6 +16,7 @@ use crate::txn::Operations;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EntryReport {
+    pub index: LogIndex,
     pub header: CommandHeader,
     pub subject: Subject,
     pub refusal: Option<Status>,
@@ -62,6 +64,7 @@ impl Reporter {
     fn begin(&mut self, state: &State, header: &CommandHeader, subject: impl FnOnce() -> Subject) {
         self.current = self.is_enabled.then(|| {
             Box::new(EntryReport {
+                index: LogIndex(state.applied.0 + 1),
                 header: header.clone(),
                 subject: subject(),
                 refusal: None,

@@ -127,6 +127,8 @@ pub mod snapshot;
 #[doc(hidden)]
 pub mod state;
 #[doc(hidden)]
+pub mod to_etcd;
+#[doc(hidden)]
 pub mod txn;
 #[doc(hidden)]
 pub mod url;

@@ -68,8 +68,11 @@ mod view;
 
 pub use crate::boundary::PastSize;
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
+#[doc(hidden)]
+pub use disk_race::LogProgress;
 pub use figures::{DISK_STALLED, ElectionStatus, Gauges, Queues};
 pub use integrity::IntegrityChecks;
+pub(crate) use open::resume;
 pub use open::{Boot, BootError, Config, Start};
 #[doc(hidden)]
 pub use transfer::transfer_id;

@@ -6,14 +6,16 @@ mod credentials;
 mod directory;
 mod http;
 pub mod moment;
+mod profile;
 mod progress;
 mod s3;
 mod seal;
+pub mod single_base;
 mod store;
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, Seek as _};
+use std::io::{self, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +31,7 @@ use tokio::task::spawn_blocking;
 
 use self::directory::Directory;
 use self::progress::Progress;
-use self::s3::S3;
+use self::s3::{Patience, S3};
 use self::seal::{Key, OpenError};
 use self::store::Store;
 use crate::cli::parsed_args::ParsedArgs;
@@ -73,24 +75,28 @@ pub fn is_archive(target: &OsStr) -> bool {
 impl Archive {
     /// Errors: mistakes in the target, the key or the credentials. No request is sent yet.
     pub fn open(parsed: &ParsedArgs, target: &OsStr) -> Result<Archive, Exit> {
+        Archive::open_with(parsed, target, Patience::Short)
+    }
+
+    /// Like `open`, for a command that cannot try again later. It reports long reads on standard error.
+    pub fn open_for_reading(parsed: &ParsedArgs, target: &OsStr) -> Result<Archive, Exit> {
+        let archive = Archive::open_with(parsed, target, Patience::Long)?;
+        Ok(Archive { progress: Some(Arc::new(Progress::new())), ..archive })
+    }
+
+    fn open_with(parsed: &ParsedArgs, target: &OsStr, patience: Patience) -> Result<Archive, Exit> {
         let key_file =
             parsed.is_on_command_line(ENCRYPTION_KEY_FILE).then(|| parsed.os_text(ENCRYPTION_KEY_FILE));
         let key = key_file.map(|path| Key::read(path.as_ref())).transpose()?.map(Arc::new);
         let text = target.to_string_lossy().trim_end_matches('/').to_owned();
         let store: Arc<dyn Store> = if is_url(target) {
-            Arc::new(S3::open(&text, parsed.get(S3_INSTANCE_CREDENTIALS))?)
+            Arc::new(S3::open(&text, parsed.get(S3_INSTANCE_CREDENTIALS), patience)?)
         } else {
             Arc::new(Directory::open(target.as_ref())?)
         };
         // The disk of an encrypted archive must not get the plain text.
         let scratch = if is_url(target) || key.is_some() { std::env::temp_dir() } else { target.into() };
         Ok(Archive { target: text, store, key, scratch, progress: None, is_abandoned: Arc::default() })
-    }
-
-    /// Returns this archive, which reports long reads on standard error.
-    #[must_use]
-    pub fn with_progress(self) -> Archive {
-        Archive { progress: Some(Arc::new(Progress::new())), ..self }
     }
 
     /// Does the work on another thread. If the future is dropped, the work fails at its next object.
@@ -108,18 +114,32 @@ impl Archive {
         store::scratch_file(&self.scratch)
     }
 
+    /// If the disk of the archive is full, later snapshots wait in `TMPDIR`. Old bases can only be removed after one of
+    /// them has shown that the cluster is still the same.
+    pub(crate) fn leave_full_disk(&mut self) {
+        const TRIAL_BYTES: usize = 1 << 20;
+        if self.scratch_file().and_then(|mut file| file.write_all(&vec![1; TRIAL_BYTES])).is_err() {
+            self.scratch = std::env::temp_dir();
+        }
+    }
+
     /// Errors: the store cannot be written, or would let two uploaders overwrite each other's links.
     pub(crate) fn test_store(&self) -> Result<(), String> {
-        self.scratch_file().map_err(|error| error.to_string())?;
-        let create = || {
-            let created =
-                self.store.create(PROBE, Bytes::from_static(b"Holdfast tests the store with this.\n"));
-            created.map_err(|error| format!("cannot write to {}: {}", self.target, error_text(&error)))
+        let create =
+            || self.store.create(PROBE, Bytes::from_static(b"Holdfast tests the store with this.\n"));
+        let is_full = |error: &io::Error| {
+            matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         };
-        if create()? && create()? {
-            return Err(format!("{} ignores the header If-None-Match, which an archive needs", self.target));
+
+        match create().and_then(|is_new| Ok(is_new && create()?)) {
+            Ok(false) => self.scratch_file().map(drop).map_err(|error| error.to_string()),
+            Ok(true) => {
+                Err(format!("{} ignores the header If-None-Match, which an archive needs", self.target))
+            }
+            // It has passed this test before, and `--keep` may make room.
+            Err(error) if is_full(&error) && self.store.read(PROBE).is_ok() => Ok(()),
+            Err(error) => Err(format!("cannot write to {}: {}", self.target, error_text(&error))),
         }
-        Ok(())
     }
 
     /// Returns false if the object exists.
@@ -179,8 +199,17 @@ impl Archive {
         }
     }
 
+    /// Returns a base as a plain local file.
+    fn fetch(&self, name: Name) -> Result<File, ReadError> {
+        let fetched = self.store()?.fetch(&name.to_string(), &|bytes| self.count(name, bytes));
+        let file = fetched.map_err(OpenError::Io).and_then(|file| self.unsealed(name, file));
+        file.map_err(|error| self.unread(name, error))
+    }
+
     fn unsealed(&self, name: Name, file: File) -> Result<File, OpenError> {
-        let Some(key) = &self.key else { return Ok(file) };
+        let Some(key) = &self.key else {
+            return if seal::is_sealed(&file) { Err(OpenError::Key(seal::NEEDS_KEY)) } else { Ok(file) };
+        };
         let plain = self.scratch_file()?;
         key.open(&name.to_string(), file, &plain)?;
         Ok(plain)
@@ -216,9 +245,7 @@ impl Objects for Archive {
 
     fn base(&self, generation: u32, base: &BaseFile, visit: Visit<'_>) -> Result<BaseState, ReadError> {
         let name = Name::Base { generation, name: base.name };
-        let fetched = self.store()?.fetch(&name.to_string(), &|bytes| self.count(name, bytes));
-        let file = fetched.map_err(OpenError::Io).and_then(|file| self.unsealed(name, file));
-        match read_checked(&file.map_err(|error| self.unread(name, error))?, visit) {
+        match read_checked(&self.fetch(name)?, visit) {
             Ok(read) if read.hash[..] == base.hash => {
                 Ok(BaseState { backup: read.backup, version: read.version })
             }

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::Code;
 
 use crate::core_handle::{HeldMemory, Inbound};
+use crate::spans::Span;
 
 type CallResult = Result<Response, Status>;
 
@@ -118,11 +119,14 @@ fn lock<T>(queue: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct Reply {
     caller: oneshot::Sender<Received>,
     batcher: Option<Arc<CallBatcher>>,
+    /// The span of a traced request, for the core loop to take.
+    #[doc(hidden)]
+    pub span: Option<Box<Span>>,
 }
 
 impl Reply {
     pub(crate) fn new(caller: oneshot::Sender<Received>, batcher: Option<Arc<CallBatcher>>) -> Reply {
-        Reply { caller, batcher }
+        Reply { caller, batcher, span: None }
     }
 
     /// Sends a response at once, without a batch. Errors: the caller is gone; contains the response.
@@ -158,7 +162,7 @@ impl ReplyBatch {
         self.push_received(reply, Received { reason, ..Received::of(Err(status)) });
     }
 
-    fn push_received(&mut self, Reply { caller, batcher }: Reply, response: Received) {
+    fn push_received(&mut self, Reply { caller, batcher, .. }: Reply, response: Received) {
         match batcher {
             Some(batcher) => {
                 if push(&batcher.replies, (caller, response)) {

@@ -37,6 +37,7 @@ pub use crate::batcher::{Reply, ReplyBatch};
 use crate::connection_memory::ConnectionMemory;
 use crate::readers::{Holder, Reader, Readers};
 use crate::request_memory::RequestMemory;
+use crate::spans;
 use crate::tokens::SignedTokens;
 
 /// What services send to the core loop.
@@ -276,7 +277,8 @@ impl CoreHandle {
     ) -> (WaiterId, oneshot::Receiver<Received>) {
         let waiter = WaiterId::of_client(origin.client(), self.next_id());
         let (reply, response) = oneshot::channel();
-        let reply = Reply::new(reply, self.batcher.clone());
+        let mut reply = Reply::new(reply, self.batcher.clone());
+        reply.span = spans::requests::begin(&request);
         let credentials = self.verify_token(credentials);
         self.send(Inbound::Call { waiter, credentials, request, reply, origin }).ok();
         (waiter, response)
@@ -513,6 +515,9 @@ pub struct WatchHandle {
 impl WatchHandle {
     /// Sends an operation to the core. If the core loop is gone, `recv` returns `None`.
     pub fn send(&self, op: StreamOp) {
+        if let StreamOp::Create(create) = &op {
+            spans::requests::record_watch(create);
+        }
         self.core_handle.send(Inbound::Stream { stream: self.stream, op }).ok();
     }
 

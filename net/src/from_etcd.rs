@@ -12,7 +12,6 @@ mod dial;
 #[doc(hidden)]
 pub mod frames;
 mod leases;
-mod proposal;
 mod routes;
 mod send;
 mod snapshot;
@@ -35,7 +34,7 @@ use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
 use holdfast_etcd_files::directory::messages::RaftMessage;
 #[doc(hidden)]
-pub use holdfast_etcd_files::directory::{Checked, messages};
+pub use holdfast_etcd_files::directory::{Checked, EARLIEST, messages, supported_version, write};
 pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
 use snapshot::Snapshots;
 use tokio::sync::watch;

@@ -28,6 +28,9 @@ pub mod peer;
 pub mod readers;
 pub mod request_memory;
 pub mod service;
+#[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport traces no calls"))]
+#[doc(hidden)]
+pub mod spans;
 pub mod tokens;
 
 #[cfg(not(madsim))]

@@ -20,6 +20,7 @@ mod services;
 mod small_call;
 mod socket;
 mod stand_in;
+mod status_text;
 
 pub use connection_limit::ConnectionLimit;
 #[doc(hidden)]

@@ -9,6 +9,7 @@ mod etcd;
 mod files;
 mod hpack;
 mod incidents;
+mod links;
 mod messages;
 mod mutator;
 mod outline;
@@ -47,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal", run: files::wal, seeds: files::wal_seeds },
     Target { name: "checkpoint", run: files::checkpoint, seeds: files::checkpoint_seeds },
     Target { name: "snapshot", run: files::snapshot, seeds: files::snapshot_seeds },
+    Target { name: "links", run: links::run, seeds: links::seeds },
     Target { name: "certificate", run: x509::certificate, seeds: x509::certificate_seeds },
     Target { name: "chain", run: x509::chain, seeds: x509::chain_seeds },
     Target { name: "key", run: x509::key, seeds: x509::key_seeds },

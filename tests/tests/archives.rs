@@ -4,6 +4,7 @@ mod golden;
 mod revert;
 mod s3;
 mod site;
+mod strict_bucket;
 
 use std::fs;
 
@@ -196,8 +197,9 @@ fn members_that_are_restored_one_by_one_form_a_cluster() {
     let at =
         |n: usize, revision| restore(&cluster.members[n], &format!("--bump-revision=0 --rev={revision}"));
     assert_ne!(at(0, 1), at(1, 2), "members with different data would form a cluster");
+    let of_trial = restore(&cluster.members[1], "--data-dir=trial");
     for member in &cluster.members {
-        restore(member, &format!("--data-dir={}", member.directory().display()));
+        assert_eq!(restore(member, &format!("--data-dir={}", member.directory().display())), of_trial);
     }
     cluster.start_all();
     assert_eq!(cluster.ctl_text(&["get", "k", "--print-value-only"]).trim(), "v");
@@ -205,7 +207,7 @@ fn members_that_are_restored_one_by_one_form_a_cluster() {
 
 #[test]
 fn flags_of_archives_are_never_ignored() {
-    let site = Site::new(Program::holdfast(), &[]);
+    let mut site = Site::new(Program::holdfast(), &[]);
     site.ctl("snapshot save plain.db");
     fs::write(site.path("short.key"), "password\n").expect("scratch is writable");
     for (refused, text) in [
@@ -226,4 +228,7 @@ fn flags_of_archives_are_never_ignored() {
     ] {
         assert!(refused.as_ref().is_err_and(|error| error.contains(text)), "{text}: {refused:?}");
     }
+
+    site.variables.push(("ETCDCTL_ENCRYPTION_KEY_FILE", "short.key".to_owned()));
+    assert!(site.try_ctl("snapshot save b.db").expect_err("it would be plain").contains("has no effect"));
 }

@@ -6,6 +6,7 @@ mod history;
 mod mixed;
 mod pasts;
 mod rolling;
+mod way_back;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -114,10 +115,11 @@ async fn ids(server: &Server) -> (u64, u64) {
     (header.cluster_id, header.member_id)
 }
 
-/// All members are killed while clients write, so their logs and databases end at different entries.
-async fn move_killed_cluster(etcd: Program, size: usize) {
+/// All members are killed while clients write, so their logs and databases end at different entries. They move to
+/// Holdfast, back to etcd, and to Holdfast again.
+async fn move_killed_cluster(minor: u32, etcd: Program, size: usize) {
     let flags = [STEADY, &["--snapshot-count=50"]].concat();
-    let mut cluster = ProcessCluster::start(etcd, size, &flags);
+    let mut cluster = ProcessCluster::start(etcd.clone(), size, &flags);
     let mut old_ids = Vec::new();
     for member in &cluster.members {
         old_ids.push(ids(member).await);
@@ -138,15 +140,22 @@ async fn move_killed_cluster(etcd: Program, size: usize) {
     let writers: Vec<_> = (0..6).map(write).collect();
     let count = || acknowledged.lock().expect("no writer panics").len();
     until("etcd has acknowledged writes", async || count() > 300).await;
-    cluster.members.iter_mut().for_each(Server::kill);
-    let before = count();
-    for member in &mut cluster.members {
-        member.set_program(Program::holdfast());
-        member.set_flags(&[STEADY, &["--from-etcd"]].concat());
-        member.spawn();
+    for goes_back in [false, true, false] {
+        cluster.members.iter_mut().for_each(Server::kill);
+        let before = count();
+        for member in &mut cluster.members {
+            if goes_back {
+                way_back::to_etcd(member.directory(), &format!("--version=3.{minor}"))
+                    .expect("it is stopped");
+                member.set_program(etcd.clone());
+            } else {
+                become_holdfast(member);
+            }
+            member.spawn();
+        }
+        cluster.members.iter_mut().for_each(Server::wait_ready);
+        until("the next program has acknowledged writes", async || count() > before + 100).await;
     }
-    cluster.members.iter_mut().for_each(Server::wait_ready);
-    until("Holdfast has acknowledged writes", async || count() > before + 100).await;
     writers.iter().for_each(tokio::task::JoinHandle::abort);
 
     let acknowledged = acknowledged.lock().expect("no writer panics").clone();
@@ -172,15 +181,15 @@ async fn move_killed_cluster(etcd: Program, size: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_member_keeps_all_acknowledged_writes() {
-    for (_, etcd) in releases() {
-        move_killed_cluster(etcd, 1).await;
+    for (minor, etcd) in releases() {
+        move_killed_cluster(minor, etcd, 1).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_cluster_keeps_all_acknowledged_writes() {
-    for (_, etcd) in releases() {
-        move_killed_cluster(etcd, 3).await;
+    for (minor, etcd) in releases() {
+        move_killed_cluster(minor, etcd, 3).await;
     }
 }
 

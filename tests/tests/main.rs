@@ -63,6 +63,7 @@ mod srv;
 mod start_scripts;
 mod tcp_gateway;
 mod tls;
+mod traces;
 mod waiting;
 
 /// Tests start in the order of their names, so this one runs beside all others.

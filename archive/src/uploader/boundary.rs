@@ -5,9 +5,9 @@ use holdfast_core::base::KeyValue;
 
 use crate::catalog::{Catalog, Generation};
 use crate::check::{Continuity, Finding};
-use crate::link::{Base, Head, Moment};
+use crate::link::{Base, ClockStep, Head, Moment};
 use crate::names::{LinkName, Name};
-use crate::objects::Fault;
+use crate::objects::{Damage, Fault};
 use crate::tables::Tables;
 
 #[derive(Clone, Copy, Debug)]
@@ -140,6 +140,9 @@ pub enum Note {
     },
     /// The watch was overtaken by a compaction, has skipped a revision, or is silent although there are writes.
     WatchLost,
+    ClockStep(ClockStep),
+    /// The object will be read again before it counts as damaged.
+    Suspected(Damage),
     CheckPassed,
     CheckFailed(Finding),
     /// Another uploader writes the generation.

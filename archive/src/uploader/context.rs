@@ -1,6 +1,10 @@
 //! What all phases of the uploader share: the time, the effects of a step, and the pauses after failures.
 
+use std::collections::BTreeSet;
+
 use super::{Effect, Input, Note, Now, Settings, Task};
+use crate::link::ClockStep;
+use crate::objects::Damage;
 
 /// The first pause after a failure.
 const PAUSE_MS_MIN: u64 = 500;
@@ -12,6 +16,12 @@ pub struct Context {
     pub now: Now,
     /// When the uploader received the request to stop.
     pub stop_unix_ms: Option<i64>,
+    /// Those that no stored link has yet.
+    pub clock_steps: Vec<ClockStep>,
+    /// How often the store has refused a link or a base since the last connection began.
+    pub refused_write_count: u64,
+    /// Damage that was seen only once.
+    suspicions: BTreeSet<Damage>,
     effects: Vec<Effect>,
     /// Failed tasks, with the times at which they are repeated.
     retries: Vec<(u64, Task)>,
@@ -38,6 +48,9 @@ impl Context {
             settings,
             now: Now::default(),
             stop_unix_ms: None,
+            clock_steps: Vec::new(),
+            refused_write_count: 0,
+            suspicions: BTreeSet::new(),
             effects: Vec::new(),
             retries: Vec::new(),
             small_tasks: backoff(settings.delta_interval_ms),
@@ -48,15 +61,51 @@ impl Context {
 
     /// Repeats failed tasks, so that the phases see only their successes. Returns the input for the phase.
     pub fn begin_step(&mut self, now: Now, input: Input) -> Input {
-        self.now = now;
+        self.advance_to(now);
         let due = self.retries.extract_if(.., |(at_ms, _)| *at_ms <= now.steady_ms);
         self.effects.extend(due.map(|(_, task)| Effect::Store(task)));
         match input {
-            Input::StoreFailed(task) => self.retry(task),
+            Input::StoreFailed(task) => {
+                self.refused_write_count += u64::from(matches!(task, Task::Create(..) | Task::Upload(_)));
+                self.retry(task);
+            }
             Input::Stop => self.stop_unix_ms = Some(now.unix_ms),
             other => return other,
         }
         Input::Tick
+    }
+
+    fn advance_to(&mut self, now: Now) {
+        let before = std::mem::replace(&mut self.now, now);
+        let is_first_step = before.unix_ms == 0;
+        let expected_ms = before.unix_ms + (now.steady_ms - before.steady_ms).cast_signed();
+
+        if let Some(step) = ClockStep::between(expected_ms, now.unix_ms).filter(|_| !is_first_step) {
+            self.stop_unix_ms = self.stop_unix_ms.and(Some(now.unix_ms));
+            self.on_clock_step(step);
+        }
+    }
+
+    pub fn on_clock_step(&mut self, step: ClockStep) {
+        if !step.is_among(&self.clock_steps) {
+            step.add_to(&mut self.clock_steps);
+            self.note(Note::ClockStep(step));
+        }
+    }
+
+    /// Whether this damage was seen before. If not, it may be a passing error of the store, and so `task` is to look
+    /// again after a pause.
+    pub fn confirms(&mut self, damage: Damage, task: Task, pause_ms: u64) -> bool {
+        let is_new = self.suspicions.insert(damage);
+        if is_new {
+            self.retries.push((self.now.steady_ms + pause_ms, task));
+            self.note(Note::Suspected(damage));
+        }
+        !is_new
+    }
+
+    pub fn forget_suspicions(&mut self) {
+        self.suspicions.clear();
     }
 
     pub fn take_effects(&mut self) -> Vec<Effect> {
@@ -86,6 +135,8 @@ impl Context {
 
     pub fn reset(&mut self) {
         self.retries.clear();
+        self.refused_write_count = 0;
+        self.forget_suspicions();
         self.push(Effect::Reset);
     }
 

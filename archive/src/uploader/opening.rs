@@ -14,8 +14,12 @@ use super::writer::Writer;
 use super::{Effect, Input, Note, Phase, Reading, Task};
 use crate::catalog::Generation;
 use crate::check::Continuity;
-use crate::link::{Head, Summary};
-use crate::names::LinkName;
+use crate::link::{ClockStep, Head, Summary, Verdict};
+use crate::names::{LinkName, Name};
+use crate::retention;
+
+/// The pause before damage is confirmed. It is short, because nothing is saved meanwhile.
+const SECOND_LOOK_MS: u64 = 3000;
 
 #[derive(Default)]
 pub struct Opening {
@@ -75,9 +79,7 @@ impl Opening {
                 return Some(Phase::pause(context));
             }
             (Input::Listed(mut catalog), _) => {
-                self.newest = catalog.generations.pop().unwrap_or_default();
-                self.head = self.newest.head.clone().unwrap_or_default();
-                self.stage = Stage::FirstSample;
+                self.on_listed(context, catalog.generations.pop().unwrap_or_default())
             }
             (Input::Sampled(reading), Stage::FirstSample) => self.on_first_reading(context, reading),
             (Input::Sampled(reading), Stage::Snapshot(base)) => {
@@ -107,12 +109,40 @@ impl Opening {
                 return Some(Phase::pause(context));
             }
             (Input::Compared(continuity), Stage::Snapshot(base)) => {
+                if let Continuity::Damaged(damage) = continuity
+                    && !context.confirms(damage, Task::Compare(self.newest.clone().into()), SECOND_LOOK_MS)
+                {
+                    return None;
+                }
                 let base = take(&mut **base);
                 return Some(self.on_compared(context, continuity, base));
             }
             (input, _) => unreachable!("no effect of an opening has the result {input:?}"),
         }
         None
+    }
+
+    fn on_listed(&mut self, context: &mut Context, mut newest: Generation) {
+        newest.shrink(context.settings.keep);
+        let head = newest.head.clone().unwrap_or_default();
+        if let Some(&damage) = newest.damage.first()
+            && head.summary.verdict() == Verdict::Passed
+            && !context.confirms(damage, Task::ReadCatalog, SECOND_LOOK_MS)
+        {
+            return;
+        }
+
+        // The last uploader may have had another clock.
+        let last_unix_ms = head.summary.unix_ms.max(head.summary.last_file.unix_ms);
+        if let Some(step) = ClockStep::back(last_unix_ms, context.now.unix_ms)
+            && !step.is_among(&head.summary.clock_steps)
+        {
+            context.on_clock_step(step);
+        }
+
+        self.newest = newest;
+        self.head = head;
+        self.stage = Stage::FirstSample;
     }
 
     fn on_first_reading(&mut self, context: &mut Context, reading: Reading) {
@@ -156,7 +186,7 @@ impl Opening {
             let buffer = Buffer::watch(context, summary.cursor.clone(), None);
             return self.resume(buffer);
         }
-        if continuity == Continuity::Doubtful {
+        if matches!(continuity, Continuity::Doubtful | Continuity::Damaged(_)) {
             self.begin_generation(
                 summary.cluster_id,
                 "the keys of the cluster do not continue the previous generation",
@@ -184,7 +214,12 @@ impl Opening {
     }
 
     fn writer(&mut self, buffer: Buffer) -> Writer {
-        let Opening { head, notes, sampler, .. } = take(self);
-        Writer::new(head, buffer, sampler, notes)
+        let Opening { newest, head, notes, sampler, .. } = take(self);
+        let mut outdated = retention::outdated(&newest);
+        outdated.retain(
+            |name| matches!(name, Name::Base { generation, .. } if *generation == head.name.generation),
+        );
+
+        Writer::new(head, buffer, sampler, notes).with_outdated_bases(outdated)
     }
 }

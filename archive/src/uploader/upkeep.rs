@@ -9,6 +9,13 @@ use crate::names::{LinkName, Name};
 use crate::objects::{Damage, Fault};
 use crate::retention;
 
+/// The limits of the pause before damage is confirmed. Within them, it is the interval of the bases.
+const SECOND_LOOK_MS_MIN: u64 = 3000;
+const SECOND_LOOK_MS_MAX: u64 = 300_000;
+
+/// A step of the clock outlasts its deltas by so many links, an hour by default, because it may still be corrected.
+const STEP_KEPT_LINKS: u64 = 360;
+
 #[derive(Default)]
 pub struct Upkeep {
     stage: Stage,
@@ -50,8 +57,7 @@ impl Upkeep {
         let lost = Damage { name: Name::Link(known), fault: Fault::Missing };
         let lost = (generation.last_link() < known.number).then_some(lost);
         if let Some(damage) = generation.damage.first().copied().or(lost) {
-            self.stage = Stage::Checked(Err(Finding::Damaged(damage)));
-            return;
+            return self.on_damage(context, known, damage);
         }
         let outdated = retention::outdated(&generation);
         if !outdated.is_empty() && !self.is_removing {
@@ -68,9 +74,23 @@ impl Upkeep {
         }
     }
 
-    pub fn on_checked(&mut self, finding: Option<Finding>) {
+    pub fn on_checked(&mut self, context: &mut Context, head: &Head, finding: Option<Finding>) {
         let Stage::Checking(pass) = self.stage else { unreachable!("the check was requested") };
+        if let Some(Finding::Damaged(damage)) = finding {
+            return self.on_damage(context, head.name, damage);
+        }
+
+        context.forget_suspicions();
         self.stage = Stage::Checked(finding.map_or(Ok(pass), Err));
+    }
+
+    fn on_damage(&mut self, context: &mut Context, known: LinkName, damage: Damage) {
+        let pause_ms = context.settings.base_interval_ms.clamp(SECOND_LOOK_MS_MIN, SECOND_LOOK_MS_MAX);
+        self.stage = if context.confirms(damage, Task::ReadCatalog, pause_ms) {
+            Stage::Checked(Err(Finding::Damaged(damage)))
+        } else {
+            Stage::Listing(known)
+        };
     }
 
     pub fn on_removed(&mut self) {
@@ -88,6 +108,10 @@ impl Upkeep {
             Ok(Pass { checked_base, first_base }) => {
                 summary.checked_base = checked_base;
                 summary.checked_unix_ms = context.now.unix_ms;
+                // They go together, so that no step loses its correction.
+                if summary.clock_steps.iter().all(|step| step.link + STEP_KEPT_LINKS < summary.first_base) {
+                    summary.clock_steps.clear();
+                }
                 summary.first_base = summary.first_base.max(first_base.unwrap_or(0));
             }
             Err(finding) => summary.set_verdict(finding.verdict()),

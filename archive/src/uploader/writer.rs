@@ -8,11 +8,15 @@ use super::context::Context;
 use super::sampler::Sampler;
 use super::upkeep::Upkeep;
 use super::{Effect, Input, Note, Phase, Task};
-use crate::link::{Contents, Head, Verdict};
+use crate::link::{ClockStep, Contents, Head, Verdict};
+use crate::names::Name;
 use crate::objects::Fault;
 
 /// A link that takes this much longer than its interval may have got a name that retention had freed in the meantime.
 const LATE_MS: u64 = 10_000;
+
+/// After so many refusals of its first writes, the store counts as full.
+const FULL_REFUSAL_COUNT: u64 = 2;
 
 pub struct Writer {
     /// The last link that is known to be stored.
@@ -28,6 +32,8 @@ pub struct Writer {
     delta_at_ms: u64,
     base: Option<NewBase>,
     upkeep: Upkeep,
+    /// What can make room for the first link.
+    outdated_bases: Vec<Name>,
     /// The connection is of no more use. What has arrived is still saved, because the cluster may be lost.
     is_closing: bool,
 }
@@ -44,12 +50,17 @@ impl Writer {
             delta_at_ms: 0,
             base: None,
             upkeep: Upkeep::default(),
+            outdated_bases: Vec::new(),
             is_closing: false,
         }
     }
 
     pub fn with_base(self, base: NewBase) -> Writer {
         Writer { base: Some(base), ..self }
+    }
+
+    pub fn with_outdated_bases(self, outdated_bases: Vec<Name>) -> Writer {
+        Writer { outdated_bases, ..self }
     }
 
     pub fn is_full(&self, context: &Context) -> bool {
@@ -67,14 +78,22 @@ impl Writer {
         if !self.is_closing {
             self.use_cluster(context);
         }
+        if context.refused_write_count >= FULL_REFUSAL_COUNT && !self.outdated_bases.is_empty() {
+            context.start(Task::Remove(std::mem::take(&mut self.outdated_bases)));
+        }
+
         let waits_for_base = self.base.as_ref().is_some_and(|base| base.begins_span && !base.is_uploaded);
         if self.creating.is_some() || waits_for_base {
             return None;
         }
         self.upkeep.list_if_due(context, &self.head);
-        let Some(link) = self.take_link(context) else {
+        let Some(mut link) = self.take_link(context) else {
             return self.is_closing.then(|| Phase::pause(context));
         };
+
+        for step in &context.clock_steps {
+            ClockStep { link: self.head.name.next().number, ..*step }.add_to(&mut link.summary.clock_steps);
+        }
         let (head, bytes) = self.head.append(link);
         context.start(Task::Create(head.name, bytes.clone()));
         self.creating = Some((head, bytes));
@@ -119,7 +138,7 @@ impl Writer {
                 }
                 self.upkeep.on_listed(context, &self.head, generation);
             }
-            (Input::Checked(finding), _) => self.upkeep.on_checked(finding),
+            (Input::Checked(finding), _) => self.upkeep.on_checked(context, &self.head, finding),
             (Input::Removed, _) => self.upkeep.on_removed(),
             (input, _) => unreachable!("no effect of a writer has the result {input:?}"),
         }
@@ -201,6 +220,9 @@ impl Writer {
         let is_late = self.stored_ms.replace(now_ms).is_none_or(|stored_ms| now_ms - stored_ms > late_ms);
         let bases = |head: &Head| (head.summary.last_base, head.summary.checked_base);
         self.upkeep.is_due |= is_late || bases(&head) != bases(&self.head);
+        self.outdated_bases.clear();
+        context.clock_steps.retain(|step| !step.is_among(&head.summary.clock_steps));
+
         self.head = head;
         context.note(Note::Head(self.head.clone().into()));
         self.notes.drain(..).for_each(|note| context.note(note));

@@ -4,6 +4,7 @@
 //! another leader, they would not. One entry at a time is timed: until a majority has it, and until this disk has it.
 
 use crate::base::{Instant, LogIndex};
+use crate::raft::Consensus;
 
 /// An entry may first wait for an earlier flush, so equal disks already differ by a factor of two.
 const SLOWER_TIMES_MIN: u64 = 4;
@@ -21,11 +22,22 @@ const SCORE_MIN: u64 = 20;
 const LOSING_NS_MIN: u64 = 3_000_000_000;
 
 /// How far the log of the leader has come.
-#[derive(Clone, Copy)]
-pub(super) struct LogProgress {
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct LogProgress {
     pub last: LogIndex,
     pub committed: LogIndex,
     pub persisted: LogIndex,
+}
+
+impl LogProgress {
+    pub(super) fn of(consensus: &Consensus) -> LogProgress {
+        LogProgress {
+            last: consensus.last_index(),
+            committed: consensus.committed(),
+            persisted: consensus.persisted(),
+        }
+    }
 }
 
 #[derive(Default)]

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use raft::StateRole;
 
+use super::LogProgress;
 use super::log_repair::LogRepair;
 use super::{Node, Turn};
-use crate::base::{Instant, MemberId, StreamId};
+use crate::base::{Instant, MemberId, StreamId, WaiterId};
 use crate::cluster_version::ClusterVersion;
 use crate::read::MemoryUse;
 use crate::request::StatusResponse;
@@ -190,6 +191,17 @@ impl Node {
     /// The work of the last turn.
     pub fn turn_work(&self) -> TurnWork {
         self.work
+    }
+
+    #[doc(hidden)]
+    pub fn log_progress(&self) -> LogProgress {
+        LogProgress::of(&self.consensus)
+    }
+
+    /// The open proposals of clients after this counter. `EntryReport` has the counter of an applied one.
+    #[doc(hidden)]
+    pub fn proposals_after(&self, counter: u64) -> impl Iterator<Item = (u64, WaiterId)> {
+        self.requests.proposals.waiters_after(counter)
     }
 
     /// Numbers of watch streams, of watchers, and of lagging watchers.

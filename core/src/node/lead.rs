@@ -126,11 +126,7 @@ impl Node {
     fn transfer_from_slow_disk(&mut self, turn: &Turn<'_>) {
         let Some(leadership) = &mut self.leadership else { return };
         let consensus = &mut self.consensus;
-        let log = LogProgress {
-            last: consensus.last_index(),
-            committed: consensus.committed(),
-            persisted: consensus.persisted(),
-        };
+        let log = LogProgress::of(consensus);
         let Some(SlowDisk { index, own_ns, majority_ns }) = leadership.disk_race.follow(turn.now, log) else {
             return;
         };

@@ -277,9 +277,9 @@ fn start_from(
             }
             fresh(&start, found.log.writer, boot_nonce)
         }
-        Boot::Existing(found, _) => existing(*found, boot_nonce),
+        Boot::Existing(found, _) => resume(*found, boot_nonce),
         Boot::ForceNewCluster(found) => {
-            let (state, mut boot) = existing(*found, boot_nonce)?;
+            let (state, mut boot) = resume(*found, boot_nonce)?;
             force_new_cluster(id, &state, &mut boot, origin)?;
             Ok((state, boot))
         }
@@ -331,7 +331,8 @@ fn fresh(start: &Start, writer: FrameWriter, boot_nonce: u64) -> Result<(State, 
     ))
 }
 
-fn existing(found: Found, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
+/// The state and the log with which a member continues.
+pub(crate) fn resume(found: Found, boot_nonce: u64) -> Result<(State, RaftBoot), BootError> {
     let checkpoint_index = found.checkpoint_index();
     let Found { checkpoint, mut log, .. } = found;
     let frames = std::mem::take(&mut log.frames);

@@ -187,6 +187,17 @@ impl Proposals {
         CommandHeader { id: self.next_id(), user, auth_revision }
     }
 
+    /// The open proposals of local clients after this counter, with their counters.
+    pub fn waiters_after(&self, counter: u64) -> impl Iterator<Item = (u64, WaiterId)> {
+        let in_flight = self.in_flight.range(counter + 1..).map(|(_, proposal)| proposal);
+        let queued = self.queued.iter().rev().take_while(move |proposal| proposal.counter > counter);
+
+        in_flight.chain(queued).filter_map(|proposal| match proposal.waiting.caller? {
+            Caller::Local(waiter) => Some((proposal.counter, waiter)),
+            _ => None,
+        })
+    }
+
     /// The counter that the next proposal will get.
     pub fn next_counter(&self) -> u64 {
         self.counter + 1

@@ -1,35 +1,57 @@
 //! Finds the credentials for S3 where the tools of AWS look for them.
 
-use std::path::PathBuf;
-use std::{env, fs};
+use std::sync::{Arc, Mutex};
 
-use holdfast_api::go::system::error_text;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting};
+use object_store::CredentialProvider;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, AwsCredential};
 
-/// The settings that a profile can contain. Their names there are those of the library.
-const KEYS: [Setting; 3] = [Setting::AccessKeyId, Setting::SecretAccessKey, Setting::Token];
+use super::profile::Profile;
+
+/// With one of these settings, the tools of AWS would act as another user than that of the profile's keys.
+const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
 
 const NONE: &str = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
                     AWS_SHARED_CREDENTIALS_FILE, or pass --s3-instance-credentials to ask the metadata service";
 
-pub fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
+/// The keys of the profile, which are read for each request. While their file is being replaced, the last ones count.
+#[derive(Debug)]
+struct ProfileKeys(Mutex<Arc<AwsCredential>>);
+
+/// Adds the credentials. Errors: the library would ask a metadata service without permission.
+pub fn add(
+    builder: AmazonS3Builder,
+    profile: &Profile,
+    may_ask_instance: bool,
+) -> Result<AmazonS3Builder, String> {
+    let builder = without_line_breaks(builder)?;
+    let has = |setting| builder.get_config_value(&setting).is_some();
+    if has(Setting::AccessKeyId) || (has(Setting::WebIdentityTokenFile) && has(Setting::RoleArn)) {
+        return Ok(builder);
+    }
+
+    let name = &profile.name;
+    if let Some(setting) = UNSUPPORTED.into_iter().find(|setting| profile.get(setting).is_some()) {
+        return Err(format!(
+            "the profile [{name}] has {setting}, which is not supported; give it keys instead"
+        ));
+    }
+
+    match keys_of(profile) {
+        Some(keys) => {
+            let builder = builder.with_access_key_id(&keys.key_id);
+            Ok(builder.with_credentials(Arc::new(ProfileKeys(Mutex::new(keys)))))
+        }
+        None if may_ask_instance => Ok(builder),
+        None if profile.is_named => {
+            Err(format!("the profile [{name}] has no aws_access_key_id and aws_secret_access_key"))
+        }
+        None => Err(NONE.to_owned()),
+    }
 }
 
-/// Completes the settings from the environment. Errors: the library would ask a metadata service without permission.
-pub fn add(mut builder: AmazonS3Builder, may_ask_instance: bool) -> Result<AmazonS3Builder, String> {
-    let has = |builder: &AmazonS3Builder, setting| builder.get_config_value(&setting).is_some();
-    let has_role = has(&builder, Setting::WebIdentityTokenFile) && has(&builder, Setting::RoleArn);
-    if !has_role && !has(&builder, Setting::AccessKeyId) {
-        for (setting, value) in read_profile()? {
-            builder = builder.with_config(setting, value);
-        }
-    }
-    if !has_role && !has(&builder, Setting::AccessKeyId) && !may_ask_instance {
-        return Err(NONE.to_owned());
-    }
-    // A Secret that was made from a file often ends with a line break, which no header may contain.
-    for setting in KEYS.into_iter().chain([Setting::Region]) {
+/// A Secret that was made from a file often ends with a line break, which no header may contain.
+fn without_line_breaks(mut builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
+    for setting in [Setting::AccessKeyId, Setting::SecretAccessKey, Setting::Token, Setting::Region] {
         let Some(value) = builder.get_config_value(&setting) else { continue };
         if value.trim().contains(char::is_control) {
             return Err(format!("{} contains a control character", setting.as_ref().to_uppercase()));
@@ -39,36 +61,27 @@ pub fn add(mut builder: AmazonS3Builder, may_ask_instance: bool) -> Result<Amazo
     Ok(builder)
 }
 
-/// Errors: a file or a profile was named, and has no key.
-fn read_profile() -> Result<Vec<(Setting, String)>, String> {
-    let profile = variable("AWS_PROFILE");
-    let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
-    let is_named = profile.is_some() || file.is_some();
-    let file = file.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".aws/credentials")));
-    let Some(file) = file.filter(|file| is_named || file.exists()) else { return Ok(Vec::new()) };
-    let text = fs::read_to_string(&file)
-        .map_err(|error| format!("read {}: {}", file.display(), error_text(&error)))?;
-    let profile = profile.as_deref().unwrap_or("default");
-    let settings = parse_profile(&text, profile);
-    if is_named && !settings.iter().any(|(setting, _)| *setting == Setting::AccessKeyId) {
-        return Err(format!("{} has no aws_access_key_id in a section [{profile}]", file.display()));
-    }
-    Ok(settings)
+fn keys_of(profile: &Profile) -> Option<Arc<AwsCredential>> {
+    let get =
+        |setting| profile.get(setting).filter(|value| !value.contains(char::is_control)).map(str::to_owned);
+    Some(Arc::new(AwsCredential {
+        key_id: get("aws_access_key_id")?,
+        secret_key: get("aws_secret_access_key")?,
+        token: get("aws_session_token"),
+    }))
 }
 
-fn parse_profile(text: &str, profile: &str) -> Vec<(Setting, String)> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let heading = format!("[{profile}]");
-    let section = lines
-        .skip_while(|line| !line.starts_with(&heading))
-        .skip(1)
-        .take_while(|line| !line.starts_with('['));
-    let parse = |line: &str| {
-        let (name, value) = line.split_once('=')?;
-        let setting = KEYS.into_iter().find(|setting| name.trim().eq_ignore_ascii_case(setting.as_ref()))?;
-        Some((setting, value.trim().to_owned()))
-    };
-    section.filter_map(parse).collect()
+#[tonic::async_trait]
+impl CredentialProvider for ProfileKeys {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let mut last = self.0.lock().expect("no panic while it is held");
+        if let Some(keys) = Profile::read().ok().as_ref().and_then(keys_of) {
+            *last = keys;
+        }
+        Ok(Arc::clone(&last))
+    }
 }
 
 #[cfg(test)]
@@ -76,20 +89,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_chosen_profile_is_read() {
-        let text = "\u{feff}[default]\r\nAWS_ACCESS_KEY_ID=a\r\n# aws_session_token = old\r\n\r\n\
-                    [backup] ; nightly\naws_access_key_id = b\naws_session_token = c=\n";
-        assert_eq!(parse_profile(text, "default"), [(Setting::AccessKeyId, "a".into())]);
-        assert_eq!(
-            parse_profile(text, "backup"),
-            [(Setting::AccessKeyId, "b".into()), (Setting::Token, "c=".into())]
-        );
-        assert_eq!(parse_profile(text, "back"), []);
-    }
-
-    #[test]
     fn line_breaks_do_not_reach_a_header() {
-        let add = |id| add(AmazonS3Builder::new().with_access_key_id(id), false);
+        let add = |id| without_line_breaks(AmazonS3Builder::new().with_access_key_id(id));
         assert_eq!(add("a\n").expect("valid").get_config_value(&Setting::AccessKeyId).as_deref(), Some("a"));
         assert_eq!(add("a\nb").err().as_deref(), Some("AWS_ACCESS_KEY_ID contains a control character"));
     }

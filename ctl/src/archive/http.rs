@@ -1,9 +1,11 @@
 //! Sends the requests of `object_store` with our own HTTP and TLS, each on a connection of its own.
 
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_api::http_client;
 use holdfast_client::connect::Connector;
@@ -11,11 +13,14 @@ use holdfast_client::{Endpoint, tls};
 use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::BodyExt as _;
+use md5::{Digest as _, Md5};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use tokio::time::timeout;
+
+use crate::output::print_error_line;
 
 /// Limit of a response. Bases are read in parts.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -27,11 +32,23 @@ const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// How long other requests may take. The size of their responses is unknown.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The time between two lines about errors.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Debug)]
 pub struct Http {
     tls: Arc<tls::Config>,
     /// No other server is contacted.
     only_server: Option<Authority>,
+    /// Whether to print the errors after which a request is repeated.
+    pub reports_errors: bool,
+    history: Arc<Mutex<History>>,
+}
+
+#[derive(Debug, Default)]
+struct History {
+    has_response: bool,
+    reported_at: Option<Instant>,
 }
 
 impl Http {
@@ -44,6 +61,8 @@ impl Http {
         Ok(Http {
             tls: tls.expect("TLS was asked for").for_http1(),
             only_server: server.filter(|_| has_keys),
+            reports_errors: false,
+            history: Arc::default(),
         })
     }
 
@@ -66,6 +85,12 @@ impl Http {
         if [Method::PUT, Method::POST].contains(request.method()) {
             request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
         }
+        if request.method() == Method::PUT {
+            let md5 = HeaderValue::from_str(&STANDARD.encode(Md5::digest(request.body())))
+                .map_err(io::Error::other)?;
+            request.headers_mut().insert("content-md5", md5);
+        }
+
         let limit = match *request.method() {
             Method::PUT => WRITE_TIMEOUT + Duration::from_secs(length / BYTES_PER_SECOND_MIN),
             _ => TIMEOUT,
@@ -74,6 +99,24 @@ impl Http {
         let late =
             |_| io::Error::other(format!("{server} has not responded within {} seconds", limit.as_secs()));
         timeout(limit, exchange).await.map_err(late)?
+    }
+
+    /// Reports a passing error. Returns whether any request has had a response.
+    fn note(&self, result: &io::Result<Response<Bytes>>) -> bool {
+        let mut history = self.history.lock().expect("no panic while it is held");
+        history.has_response |= result.is_ok();
+
+        let error = match result {
+            Ok(response) => response.status().is_server_error().then(|| response.status().to_string()),
+            Err(error) => history.has_response.then(|| error.to_string()),
+        };
+        if let Some(error) = error.filter(|_| self.reports_errors)
+            && history.reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL)
+        {
+            history.reported_at = Some(Instant::now());
+            print_error_line(&format!("Waiting for the store: {error}"));
+        }
+        history.has_response
     }
 }
 
@@ -88,7 +131,10 @@ impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (head, body) = request.into_parts();
         let response = self.send(Request::from_parts(head, body.collect().await?.to_bytes())).await;
-        let response = response.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
+
+        // The library repeats only the first kind. An address that has never responded is probably wrong.
+        let kind = if self.note(&response) { HttpErrorKind::Interrupted } else { HttpErrorKind::Unknown };
+        let response = response.map_err(|error| HttpError::new(kind, error))?;
         let is_success = response.status().is_success();
         Ok(response.map(|body| if is_success { body.into() } else { error_code(&body).into() }))
     }

@@ -4,15 +4,15 @@ use chrono::Utc;
 use holdfast_api::accounts;
 use holdfast_api::proto::holdfast::v1::Accounts;
 use holdfast_archive::catalog::{Catalog, Generation};
-use holdfast_archive::replay::Goal;
-use holdfast_archive::restore::Restored;
+use holdfast_archive::replay::{Goal, ReplayError};
+use holdfast_archive::restore::{RestoreError, Restored};
 use holdfast_core::base::KeyRange;
 use prost::Message as _;
 
 use super::Archive;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::Flag;
-use crate::command::journal::parse_time;
+use crate::command::journal::{parse_time, time_text};
 use crate::exit::Exit;
 use crate::output::print_error_line;
 
@@ -48,7 +48,14 @@ impl Choice {
     pub fn read(self, archive: &Archive, range: &KeyRange) -> Result<(Generation, Restored), Exit> {
         let catalog = read_catalog(archive)?;
         let generation = self.generation(&catalog)?;
-        let mut restored = Restored::read(archive, generation, self.goal, range).map_err(Exit::error)?;
+        let mut restored =
+            Restored::read(archive, generation, self.goal, range).map_err(|error| match &error {
+                RestoreError::Replay(ReplayError::Unreachable(why)) if !why.damage.is_empty() => {
+                    Exit::error(format!("{error}{}", archive.advise_bases().unwrap_or_default()))
+                }
+                _ => Exit::error(error),
+            })?;
+
         let checked =
             generation.disputed_after().filter(|checked| restored.moment.revision > checked.revision);
         if let Some(checked) = checked.filter(|_| !self.accepts_disputed) {
@@ -60,7 +67,14 @@ impl Choice {
         for damage in &restored.damage {
             print_error_line(&format!("Warning: {damage}, but these keys can be restored without it."));
         }
-        if let Some(bytes) = restored.accounts.take() {
+        if let (Goal::Time(_), Some(step)) = (self.goal, generation.clock_steps.last()) {
+            let [from, to] = [step.from_ms, step.to_ms].map(time_text);
+            print_error_line(&format!(
+                "Warning: times are those of the uploader's clock, which has jumped from {from} to {to}."
+            ));
+        }
+
+        if let Some(bytes) = &restored.accounts {
             let auth = Accounts::decode(&bytes[..]).ok().and_then(accounts::read);
             let auth = auth.ok_or_else(|| Exit::error("the users and roles in the archive are invalid"))?;
             restored.backup.auth = (auth.revision > 0).then_some(auth);
@@ -88,9 +102,10 @@ impl Choice {
 
 /// Errors: the archive cannot be read, or is empty.
 pub fn read_catalog(archive: &Archive) -> Result<Catalog, Exit> {
-    let catalog = Catalog::read(archive).map_err(Exit::error)?;
+    let catalog = Catalog::read_all(archive).map_err(Exit::error)?;
     if catalog.generations.is_empty() {
-        return Err(Exit::error(format!("{} contains no continuous backup", archive.target())));
+        let advice = archive.advise_bases().unwrap_or_default();
+        return Err(Exit::error(format!("{} contains no continuous backup{advice}", archive.target())));
     }
     Ok(catalog)
 }

@@ -4,7 +4,9 @@
 //! segments of AES-256-GCM. HKDF-SHA-256 derives its key from the key file, the salt and the object's name. The nonce
 //! of a segment is its number. Only the last segment is shorter than `SEGMENT_BYTES`, so a cut is always noticed.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use flate2::Compression;
@@ -28,6 +30,8 @@ const KEY_BYTES: std::ops::RangeInclusive<usize> = 32..=4096;
 /// Limit of a link after decompression.
 const LINK_BYTES_MAX: u64 = 1 << 30;
 
+pub const NEEDS_KEY: &str = "is encrypted; pass --encryption-key-file";
+
 pub struct Key(Vec<u8>);
 
 #[derive(Debug)]
@@ -48,7 +52,7 @@ impl Key {
     /// What an editor may add around the key does not count.
     pub fn read(path: &Path) -> Result<Key, Exit> {
         let failed = |why: &str| Exit::error(format!("--encryption-key-file={}: {why}", path.display()));
-        let bytes = std::fs::File::open(path).and_then(|file| read_up_to(file, KEY_BYTES.end() + 1));
+        let bytes = File::open(path).and_then(|file| read_up_to(file, KEY_BYTES.end() + 1));
         let bytes = bytes.map_err(|error| failed(&error_text(&error)))?;
         let key = str::from_utf8(&bytes)
             .map_or(&bytes[..], |text| text.trim_start_matches('\u{feff}').trim().as_bytes());
@@ -109,6 +113,11 @@ impl Key {
     }
 }
 
+pub fn is_sealed(file: &File) -> bool {
+    let mut magic = [0; MAGIC.len()];
+    file.read_exact_at(&mut magic, 0).is_ok() && magic == MAGIC
+}
+
 pub fn pack(key: Option<&Key>, name: &str, link: &[u8]) -> io::Result<Vec<u8>> {
     let mut compressed = ZlibEncoder::new(link, Compression::fast());
     let mut packed = Vec::new();
@@ -122,7 +131,7 @@ pub fn pack(key: Option<&Key>, name: &str, link: &[u8]) -> io::Result<Vec<u8>> {
 pub fn unpack(key: Option<&Key>, name: &str, packed: &[u8]) -> Result<Vec<u8>, OpenError> {
     match (key, salt_of(packed)) {
         (None, None) => decompress(packed),
-        (None, Some(_)) => Err(OpenError::Key("is encrypted; pass --encryption-key-file")),
+        (None, Some(_)) => Err(OpenError::Key(NEEDS_KEY)),
         // Otherwise, write access to the store would suffice to forge a link.
         (Some(_), None) => {
             decompress(packed).and(Err(OpenError::Key("is not encrypted, but a key was given")))

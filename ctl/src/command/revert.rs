@@ -153,7 +153,7 @@ impl Revert<'_> {
     }
 
     async fn read_archive(&self, choice: Choice) -> Result<Earlier, Exit> {
-        let archive = Archive::open(self.parsed, &self.parsed.os_text(FROM))?.with_progress();
+        let archive = Archive::open_for_reading(self.parsed, &self.parsed.os_text(FROM))?;
         let range = KeyRange::new(self.range.key.clone(), self.range.range_end.clone());
         let (generation, restored) = archive.run(move |archive| choice.read(archive, &range)).await?;
         let revision = restored.moment.revision;

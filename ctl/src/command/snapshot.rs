@@ -122,6 +122,7 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
     };
     let path = PathBuf::from(path);
     check_flags(parsed, &path)?;
+    check_variables(parsed)?;
     let mut config = globals::config(parsed).await?;
     parsed.printer()?;
     if let Some(interval) = changes_every(parsed, &path) {
@@ -198,6 +199,26 @@ fn check_flags(parsed: &ParsedArgs, path: &Path) -> CommandResult {
         return Err(Exit::arguments(
             "standard output is a terminal; redirect the snapshot to a file or a pipe",
         ));
+    }
+    Ok(())
+}
+
+/// Only global flags are read from variables. Elsewhere a warning suffices, but here the data would be unprotected.
+fn check_variables(parsed: &ParsedArgs) -> CommandResult {
+    for (flag, part) in
+        [(ENCRYPTION_KEY_FILE.spec, "_ENCRYPTION_KEY"), (CHANGES_EVERY.spec, "_CHANGES_EVERY")]
+    {
+        let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+        let mut names = set.map(|(name, _)| name.to_string_lossy().into_owned());
+        let is_ours = |name: &str| {
+            [globals::PREFIX, "ETCDUTL_", "HOLDFAST"].iter().any(|start| name.starts_with(start))
+        };
+
+        if let Some(name) = names.find(|name| is_ours(name) && name.contains(part))
+            && !parsed.is_on_command_line(flag)
+        {
+            return Err(Exit::arguments(format!("{name} has no effect; pass --{} instead", flag.name)));
+        }
     }
     Ok(())
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::stream;
 use holdfast_api::proto::etcdserverpb as pb;
+use holdfast_api::proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_api::proto::etcdserverpb::watch_client::WatchClient;
+use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::boundary::Event;
 use holdfast_core::status::Status as Refusal;
 use pb::watch_request::RequestUnion;
@@ -87,7 +89,8 @@ impl Watcher {
     }
 
     /// Returns this watch, which does not join fragments, so that it needs less memory. If the stream breaks within a
-    /// response, the rest of that is lost.
+    /// response, the rest of that is lost. An etcd is not asked for fragments unless `Config::receive_bytes_max` needs
+    /// them, because its time to cut one grows with the square of the number of events.
     #[must_use]
     pub fn in_fragments(self) -> Watcher {
         Watcher { in_fragments: true, ..self }
@@ -155,8 +158,16 @@ impl Watcher {
     }
 
     async fn open(&self) -> Result<(Requests, Streaming<pb::WatchResponse>), CallError> {
+        let channel = self.client.channel().await?;
+        let mut create = self.create.clone();
+        if self.in_fragments && self.client.config().receive_bytes_max == 0 {
+            let request = self.client.request(pb::StatusRequest {});
+            let status = MaintenanceClient::new(channel.clone()).status(request).await;
+            create.fragment &= status.is_ok_and(|status| status.metadata().contains_key(VERSION_KEY));
+        }
+
         let (sender, receiver) = mpsc::unbounded_channel();
-        let create = RequestUnion::CreateRequest(self.create.clone());
+        let create = RequestUnion::CreateRequest(create);
         sender.send(pb::WatchRequest { request_union: Some(create) }).expect("the receiver is here");
         let requests = stream::unfold(receiver, |mut receiver| async {
             let request = receiver.recv().await?;
@@ -166,8 +177,8 @@ impl Watcher {
         if self.requires_leader {
             request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
         }
-        let mut service = WatchClient::new(self.client.channel().await?)
-            .max_decoding_message_size(self.client.receive_bytes_max());
+        let mut service =
+            WatchClient::new(channel).max_decoding_message_size(self.client.receive_bytes_max());
         match service.watch(request).await {
             Ok(responses) => Ok((sender, responses.into_inner())),
             // An expired token is replaced, and sent with the next stream.

@@ -21,6 +21,7 @@ pub use read::{Contents, ReadError, Snapshot};
 #[doc(hidden)]
 pub use records::read_member;
 pub use write::write;
+pub(crate) use write::{Purpose, write_for};
 
 /// Length of the SHA-256 hash that follows the database in a snapshot.
 pub const HASH_BYTES: usize = 32;

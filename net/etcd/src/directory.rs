@@ -12,9 +12,11 @@ pub mod entry;
 mod log;
 mod membership;
 pub mod messages;
+pub mod proposal;
 mod tail;
 #[cfg(test)]
 mod tests;
+pub mod write;
 
 use std::fs::{self, File};
 use std::io;

@@ -10,10 +10,8 @@ use holdfast_core::command::Command;
 use holdfast_core::peer::{PeerMessage, PeerResponse, Proposal};
 use holdfast_core::raft::to_raft_entry;
 use holdfast_etcd_files::directory::messages::{Entry, RaftMessage};
-use holdfast_etcd_files::directory::{Rules, Unusable, entry};
+use holdfast_etcd_files::directory::{Rules, Unusable, entry, proposal};
 use raft::eraftpb::{Message, MessageType};
-
-use super::proposal;
 
 /// The kinds of messages that mean the same in both libraries, which also number them alike.
 const COMMON_KINDS: [MessageType; 9] = [

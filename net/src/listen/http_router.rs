@@ -22,6 +22,7 @@ use crate::service::{
     JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
     UsageService, WatchService, refusal, timeout_of,
 };
+use crate::spans::Tracer;
 
 /// The methods that a member serves while it is starting. None of them returns keys or leases from its data.
 const SERVED_WHILE_STARTING: [&str; 6] = [
@@ -51,6 +52,7 @@ pub struct HttpRouter {
     /// `None`: the port serves plain HTTP only.
     services: Option<Arc<MemberServices>>,
     plain: PlainHttp,
+    tracer: Option<Arc<Tracer>>,
 }
 
 impl HttpRouter {
@@ -79,12 +81,18 @@ impl HttpRouter {
         services.add_usage(UsageService(core_handle.clone()));
         services.add_backup(BackupService(core_handle.clone()));
         let services = MemberServices { services, core_handle: core_handle.clone() };
-        HttpRouter { services: Some(Arc::new(services)), plain }
+        HttpRouter { services: Some(Arc::new(services)), plain, tracer: None }
     }
 
     /// Creates the services of a port without gRPC.
     pub fn plain_only(plain: PlainHttp) -> HttpRouter {
-        HttpRouter { services: None, plain }
+        HttpRouter { services: None, plain, tracer: None }
+    }
+
+    /// Returns these services, whose calls may be traced.
+    #[doc(hidden)]
+    pub fn with_tracer(self, tracer: Option<Tracer>) -> HttpRouter {
+        HttpRouter { tracer: tracer.map(Arc::new), ..self }
     }
 
     /// Begins to serve a request. The future does not contain it, so that it is not copied with the future.
@@ -92,11 +100,9 @@ impl HttpRouter {
         let Some(services) = self.services.as_ref().filter(|_| is_grpc(&request)) else {
             return respond_plainly(&self.plain, request);
         };
-        let connection = request.extensions().get::<Connection>();
-        match connection.and_then(|connection| connection.admit(request.uri().path()).transpose()) {
-            None => services.call(request),
-            Some(Ok(charge)) => Box::pin(run_charged(services.call(request), charge)),
-            Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
+        match self.tracer.as_ref().and_then(|tracer| tracer.sample(&request)) {
+            Some(span) => span.around(services.admit(request)),
+            None => services.admit(request),
         }
     }
 }
@@ -123,6 +129,16 @@ struct MemberServices {
 }
 
 impl MemberServices {
+    /// Begins a call if its connection has memory for it.
+    fn admit(self: &Arc<Self>, request: http::Request<Body>) -> Call {
+        let connection = request.extensions().get::<Connection>();
+        match connection.and_then(|connection| connection.admit(request.uri().path()).transpose()) {
+            None => self.call(request),
+            Some(Ok(charge)) => Box::pin(run_charged(self.call(request), charge)),
+            Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
+        }
+    }
+
     fn call(self: &Arc<Self>, request: http::Request<Body>) -> Call {
         if !self.core_handle.is_starting() || SERVED_WHILE_STARTING.contains(&request.uri().path()) {
             return self.services.call(request);

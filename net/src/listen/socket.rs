@@ -27,6 +27,7 @@ use super::handshakes;
 use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
 use super::services::Call;
+use super::status_text::with_plain_text;
 use crate::service::{OverTls, origin_of};
 
 /// Receive window of one HTTP/2 stream.
@@ -177,7 +178,7 @@ pub async fn serve<S, B>(
 {
     let router: Router = Arc::new(move |request| {
         let response = router.clone().call(request);
-        Box::pin(response.map_ok(|response| response.map(tonic::body::Body::new)))
+        Box::pin(response.map_ok(|response| with_plain_text(response).map(tonic::body::Body::new)))
     });
     serve_boxed(listener, security, router, options, Box::pin(closed)).await;
 }

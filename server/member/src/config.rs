@@ -42,6 +42,7 @@ pub mod suggest;
 #[doc(hidden)]
 pub mod table;
 pub mod text_file;
+mod traces;
 pub(crate) mod value;
 mod yaml;
 
@@ -72,6 +73,7 @@ pub use server::{Remarks, ServerConfig};
 pub use storage::{RecordingSettings, StorageSettings};
 pub use store::StoreSettings;
 use text_file::ReadError;
+pub(crate) use traces::TraceSettings;
 use value::Settings;
 
 /// Returns this machine's address in its network.

@@ -26,6 +26,9 @@ pub mod syscall_log;
 pub mod test_disk;
 #[cfg(test)]
 mod tests;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod to_etcd;
 pub mod watermark_writer;
 
 use std::future::Future;

@@ -22,6 +22,7 @@ mod restraints;
 pub mod run;
 pub mod streams;
 mod timeline;
+mod traced_waits;
 mod usage;
 
 #[doc(hidden)]

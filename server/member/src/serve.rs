@@ -7,6 +7,7 @@ mod majority;
 mod repair;
 mod replacement;
 mod start;
+mod traces;
 mod waiting;
 
 use std::io::{self, Write};
@@ -32,6 +33,7 @@ use tracing::{error, info, warn};
 
 use self::error::ServeError;
 use self::start::{Start, Started};
+use self::traces::Traces;
 use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
 use crate::disk::data_dir::DataDir;
 use crate::event::Event;
@@ -125,8 +127,15 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     member.core_handle.report_in_status(CERTIFICATE_KEY, expiry::ends);
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
-    let context =
-        ServeContext { config, connection_limits, snapshots, journal, stop: watch::Sender::new(false) };
+    let traces = Traces::start(config).map_err(ServeError::Thread)?;
+    let context = ServeContext {
+        config,
+        connection_limits,
+        snapshots,
+        journal,
+        traces,
+        stop: watch::Sender::new(false),
+    };
     let serving = match context.open_ports(&mut member, &ports, &secured, &mut signals).await? {
         ControlFlow::Continue(serving) => serving,
         ControlFlow::Break(ending) => return Ok(ending),
@@ -154,6 +163,9 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     // While any handle of a port is open, the kernel accepts connections, which would wait until the process ends.
     drop(ports);
     shut_down(&mut member, &context.stop, serving).await;
+    if let Some(traces) = context.traces {
+        traces.flush().await;
+    }
     info!(name = config.cluster.name, "closed etcd server");
     Ok(ending)
 }
@@ -256,6 +268,7 @@ struct ServeContext<'a> {
     connection_limits: ConnectionLimits,
     snapshots: Snapshots,
     journal: Journal,
+    traces: Option<Traces>,
     stop: watch::Sender<bool>,
 }
 
@@ -364,7 +377,8 @@ impl ServeContext<'_> {
         // Requests that arrive on the same thread are passed to the node together.
         let services = |plain: &PlainHttp| {
             let core_handle = member.core_handle.with_batcher();
-            counts.layer(HttpRouter::new(&core_handle, &self.snapshots, &self.journal, Arc::clone(plain)))
+            let router = HttpRouter::new(&core_handle, &self.snapshots, &self.journal, Arc::clone(plain));
+            counts.layer(router.with_tracer(self.traces.as_ref().map(|traces| traces.tracer.clone())))
         };
         let served = match surface {
             Surface::Client if has_http_ports => {

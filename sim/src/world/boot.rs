@@ -18,6 +18,7 @@ use holdfast_core::wal::seal::Tail;
 use super::World;
 use super::checks::downgrades::OLDER;
 use super::checks::recovery::check_skipped;
+use super::checks::to_etcd::check_conversion;
 use super::environment::Phase;
 use super::faults::accidents::copy_disk;
 use super::faults::damage::{damage_at_rest, schedule_flip};
@@ -164,6 +165,7 @@ impl World {
             return self
                 .refuse(m, "it has lost its last append without a trace, so it is kept down".to_owned());
         }
+        check_conversion(&mut self.env, m, &self.machines[m].disk);
         copy_disk(&self.env, &mut self.machines, m);
         match self.checks.logs[m].restart(found) {
             Ok(lost) => self.env.counts.entries_lost += lost,

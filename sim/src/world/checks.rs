@@ -31,6 +31,7 @@ mod stalls;
 pub mod takeover;
 pub mod timeline;
 mod timeouts;
+pub mod to_etcd;
 mod turn;
 pub mod waits;
 mod work;

@@ -3,7 +3,7 @@
 //! The checks know one history, so the backup or the member has every entry that was applied anywhere. The new cluster
 //! must then keep all guarantees, as if the old one had continued.
 
-use holdfast_core::backup::{Backup, HistoryRequest, Restore, history_chunk};
+use holdfast_core::backup::{Backup, Restore, whole_history};
 use holdfast_core::base::{LogIndex, Term};
 use holdfast_core::conf::ConfCommand;
 use holdfast_core::request::Member;
@@ -145,14 +145,8 @@ pub fn restored(state: &State, members: Vec<Member>) -> State {
 
 /// Finishes a restore with the history of `state`, which is read in chunks as a client does.
 pub(super) fn with_history(mut restore: Restore, state: &State) -> State {
-    let revision = state.kv.revision();
-    let compact_revision = state.kv.compact_revision();
-    let mut next = Some((0, 0));
-    while let Some(from) = next {
-        let chunk = history_chunk(&state.kv, &HistoryRequest { revision, compact_revision, from });
-        let chunk = chunk.expect("the state does not change");
-        next = chunk.next;
-        chunk.records.into_iter().try_for_each(|record| restore.record(record)).expect("the state is valid");
+    for record in whole_history(&state.kv, &Backup::of(state)).flatten() {
+        restore.record(record).expect("the state is valid");
     }
     restore.finish()
 }

@@ -6,7 +6,7 @@ use holdfast_archive::catalog::{Catalog, Generation};
 use holdfast_archive::link::Moment;
 use holdfast_archive::names::Name;
 use holdfast_archive::replay::Goal;
-use holdfast_archive::restore::{Restored, UNKNOWN_TTL_S};
+use holdfast_archive::restore::{RestoreError, Restored, UNKNOWN_TTL_S};
 use holdfast_archive::spans::{Span, Spans};
 use holdfast_archive::tables::Tables;
 use holdfast_core::base::KeyRange;
@@ -21,19 +21,40 @@ impl World {
 
     /// What a span offers can be restored, and whatever can be restored was a state of the cluster.
     pub fn check_moments(&mut self) {
-        for generation in &self.catalog().generations {
+        self.check_moments_of(&self.catalog());
+    }
+
+    /// A copy that never deletes offers everything from the first base on.
+    pub fn check_copy(&mut self) {
+        self.store = self.store.copy_without_removals();
+        let catalog = Catalog::read_all(&self.store).expect("the store works");
+
+        for generation in catalog.generations.iter().filter(|_| !self.is_damaged) {
+            assert_eq!(generation.bases[0].number, 1, "generation {}", generation.number);
+        }
+        self.check_moments_of(&catalog);
+    }
+
+    fn check_moments_of(&mut self, catalog: &Catalog) {
+        for generation in &catalog.generations {
             assert_eq!(generation.disputed_after(), None, "generation {} mixes histories", generation.number);
             let Spans { spans, damage } = Spans::read(&self.store, generation).expect("the store works");
             if !self.is_damaged {
                 assert_eq!(damage, []);
                 let ends = |spans: &[Span]| Vec::from_iter(spans.iter().map(|span| (span.first, span.last)));
-                assert_eq!(ends(&spans), ends(&Spans::assume(generation).spans));
+                assert_eq!(
+                    ends(&spans),
+                    ends(&Spans::assume(&self.store, generation).expect("the store works").spans)
+                );
             }
             for span in &spans {
                 self.marks.extend(span.untimed.first().map(|_| "untimed revisions"));
                 for goal in self.goals_around(span) {
                     match Restored::read(&self.store, generation, goal, &KeyRange::all()) {
                         Ok(restored) => self.check_restored(generation, goal, &restored),
+                        Err(RestoreError::Ambiguous(_)) if !self.wrong_clocks.is_empty() => {
+                            self.marks.insert("ambiguous time");
+                        }
                         Err(why) => assert!(!offers(span, goal), "{goal:?} of {span:?}: {why}"),
                     }
                 }
@@ -58,17 +79,25 @@ impl World {
         let clusters: Vec<&Cluster> = self.clusters.iter().filter(had_keys).collect();
         assert!(!clusters.is_empty(), "{goal:?}: no cluster had these keys at revision {revision}");
         if let Goal::Time(unix_ms) = goal {
-            assert!(
-                clusters.iter().any(|cluster| cluster.created_ms[&revision] <= unix_ms),
-                "{goal:?} has later writes"
-            );
             // Without samples, a base has the time of its arrival.
-            // A sample can take as long as it may then be old.
             let is_base = generation.bases.iter().any(|base| base.moment().revision == revision);
-            let since_ms = unix_ms - 2 * Moment::PRECISION_MS - SKEW_MS_MAX;
-            let is_recent =
-                |cluster: &&Cluster| cluster.created_ms.get(&(revision + 1)).is_none_or(|ms| *ms >= since_ms);
-            assert!(is_base || clusters.iter().any(is_recent), "{goal:?} yields the old revision {revision}");
+            let was_current_at = |unix_ms: i64| {
+                // A sample can take as long as it may then be old.
+                let since_ms = unix_ms - 2 * Moment::PRECISION_MS - SKEW_MS_MAX;
+                let is_recent = |cluster: &&Cluster| {
+                    cluster.created_ms.get(&(revision + 1)).is_none_or(|ms| *ms >= since_ms)
+                };
+                clusters.iter().any(|cluster| cluster.created_ms[&revision] <= unix_ms)
+                    && (is_base || clusters.iter().any(is_recent))
+            };
+
+            // An uploader that is replaced while its clock is wrong cannot record the correction.
+            let wrong_clocks = self.wrong_clocks.iter().filter(|clock| clock.shown_ms.contains(&unix_ms));
+            let mut meanings = wrong_clocks.map(|clock| unix_ms - clock.ahead_ms).chain([unix_ms]);
+            assert!(
+                meanings.any(was_current_at),
+                "{goal:?} yields revision {revision}, which is of another time"
+            );
         } else {
             assert_eq!(goal, Goal::Revision(revision));
         }

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use holdfast_archive::catalog::Catalog;
+use holdfast_archive::uploader::Uploader;
 use holdfast_report::{Group, number, show};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::threads::{map, processor_count};
@@ -24,11 +25,14 @@ const SEEDS: u64 = 1000;
 const FAILURES_MAX: usize = 10;
 
 /// What must happen in some run. Otherwise the runs would prove nothing.
-const MARKS: [&str; 14] = [
+const MARKS: [&str; 17] = [
+    "ambiguous time",
     "base removed",
     "check failed",
+    "clock step",
     "continued",
     "damage named",
+    "false damage",
     "full buffer",
     "gap",
     "late request",
@@ -97,5 +101,41 @@ fn mismatch_ends_a_generation_and_nothing_of_it_is_removed() {
         assert!(failed.disputed_after().is_some_and(|checked| checked.revision > 0), "seed {seed}");
         assert_eq!(failed.damage, [], "seed {seed}");
         assert!(!new.has_failed(), "seed {seed}");
+    }
+}
+
+#[test]
+fn corrected_clock_leads_to_no_other_moment() {
+    for seed in 0..40 {
+        let mut world = World::new(seed, false);
+        world.processes.truncate(1);
+        world.run_calmly(30_000);
+        world.run_with_wrong_clock(1000 * (1 + seed));
+        world.run_calmly(10_000);
+
+        // Only the true time counts, since this uploader has seen both steps.
+        world.wrong_clocks[0].ahead_ms = 0;
+        (0..10).for_each(|_| world.check_moments());
+        world.run_calmly(100_000);
+        (0..10).for_each(|_| world.check_copy());
+    }
+}
+
+#[test]
+fn lower_keep_makes_room_in_a_store_that_takes_no_link() {
+    for seed in 0..20 {
+        let mut world = World::new(seed, false);
+        world.processes.truncate(1);
+        world.store.bases_max = Some(7);
+
+        for keep in [48, 2] {
+            world.settings.keep = keep;
+            world.processes[0].reset();
+            world.processes[0].uploader = Uploader::new(world.settings);
+            world.run_calmly(400_000);
+            assert_eq!(world.store.is_full(), keep == 48, "seed {seed}");
+        }
+        world.check_retention();
+        world.check_moments();
     }
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::check::{self, Continuity, Finding};
 use holdfast_archive::names::Name;
-use holdfast_archive::objects::{Objects as _, ReadError};
+use holdfast_archive::objects::{Fault, Objects as _, ReadError};
 use holdfast_archive::tables::Tables;
 use holdfast_archive::uploader::{Download, Effect, Input, Note, Now, Reading, Task, Uploader};
 
@@ -23,7 +23,7 @@ pub struct Process {
     /// The next revision of the watch, and the position of its next record.
     watch: Option<(i64, usize)>,
     snapshot: Option<Rc<Snapshot>>,
-    /// The generation in which it has last created a link.
+    /// The generation in which it has last written.
     generation: u32,
 }
 
@@ -142,6 +142,7 @@ impl World {
         let process = &mut self.processes[p];
         match &task {
             Task::Create(name, _) => process.generation = name.generation,
+            Task::Upload(Name::Base { generation, .. }) => process.generation = *generation,
             Task::Remove(names) => {
                 let own = format!("generations/{}/", process.generation);
                 assert!(
@@ -167,9 +168,10 @@ impl World {
     pub fn on_request(&mut self, Request { task, snapshot, sender }: Request) {
         let reads_left = self.fails().then(|| self.rng.below(10));
         self.store.reads_left.set(reads_left);
+        self.store.false_fault = *self.surroundings.pick(&[None, Some(Fault::Missing), Some(Fault::Altered)]);
         let result = self.perform_task(task.clone(), snapshot);
         self.store.reads_left.set(None);
-        if matches!(task, Task::Remove(_)) {
+        if matches!(task, Task::Remove(_)) && self.store.bases_max.is_none() {
             self.check_retention();
         }
         if let Some((p, session)) = sender {
@@ -183,6 +185,7 @@ impl World {
         let store = &mut self.store;
         Ok(match task {
             Task::ReadCatalog => Input::Listed(Catalog::read(store)?),
+            Task::Create(..) | Task::Upload(_) if store.is_full() => Input::StoreFailed(task),
             Task::Create(name, _) if is_contended || store.objects.contains_key(&Name::Link(name)) => {
                 Input::Exists
             }
@@ -211,7 +214,7 @@ impl World {
             Task::Remove(names) => {
                 self.marks.extend(matches!(names[0], Name::Base { .. }).then_some("base removed"));
                 let count = store.reads_left.get().map_or(names.len(), |left| names.len().min(left as usize));
-                store.objects.retain(|name, _| !names[..count].contains(name));
+                names[..count].iter().for_each(|name| store.remove(*name));
                 if count == names.len() { Input::Removed } else { Input::StoreFailed(Task::Remove(names)) }
             }
         })
@@ -224,6 +227,8 @@ impl World {
             Note::NewGeneration { generation: 2.., .. } => "new generation",
             Note::Gap { .. } => "gap",
             Note::CheckFailed(Finding::Damaged(_)) => "check failed",
+            Note::ClockStep(_) => "clock step",
+            Note::Suspected(_) if !self.is_damaged => "false damage",
             Note::StandingBy => "standby",
             _ => return,
         });

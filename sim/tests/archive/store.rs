@@ -1,7 +1,7 @@
 //! The objects of a simulated store. The world decides when a request takes effect, and what its sender learns.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -12,13 +12,21 @@ use holdfast_core::backup::Backup;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::mvcc::Record;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Store {
     pub objects: BTreeMap<Name, Object>,
     /// Reads fail after this many more.
     pub reads_left: Cell<Option<u64>>,
+    /// What the failing read reports, instead of an error of the store. That happens once to each object.
+    pub false_fault: Option<Fault>,
+    wronged: RefCell<BTreeSet<Name>>,
+    /// With so many bases, the store refuses all writes.
+    pub bases_max: Option<usize>,
+    /// What was removed, and what a copy that never deletes still has.
+    pub removed: BTreeMap<Name, Object>,
 }
 
+#[derive(Clone)]
 pub enum Object {
     Bytes(Bytes),
     Snapshot(Rc<Snapshot>),
@@ -37,8 +45,29 @@ impl Snapshot {
 }
 
 impl Store {
+    pub fn is_full(&self) -> bool {
+        let bases = self.objects.keys().filter(|name| matches!(name, Name::Base { .. }));
+        self.bases_max.is_some_and(|bases_max| bases.count() >= bases_max)
+    }
+
+    pub fn remove(&mut self, name: Name) {
+        if let Some(object) = self.objects.remove(&name) {
+            self.removed.entry(name).or_insert(object);
+        }
+    }
+
+    pub fn copy_without_removals(&self) -> Store {
+        let mut copy = self.clone();
+        copy.objects.append(&mut copy.removed);
+        copy
+    }
+
     fn get(&self, name: Name) -> Result<&Object, ReadError> {
         if self.reads_left.replace(self.reads_left.get().map(|left| left.saturating_sub(1))) == Some(0) {
+            if let Some(fault) = self.false_fault.filter(|_| self.wronged.borrow_mut().insert(name)) {
+                self.reads_left.set(None);
+                return Err(fault.of(name));
+            }
             return Err(ReadError::Unavailable("the store has failed".to_owned()));
         }
         self.objects.get(&name).ok_or(Fault::Missing.of(name))

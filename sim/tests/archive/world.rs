@@ -1,9 +1,12 @@
 //! The time and the faults of a run. A calm phase follows the faults, in which the archive must catch up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
+use holdfast_archive::link::Moment;
 use holdfast_archive::names::Name;
 use holdfast_archive::replay::Goal;
+use holdfast_archive::reservations::Claim;
 use holdfast_archive::restore::Restored;
 use holdfast_archive::uploader::{Input, Settings, Uploader};
 use holdfast_core::base::KeyRange;
@@ -23,6 +26,9 @@ pub const SKEW_MS_MAX: i64 = 500;
 
 pub struct World {
     pub rng: Rng,
+    /// Draws wrong clocks, wrong responses and restores.
+    pub surroundings: Rng,
+    pub wrong_clocks: Vec<WrongClock>,
     pub now_ms: u64,
     /// By time and by number.
     events: BTreeMap<(u64, u64), Event>,
@@ -44,6 +50,12 @@ pub struct World {
     failure_rate: f64,
     pub marks: BTreeSet<&'static str>,
     is_traced: bool,
+}
+
+/// A time in which the clock of an uploader was wrong.
+pub struct WrongClock {
+    pub shown_ms: RangeInclusive<i64>,
+    pub ahead_ms: i64,
 }
 
 pub enum Event {
@@ -82,6 +94,8 @@ impl World {
             marks: BTreeSet::new(),
             is_traced,
             rng,
+            surroundings: Rng::named(seed, "surroundings"),
+            wrong_clocks: Vec::new(),
         }
     }
 
@@ -93,9 +107,14 @@ impl World {
         let mut weights =
             [0, 20, 10, 10, 10, 10, 5, 2].map(|weight| weight * u32::from(self.rng.chance(0.6)));
         weights[0] = 20;
+        let step_rate = *self.surroundings.pick(&[0.0, 0.0, 0.05]);
         while self.now_ms < FAULT_PHASE_MS {
             let duration_ms = self.rng.log_between(100, 20_000);
-            self.run_calmly(duration_ms);
+            if self.surroundings.chance(step_rate) {
+                self.run_with_wrong_clock(duration_ms);
+            } else {
+                self.run_calmly(duration_ms);
+            }
             let kind = self.rng.weighted(&weights);
             self.strike(kind);
         }
@@ -106,7 +125,22 @@ impl World {
         self.check_caught_up();
         self.check_moments();
         self.check_retention();
+        self.check_copy();
         self.marks
+    }
+
+    pub fn run_with_wrong_clock(&mut self, duration_ms: u64) {
+        let p = self.surroundings.below(self.processes.len() as u64) as usize;
+        let ahead_ms = self.surroundings.log_between(5000, 200_000) as i64 * self.surroundings.pick(&[-1, 1]);
+        self.trace(|| format!("the clock of process {p} is {ahead_ms} ms ahead for {duration_ms} ms"));
+        let first_ms = self.unix_ms() + ahead_ms;
+
+        self.processes[p].clock_ahead_ms += ahead_ms;
+        self.run_calmly(duration_ms);
+        self.processes[p].clock_ahead_ms -= ahead_ms;
+
+        let last_ms = self.unix_ms() + ahead_ms + SKEW_MS_MAX + Moment::PRECISION_MS;
+        self.wrong_clocks.push(WrongClock { shown_ms: first_ms..=last_ms, ahead_ms });
     }
 
     /// Lets time pass without a new fault.
@@ -199,15 +233,35 @@ impl World {
         self.marks.insert("restore");
         let mut revision = restored.moment.revision;
         if self.rng.chance(0.5) {
-            let reservation = catalog.reserve(id, 1);
-            self.store.objects.insert(Name::Reservation(reservation), Object::Bytes("".into()));
-            revision = reservation.revision;
+            revision = self.restore_members();
             assert!(
                 self.clusters.iter().all(|cluster| cluster.revision < revision),
                 "{revision} was used before"
             );
         }
         Cluster::restored(id, self.unix_ms(), restored, revision)
+    }
+
+    /// Restores three members in any order and several times, between trials with other flags. Returns their revision.
+    fn restore_members(&mut self) -> i64 {
+        let own_cluster = self.surroundings.next();
+        let mut catalog = self.catalog();
+        let mut revisions = BTreeSet::new();
+
+        for attempt in 0..self.surroundings.between(1, 10) {
+            let is_trial = attempt > 0 && self.surroundings.chance(0.3);
+            let member = self.surroundings.below(3);
+            let other_members = (0..3).filter(|other| *other != member).collect();
+            let (reservation, _) =
+                catalog.reserve(&Claim { cluster: own_cluster ^ u64::from(is_trial), member, other_members });
+
+            catalog.reservations.insert(reservation);
+            self.store.objects.insert(Name::Reservation(reservation), Object::Bytes("".into()));
+            revisions.extend((!is_trial).then_some(reservation.revision));
+        }
+
+        assert_eq!(revisions.len(), 1, "the members disagree: {revisions:?}");
+        revisions.pop_first().expect("there is one")
     }
 
     fn damage(&mut self) {

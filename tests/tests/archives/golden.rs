@@ -34,6 +34,19 @@ fn encrypted_archive_of_format_1_is_restored() {
     check_archive("golden/encrypted --encryption-key-file=golden/key", "golden/encrypted.json");
 }
 
+#[test]
+fn encrypted_base_is_restored_without_its_archive() {
+    let mut site = Site::new(Program::holdfast(), &[]);
+    let base =
+        site.files(&format!("{GOLDEN}/encrypted/generations/1")).pop().expect("bases follow the links");
+    let name = base.file_name().expect("it is a file").to_string_lossy();
+    fs::copy(&base, site.path(&name)).expect("scratch is writable");
+    fs::copy(format!("{GOLDEN}/key"), site.path("key")).expect("scratch is writable");
+
+    site.restore(&format!("{name} --encryption-key-file=key"));
+    assert_later_state(&site);
+}
+
 fn check_archive(archive: &str, status_file: &str) {
     // A restore writes to its archive, so it gets a copy.
     let mut site = Site::new(Program::holdfast(), &[]);

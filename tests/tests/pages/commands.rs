@@ -250,6 +250,13 @@ fn migration_prints_what_it_shows() {
 }
 
 #[test]
+fn back_to_etcd_prints_what_it_shows() {
+    let Some(etcd) = or_skip(real_etcd()) else { return };
+    let page = Page::new("operate/back-to-etcd.md").after("operate/clustering.md", 1);
+    Page { etcd: Some(etcd.path().to_owned()), ..page }.check();
+}
+
+#[test]
 fn memory_and_quotas_print_what_they_show() {
     Page::new("operate/memory.md").after("operate/clustering.md", 1).check();
     Page::new("operate/quotas.md").check();

@@ -9,6 +9,7 @@ use prometheus::{IntCounter, IntGauge};
 
 use super::backup_metrics::BackupMetrics;
 use crate::cli::parsed_args::ParsedArgs;
+use crate::command::journal::time_text;
 use crate::exit::Exit;
 use crate::log;
 use crate::output::print_line;
@@ -120,6 +121,16 @@ impl ArchiveReports {
                 );
             }
             Note::WatchLost => log::warn("the watch does not deliver the next revision", &[]),
+            Note::ClockStep(step) => log::warn(
+                "the clock has jumped, so a restore between these times needs a revision",
+                &[("from", &time_text(step.from_ms)), ("to", &time_text(step.to_ms))],
+            ),
+            Note::Suspected(damage) => {
+                log::warn(
+                    "an object seems to be damaged, and will be read again",
+                    &[("error", &damage.to_string())],
+                );
+            }
             Note::CheckPassed => log::info("a base has passed its check", &[]),
             Note::CheckFailed(finding) => {
                 log::warn(

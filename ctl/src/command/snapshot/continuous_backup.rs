@@ -131,6 +131,9 @@ impl<'a> ContinuousBackup<'a> {
                 Ok(input)
             }
             Outcome::Failed(input, error) => {
+                if matches!(input, Input::DownloadFailed) {
+                    self.archive.leave_full_disk();
+                }
                 self.reports.on_failure(&input, error);
                 Ok(input)
             }

@@ -118,7 +118,7 @@ impl Source {
             fragment: true,
             ..Default::default()
         };
-        Watcher::new(&self.client, create).requiring_leader()
+        Watcher::new(&self.client, create).requiring_leader().in_fragments()
     }
 
     pub async fn sample(&self, with_tables: bool) -> Result<Reading, CallError> {

@@ -10,6 +10,16 @@ use holdfast_core::mvcc::Record;
 use super::{bucket, name, records};
 use crate::bolt::Writer;
 
+/// The first release whose database records its version.
+const STORAGE_VERSIONS_SINCE: ClusterVersion = ClusterVersion { major: 3, minor: 6 };
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Snapshot,
+    /// The database of a member whose cluster continues. It gets no record that the other members may lack.
+    Member,
+}
+
 /// Writes `backup` and its history, which arrives in chunks. Returns the writer and the length of the file in bytes.
 /// `version`: that of the cluster. etcd refuses a file with a later version than its own.
 pub fn write<W: Write + Seek>(
@@ -18,7 +28,19 @@ pub fn write<W: Write + Seek>(
     history: impl Iterator<Item = Vec<Record>>,
     out: W,
 ) -> io::Result<(W, u64)> {
+    write_for(Purpose::Snapshot, backup, version, history, out)
+}
+
+pub fn write_for<W: Write + Seek>(
+    purpose: Purpose,
+    backup: &Backup,
+    version: ClusterVersion,
+    history: impl Iterator<Item = Vec<Record>>,
+    out: W,
+) -> io::Result<(W, u64)> {
+    let has_storage_version = purpose == Purpose::Snapshot || version >= STORAGE_VERSIONS_SINCE;
     let version = version.with_patch();
+
     let mut writer = Writer::new(out)?;
     write_pairs(
         &mut writer,
@@ -28,14 +50,14 @@ pub fn write<W: Write + Seek>(
     write_auth(&mut writer, backup.auth.as_ref())?;
     writer.bucket(bucket::CLUSTER.as_bytes())?;
     writer.put(name::CLUSTER_VERSION.as_bytes(), version.as_bytes())?;
-    write_history(&mut writer, backup.compact_revision, history.flatten())?;
+    write_history(&mut writer, purpose, backup.compact_revision, history.flatten())?;
     write_pairs(&mut writer, bucket::LEASE, backup.leases.iter().map(records::lease))?;
     let members =
         backup.members.iter().map(|member| (records::member_key(member.id), records::member(member)));
     write_pairs(&mut writer, bucket::MEMBERS, members)?;
     let removed = backup.removed.iter().map(|id| (records::member_key(*id), b"removed".to_vec()));
     write_pairs(&mut writer, bucket::MEMBERS_REMOVED, removed)?;
-    write_meta(&mut writer, backup, &version)?;
+    write_meta(&mut writer, backup, has_storage_version.then_some(&version))?;
     writer.finish()
 }
 
@@ -44,6 +66,7 @@ pub fn write<W: Write + Seek>(
 /// Source: etcd 3.7.4 etcdutl/snapshot/v3_snapshot.go (unsafeBumpBucketsRevision, unsafeGetLatestRevision).
 fn write_history<W: Write + Seek>(
     writer: &mut Writer<W>,
+    purpose: Purpose,
     compact_revision: i64,
     history: impl Iterator<Item = Record>,
 ) -> io::Result<()> {
@@ -59,7 +82,7 @@ fn write_history<W: Write + Seek>(
         last_revision = record.main;
         put(writer, record)?;
     }
-    if last_revision < compact_revision {
+    if last_revision < compact_revision && purpose == Purpose::Snapshot {
         writer.put(&records::revision(compact_revision, 0), &[])?;
     }
     history.try_for_each(|record| put(writer, record))
@@ -92,7 +115,11 @@ fn write_auth<W: Write + Seek>(writer: &mut Writer<W>, auth: Option<&AuthBackup>
     write_pairs(writer, bucket::AUTH_USERS, users)
 }
 
-fn write_meta<W: Write + Seek>(writer: &mut Writer<W>, backup: &Backup, version: &str) -> io::Result<()> {
+fn write_meta<W: Write + Seek>(
+    writer: &mut Writer<W>,
+    backup: &Backup,
+    version: Option<&str>,
+) -> io::Result<()> {
     writer.bucket(bucket::META.as_bytes())?;
     writer.put(name::CONF_STATE.as_bytes(), &records::conf_state(backup.members.iter()))?;
     writer.put(name::CONSISTENT_INDEX.as_bytes(), &backup.index.0.to_be_bytes())?;
@@ -101,6 +128,8 @@ fn write_meta<W: Write + Seek>(writer: &mut Writer<W>, backup: &Backup, version:
         writer.put(name::FINISHED_COMPACT_REVISION.as_bytes(), &compacted)?;
         writer.put(name::SCHEDULED_COMPACT_REVISION.as_bytes(), &compacted)?;
     }
-    writer.put(name::STORAGE_VERSION.as_bytes(), version.as_bytes())?;
+    if let Some(version) = version {
+        writer.put(name::STORAGE_VERSION.as_bytes(), version.as_bytes())?;
+    }
     writer.put(name::TERM.as_bytes(), &backup.term.0.to_be_bytes())
 }

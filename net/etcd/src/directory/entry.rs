@@ -27,8 +27,14 @@ use super::messages::{self, Body, ConfChange, InternalRequest, V2Request};
 use crate::backup::read_member;
 
 /// The kinds of entries.
-const NORMAL: i32 = 0;
-const CONF_CHANGE: i32 = 1;
+pub(super) const NORMAL: i32 = 0;
+pub(super) const CONF_CHANGE: i32 = 1;
+
+/// The kinds of changes of members, which etcd numbers differently from raft-rs.
+pub(super) const ADD: i32 = 0;
+pub(super) const REMOVE: i32 = 1;
+pub(super) const UPDATE: i32 = 2;
+pub(super) const ADD_LEARNER: i32 = 3;
 
 /// The flags that etcd uses when it applies an entry. They should be equal on all members.
 #[derive(Clone, Copy, Debug)]
@@ -235,12 +241,7 @@ fn publication(member: &str, json: &[u8]) -> Option<Action> {
     })
 }
 
-/// etcd numbers the kinds of changes differently from raft-rs.
 fn conf_change(change: ConfChange, rules: Rules) -> Option<ConfChangeKind> {
-    const ADD: i32 = 0;
-    const REMOVE: i32 = 1;
-    const UPDATE: i32 = 2;
-    const ADD_LEARNER: i32 = 3;
     let id = MemberId(change.member_id);
     if change.kind == REMOVE {
         return Some(ConfChangeKind::Remove(id));

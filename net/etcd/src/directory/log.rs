@@ -17,7 +17,10 @@ use super::Unusable;
 use super::messages::{Entry, HardState, LogRecord, Metadata, SnapshotMark};
 use crate::is_position;
 
-const LENGTH_BYTES: u64 = 8;
+pub(super) const LENGTH_BYTES: u64 = 8;
+
+/// Is added to the number of padding bytes in the top byte of a length.
+pub(super) const PADDED: u8 = 0x80;
 
 /// A longer record cannot be a request to etcd.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
@@ -115,7 +118,7 @@ impl Segment {
             return Ok(Next::End);
         }
         let top_byte = std::mem::take(&mut length[7]);
-        let padding_bytes = if top_byte >= 0x80 { u64::from(top_byte % 8) } else { 0 };
+        let padding_bytes = if top_byte >= PADDED { u64::from(top_byte % 8) } else { 0 };
         let record_bytes = u64::from_le_bytes(length);
         let start = self.offset + LENGTH_BYTES;
         if record_bytes + padding_bytes > self.len - start {

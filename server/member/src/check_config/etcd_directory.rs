@@ -8,14 +8,19 @@ use holdfast_net::from_etcd::{Checked, Client, DATABASE, EtcdMember, RequestErro
 use crate::config::ServerConfig;
 use crate::config::report::Report;
 use crate::disk::data_dir::{MEMBER, log_directory};
-use crate::disk::from_etcd::{NotConverted, check_exchange, check_no_links, rules};
+use crate::disk::from_etcd::{NotConverted, check_exchange, check_links, rules};
+use crate::disk::to_etcd;
 use crate::host::memory;
 use crate::tls::ports::Secured;
 
 pub fn check(config: &ServerConfig, report: &mut Report) {
     let directory = &config.storage.data_dir;
     let member = directory.join(MEMBER);
-    report.take(check_no_links(&member).and_then(|()| check_exchange(directory)), ());
+    report.take(to_etcd::check_start(directory), ());
+    report.take(
+        check_links(&member, config.storage.wal_dir.as_deref()).and_then(|()| check_exchange(directory)),
+        (),
+    );
     let wal = config.storage.wal_dir.clone().unwrap_or_else(|| log_directory(directory));
     let mut warn = |what: &str| {
         report

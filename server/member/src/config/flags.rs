@@ -6,7 +6,7 @@ use super::table::Kind::{
     Bool, Bytes, Duration, Gates, Int, List, OneOf, Origins, Set, SomeOf, Text, Uint, Uint32, UnsignedBytes,
     Urls,
 };
-use super::table::Status::{Deprecated, NoEffect, OnlyDefault, Supported, Unsupported};
+use super::table::Status::{Deprecated, NoEffect, OnlyDefault, Supported};
 use super::table::{Flag, Group};
 
 macro_rules! file_key {
@@ -36,7 +36,6 @@ macro_rules! flags {
 
 const CHECKPOINTS_BY_BYTES: &str = "the length of the log in bytes determines when a checkpoint is written";
 const NO_BBOLT: &str = "this server does not use bbolt";
-const NO_TRACING: &str = "distributed tracing is off";
 const FULL_FIRST_TIMEOUT: &str =
     "a member always waits for a full election timeout, unless it is the only voter";
 const GATEWAY_IN_PROCESS: &str = "the JSON gateway calls the gRPC services directly, without a connection";
@@ -317,16 +316,16 @@ pub const FLAGS: &[Flag] = flags! {
             "Log a warning for each unary request that takes longer than this, and record it in the journal."
     }
     Tracing: {
-        "enable-distributed-tracing" Bool, "false", Unsupported;
+        "enable-distributed-tracing" Bool, "false", Supported;
             "Export traces to an OpenTelemetry collector."
-        "distributed-tracing-address" Text, "localhost:4317", NoEffect(NO_TRACING);
-            "Address of the OpenTelemetry collector."
-        "distributed-tracing-service-name" Text, "etcd", NoEffect(NO_TRACING);
+        "distributed-tracing-address" Text, "localhost:4317", Supported;
+            "HOST:PORT of the OpenTelemetry collector, for OTLP over gRPC without TLS."
+        "distributed-tracing-service-name" Text, "etcd", Supported;
             "Service name in exported traces."
-        "distributed-tracing-instance-id" Text, "", NoEffect(NO_TRACING);
+        "distributed-tracing-instance-id" Text, "", Supported;
             "ID of this member in exported traces."
-        "distributed-tracing-sampling-rate" Int, "0", NoEffect(NO_TRACING);
-            "Number of spans to sample per million."
+        "distributed-tracing-sampling-rate" Int, "0", Supported;
+            "Number of calls to trace per million, among those whose client has no trace of its own."
     }
     Features: {
         "corrupt-check-time" Duration, "0s", Supported;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::gates;
+use super::report::Report;
 use super::value::Settings;
+use super::{TraceSettings, gates};
 
 const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
 
@@ -19,10 +20,12 @@ pub struct Monitoring {
     pub warning_apply_duration: Duration,
     /// `--warning-unary-request-duration`; 300 ms if it was 0, and zero if it was negative.
     pub warning_unary_request_duration: Duration,
+    /// `None` without `--enable-distributed-tracing`.
+    pub(crate) traces: Option<TraceSettings>,
 }
 
 impl Monitoring {
-    pub(super) fn read(settings: &Settings) -> Monitoring {
+    pub(super) fn read(settings: &Settings, report: &mut Report) -> Monitoring {
         let unary = match settings.duration_ns("warning-unary-request-duration") {
             0 => WARNING_UNARY_DEFAULT,
             _ => settings.duration("warning-unary-request-duration"),
@@ -32,6 +35,7 @@ impl Monitoring {
             feature_gates: gates::all(settings),
             warning_apply_duration: settings.duration("warning-apply-duration"),
             warning_unary_request_duration: unary,
+            traces: TraceSettings::read(settings, report),
         }
     }
 }

@@ -55,7 +55,7 @@ impl ServerConfig {
             raft,
             security,
             storage,
-            monitoring: Monitoring::read(settings),
+            monitoring: Monitoring::read(settings, report),
             auth: AuthSettings::read(settings, report),
             store: StoreSettings::read(settings, report),
             memory,

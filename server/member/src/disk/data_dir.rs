@@ -26,7 +26,7 @@ use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, watermark};
 pub use refusal::Refusal;
 pub(crate) use removed::Cause;
-use survey::ETCD_SNAPSHOTS;
+pub(super) use survey::ETCD_SNAPSHOTS;
 pub use survey::Survey;
 use tracing::warn;
 
@@ -211,14 +211,20 @@ impl DataDir {
     }
 }
 
+/// Whether this is the name of a directory with earlier data, which no start reads.
+pub(super) fn is_set_aside(name: &str) -> bool {
+    name == REMOVED
+        || [super::from_etcd::ASIDE, super::to_etcd::ASIDE].iter().any(|aside| name.starts_with(aside))
+}
+
 /// Whether this program creates this path in the data directory.
 fn is_own_path(path: &Path) -> bool {
     let path = path.to_string_lossy();
-    if path.starts_with(super::from_etcd::ASIDE) {
+    if is_set_aside(path.strip_prefix("member/wal/").unwrap_or(&path)) {
         return true;
     }
     let Some(path) = path.strip_prefix("member/") else {
-        return matches!(&*path, MEMBER | REMOVED | replacement::FILE | "fixtures");
+        return matches!(&*path, MEMBER | replacement::FILE | "fixtures");
     };
     let kept = [LOCK, wal::segment::DIR, checkpoint::files::DIR, journal::DIR, ETCD_SNAPSHOTS];
     let replaced = [
@@ -279,7 +285,7 @@ pub(super) fn create_private(path: &Path) -> Result<(), Refusal> {
 }
 
 /// Makes `member/wal` a link to `wal_dir`. If it is a directory with files, that is kept under another name.
-fn link_log(dir: &Path, wal_dir: &Path) -> io::Result<()> {
+pub(super) fn link_log(dir: &Path, wal_dir: &Path) -> io::Result<()> {
     let link = dir.join(LINK);
     let new_link = dir.join(NEW_LINK);
     if new_link.is_symlink() {

@@ -23,7 +23,7 @@ use thiserror::Error;
 use tracing::info;
 
 use super::RealDisk;
-use super::data_dir::{MEMBER, Refusal, create_private, flush_directory, lock, names};
+use super::data_dir::{MEMBER, Refusal, create_private, flush_directory, is_same, lock, names};
 use super::durable::FlushMethod;
 use super::restore::{perform, write_checkpoint};
 use crate::config::ServerConfig;
@@ -74,8 +74,8 @@ impl EtcdDirectory {
         let member = dir.join(MEMBER);
         let own_log = member.join(wal::segment::DIR);
         let locks = [lock_for_reading(dir, dir)?, lock_for_reading(dir, &member.join(DATABASE))?];
-        check_no_links(&member)?;
-        let wal_dir = wal_dir.filter(|wal_dir| !super::data_dir::is_same(wal_dir, &own_log));
+        check_links(&member, wal_dir)?;
+        let wal_dir = wal_dir.filter(|wal_dir| own_log.is_symlink() || !is_same(wal_dir, &own_log));
         Ok(EtcdDirectory { dir: dir.to_owned(), wal_dir: wal_dir.map(Path::to_owned), _locks: locks })
     }
 
@@ -157,13 +157,20 @@ impl EtcdDirectory {
     }
 }
 
+/// Like `check_no_links`, but accepts the link to a `--wal-dir` that `to-etcd` leaves.
+pub(crate) fn check_links(member: &Path, wal_dir: Option<&Path>) -> Result<(), NotConverted> {
+    let own_log = member.join(wal::segment::DIR);
+    let is_named = wal_dir.is_some_and(|wal_dir| !wal_dir.starts_with(member) && is_same(wal_dir, &own_log));
+    if is_named && !member.is_symlink() { Ok(()) } else { check_no_links(member) }
+}
+
 /// The exchange of the member directories would move the data to the disk of a link.
 pub fn check_no_links(member: &Path) -> Result<(), NotConverted> {
     let link = [member.to_owned(), member.join(wal::segment::DIR)].into_iter().find(|path| path.is_symlink());
     link.map_or(Ok(()), |link| Err(NotConverted::Link(link)))
 }
 
-fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+pub(super) fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
 }
 
@@ -209,10 +216,9 @@ pub fn finish(dir: &Path) -> Result<(), Refusal> {
     // The exchange must be durable before etcd loses its log, and before this member acknowledges anything.
     [dir, &staging].into_iter().try_for_each(flush_directory).map_err(Refusal::io("flush directory", dir))?;
     let log = dir.join(MEMBER).join(wal::segment::DIR);
-    let numbered =
-        |number| dir.join(if number == 1 { ASIDE.to_owned() } else { format!("{ASIDE}-{number}") });
-    let aside = (1..).map(numbered).find(|path| !path.exists()).expect("a directory has finitely many names");
-    let name = aside.file_name().expect("it was just appended");
+    let name = numbered_names(ASIDE).find(|name| !dir.join(name).exists());
+    let name = name.expect("a directory has finitely many names");
+    let aside = dir.join(&name);
     if log.is_symlink() {
         move_segments(&log, &log.join(name)).map_err(Refusal::io("move the log of etcd in", &log))?;
     }
@@ -228,6 +234,11 @@ pub fn finish(dir: &Path) -> Result<(), Refusal> {
         "converted the data of etcd; its files are kept, but lack all writes from now on"
     );
     Ok(())
+}
+
+/// `NAME`, `NAME-2`, `NAME-3` and so on.
+pub(super) fn numbered_names(name: &str) -> impl Iterator<Item = String> {
+    (1..).map(move |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") })
 }
 
 /// Moves the segments of etcd's log, and the empty files that it has prepared for further ones.

@@ -20,7 +20,7 @@ use checkpoint::{Checkpoints, Part};
 pub use files::StoppedMember;
 use history::History;
 use holdfast_api::go::system::error_text;
-use holdfast_core::backup::{Backup, HistoryRequest, history_chunk};
+use holdfast_core::backup::{Backup, whole_history};
 use holdfast_core::base::{KeyRange, LeaseId, LogIndex};
 use holdfast_core::lease::LeaseRecord;
 use holdfast_core::mvcc::RecordRef;
@@ -114,13 +114,7 @@ impl Rescued {
     /// Returns the snapshot that the member would have saved, without a hash.
     pub fn into_snapshot(self) -> Vec<u8> {
         let backup = Backup { revision: self.report.revision, ..Backup::of(&self.state) };
-        let mut next = Some(HistoryRequest::first(&backup));
-        let history = std::iter::from_fn(|| {
-            let request = next?;
-            let chunk = history_chunk(&self.state.kv, &request).expect("the state does not change");
-            next = chunk.next.map(|from| HistoryRequest { from, ..request });
-            Some(chunk.records)
-        });
+        let history = whole_history(&self.state.kv, &backup);
         let version = self.state.versions.cluster;
         let written = holdfast_net::backup::write(&backup, version, history, Cursor::new(Vec::new()));
         written.expect("writing to memory cannot fail").0.into_inner()

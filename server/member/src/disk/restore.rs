@@ -23,7 +23,7 @@ use holdfast_net::backup::{Checksum, ContentError, Snapshot};
 use holdfast_net::bolt::Source;
 use thiserror::Error;
 
-use crate::disk::data_dir::{DataDir, Refusal};
+use crate::disk::data_dir::{DataDir, Refusal, is_set_aside, names};
 use crate::disk::durable::FlushMethod;
 use crate::disk::{Disk, RealDisk};
 
@@ -76,10 +76,15 @@ fn list(bytes: &[u8]) -> String {
 impl RestoreOptions {
     /// Reads the snapshot and creates the directory.
     pub async fn restore(&self) -> Result<(), Failure> {
+        self.check_target()?;
+        let failed = |error| Failure::File { what: "open", path: self.snapshot.clone(), error };
+        self.restore_file(File::open(&self.snapshot).map_err(failed)?).await
+    }
+
+    /// Like `restore`, for a snapshot that is open.
+    #[doc(hidden)]
+    pub async fn restore_file(&self, mut snapshot: File) -> Result<(), Failure> {
         let identity = self.check_target()?;
-        let path = || self.snapshot.clone();
-        let opened = File::open(&self.snapshot);
-        let mut snapshot = opened.map_err(|error| Failure::File { what: "open", path: path(), error })?;
         if !self.skip_hash_check && !check_hash(&self.snapshot, &mut snapshot)? {
             return Err(Failure::NoHash);
         }
@@ -211,12 +216,9 @@ pub(super) async fn perform(disk: &mut RealDisk, ops: Vec<DiskOp>) -> io::Result
     Ok(())
 }
 
-/// Whether the directory is empty or does not exist. The top of a file system has `lost+found`.
+/// Whether the directory is missing, or would be empty had etcd used it. The top of a file system has `lost+found`.
 fn is_empty_or_missing(path: &Path) -> bool {
-    match fs::read_dir(path) {
-        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")),
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    }
+    names(path).is_ok_and(|names| names.iter().all(|name| name == "lost+found" || is_set_aside(name)))
 }
 
 #[cfg(test)]

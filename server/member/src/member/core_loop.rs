@@ -34,6 +34,7 @@ use crate::member::observed_node::ObservedNode;
 use crate::member::passwords::Passwords;
 use crate::member::reports;
 use crate::member::streams::Streams;
+use crate::member::traced_waits::TracedWaits;
 use crate::metrics::{Metrics, Share, WorkTimes, entries, requests};
 use crate::peers::Peers;
 use crate::peers::unreachable_reporter::UnreachableReporter;
@@ -81,6 +82,7 @@ pub struct CoreLoop<C> {
     waiters: HashMap<WaiterId, Waiter>,
     responses: ReplyBatch,
     streams: Streams,
+    traced: TracedWaits,
     memory: MemoryKeeper,
     recovery: RecoveryQueues,
     clients: Clients,
@@ -129,6 +131,7 @@ impl<C: MemberClock> CoreLoop<C> {
             waiters: HashMap::with_hasher(ahash::RandomState::with_seeds(0, 0, 0, 0)),
             responses: ReplyBatch::default(),
             streams,
+            traced: TracedWaits::default(),
             memory,
             recovery,
             clients: Clients::default(),
@@ -336,6 +339,9 @@ impl<C: MemberClock> CoreLoop<C> {
             self.effects.list.iter().filter(|effect| matches!(effect, Effect::Reply { .. })).count();
         let continues = self.effects.wake_at.is_some_and(|wake_at| wake_at <= self.turn_at);
         let outputs = self.node.outputs();
+        if !self.traced.is_empty() {
+            self.traced.after_turn(&self.node, outputs, std::time::Instant::now() - took);
+        }
         let identity = self.parts.core_handle.identity();
         let completed = completed + reports::foreign_entry_count(outputs, identity);
         self.share_of_request = self.times.share(took, completed, continues);

@@ -10,6 +10,7 @@ use super::repair::Obstacle;
 use super::replacement::Mismatch;
 use crate::disk::data_dir::Refusal;
 use crate::disk::from_etcd::NotConverted;
+use crate::disk::to_etcd::ToEtcdError;
 use crate::host::open_files::TooFewFiles;
 use crate::http::ports::PortRefusal;
 use crate::member::boot::StartError;
@@ -40,6 +41,8 @@ pub enum ServeError {
     Directory(#[from] Refusal),
     #[error(transparent)]
     FromEtcd(#[from] NotConverted),
+    #[error(transparent)]
+    ToEtcd(#[from] ToEtcdError),
     #[error("cannot write in {}: {error}", directory.display())]
     NotWritable { directory: PathBuf, error: io::Error },
     #[error("cannot open {SYSCALL_LOG}={}: {error}", path.display())]

@@ -4,12 +4,14 @@ use super::error::ServeError;
 use crate::config::ServerConfig;
 use crate::disk::data_dir::{Refusal, Survey};
 use crate::disk::from_etcd::{EtcdDirectory, finish, rules};
+use crate::disk::to_etcd;
 use crate::host::Progress;
 
 /// Does nothing with a directory of this program, so the flag can stay.
 pub async fn convert(config: &ServerConfig, progress: &Progress) -> Result<(), ServeError> {
     let dir = &config.storage.data_dir;
     let wal_dir = config.storage.wal_dir.as_deref();
+    to_etcd::check_start(dir)?;
     finish(dir)?;
     let is_of_etcd = || matches!(Survey::of(dir, wal_dir), Err(Refusal::RealEtcd { .. }));
     if !config.storage.from_etcd || !is_of_etcd() {

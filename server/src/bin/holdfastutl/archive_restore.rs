@@ -1,15 +1,18 @@
 //! `snapshot restore` from an archive of continuous backups.
 
+use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::Path;
 
 use holdfast_api::go::system::error_text;
 use holdfast_archive::catalog::Catalog;
 use holdfast_archive::names::Name;
-use holdfast_archive::restore::Restored;
+use holdfast_archive::replay::Goal;
+use holdfast_archive::reservations::{Claim, Precedent};
+use holdfast_archive::restore::{Restored, UNKNOWN_TTL_S};
 use holdfast_core::base::KeyRange;
 use holdfast_ctl::archive::Archive;
-use holdfast_ctl::archive::moment::Choice;
+use holdfast_ctl::archive::moment::{AT, Choice};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
@@ -35,26 +38,55 @@ pub async fn read(
         records.len(),
         backup.leases.len()
     ));
-    if restored.has_uncertain_accounts {
-        print_error_line(
-            "Warning: users or roles changed at about this moment. Check them after the restore.",
-        );
-    }
+    warnings(&restored).iter().for_each(|warning| print_error_line(&format!("Warning: {warning}")));
+
+    let member = options.bootstrap.member_id().map_or(0, |id| id.0);
+    let other_members =
+        options.bootstrap.members().iter().map(|other| other.id.0).filter(|id| *id != member).collect();
     // Members with different data must not form a cluster. That can happen while an archive grows.
     options.bootstrap.token += &format!("-{}-{:x}", generation.number, hash_of(&restored));
     if parsed.get(UNIQUE) {
         make_unique(options, moment.revision);
     }
     if !parsed.is_on_command_line(BUMP_REVISION) {
-        let cluster = options.bootstrap.cluster_id().0;
-        let member = options.bootstrap.member_id().map_or(0, |id| id.0);
+        let claim = Claim { cluster: options.bootstrap.cluster_id().0, member, other_members };
+        let is_moment_fixed = choice.goal != Goal::Latest && !parsed.get(AT).starts_with('-');
         let lowest = moment.revision.saturating_add_unsigned(options.bump_revision);
-        let revision = archive.run(move |archive| reserve(archive, cluster, member, lowest)).await?;
+        let revision = archive.run(move |archive| reserve(archive, &claim, lowest, is_moment_fixed)).await?;
         options.bump_revision = revision.abs_diff(moment.revision);
         print_error_line(&format!("The new cluster begins at revision {revision}."));
     }
     options.bootstrap.token += &format!("-{}", options.bump_revision);
     Ok(restored)
+}
+
+/// What the restore had to guess or to change.
+fn warnings(restored: &Restored) -> Vec<String> {
+    const NAMED_LEASES_MAX: usize = 10;
+    let mut warnings = Vec::new();
+
+    if restored.has_uncertain_accounts {
+        warnings
+            .push("users or roles changed at about this moment. Check them after the restore.".to_owned());
+    }
+    if restored.accounts.is_none() && restored.backup.auth.as_ref().is_some_and(|auth| !auth.users.is_empty())
+    {
+        warnings.push("users and roles are those of the last base. Check them after the restore.".to_owned());
+    }
+    if restored.had_alarms {
+        warnings.push("the cluster had alarms at the last base, which are not restored.".to_owned());
+    }
+
+    let guessed = &restored.guessed_leases;
+    if !guessed.is_empty() {
+        let ids = Vec::from_iter(guessed.iter().take(NAMED_LEASES_MAX).map(|id| format!("{:016x}", id.0)))
+            .join(", ");
+        warnings.push(format!(
+            "leases whose TTL was never read get {UNKNOWN_TTL_S} seconds: {} in all, such as {ids}.",
+            guessed.len()
+        ));
+    }
+    warnings
 }
 
 /// Identifies a state of a generation. Leases and users can change while the revision stays.
@@ -68,9 +100,27 @@ fn hash_of(Restored { backup, .. }: &Restored) -> u64 {
     u64::from_le_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
 }
 
-/// Returns a revision that was never used, and records it in the archive.
-fn reserve(archive: &Archive, cluster: u64, member: u64, lowest: i64) -> Result<i64, Exit> {
-    let mut reservation = Catalog::read(archive).map_err(Exit::error)?.reserve(cluster, member);
+/// Returns the first revision of the new cluster, and records it in the archive.
+fn reserve(archive: &Archive, claim: &Claim, lowest: i64, is_moment_fixed: bool) -> Result<i64, Exit> {
+    let (mut reservation, precedent) = Catalog::read(archive).map_err(Exit::error)?.reserve(claim);
+    match precedent {
+        Precedent::OtherMoment if !is_moment_fixed => {
+            return Err(Exit::error(
+                "another of these members was restored at another moment, so they would not form a cluster; give \
+                 all the same --rev, or write one file with --output and restore all from that",
+            ));
+        }
+        Precedent::Raised | Precedent::OtherMoment if !claim.other_members.is_empty() => print_error_line(
+            "Warning: this begins another cluster than the earlier restores. Restore all its members from this same \
+             copy of the archive.",
+        ),
+        Precedent::Repeated => print_error_line(
+            "Warning: this repeats an earlier restore. If that cluster has served clients, give all members a new \
+             --initial-cluster-token, so that no revision is used twice.",
+        ),
+        _ => {}
+    }
+
     reservation.revision = reservation.revision.max(lowest);
     if let Err(error) = archive.create(Name::Reservation(reservation), &[]) {
         print_error_line(&format!(
@@ -80,27 +130,38 @@ fn reserve(archive: &Archive, cluster: u64, member: u64, lowest: i64) -> Result<
     Ok(reservation.revision)
 }
 
-/// Writes an ordinary snapshot. It gets its name when it is complete, and replaces no file.
+/// Writes an ordinary snapshot.
 pub fn write_snapshot(mut restored: Restored, options: &RestoreOptions, path: &Path) -> CommandResult {
     restored.backup = options.with_raised_revision(restored.backup).map_err(Exit::error)?;
-    write_file(restored, path)
-        .map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))?;
-    print_error_line(&format!("Snapshot saved at {}", path.display()));
+    let token = format!("restored-{:x}", hash_of(&restored));
+
+    save(path, |file| write_state(restored, file))?;
+    print_error_line(&format!("Restore each member from this file, with --initial-cluster-token {token}"));
     Ok(())
 }
 
-fn write_file(restored: Restored, path: &Path) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let partial = tempfile::NamedTempFile::new_in(directory)?;
-    let mut file = partial.as_file();
-    backup::write(&restored.backup, restored.version, [restored.records].into_iter(), BufWriter::new(file))?
-        .0
-        .flush()?;
+fn write_state(restored: Restored, mut file: &File) -> io::Result<()> {
+    let history = [restored.records].into_iter();
+    backup::write(&restored.backup, restored.version, history, BufWriter::new(file))?.0.flush()?;
+
     file.rewind()?;
     let mut hash = Sha256::new();
     io::copy(&mut file, &mut hash)?;
-    file.write_all(&hash.finalize())?;
-    file.sync_all()?;
-    partial.persist_noclobber(path)?;
-    std::fs::File::open(directory)?.sync_all()
+    file.write_all(&hash.finalize())
+}
+
+/// Creates a snapshot file. It gets its name when it is complete, and replaces no other.
+pub fn save(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> CommandResult {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let create = || {
+        let partial = tempfile::NamedTempFile::new_in(directory)?;
+        fill(partial.as_file())?;
+        partial.as_file().sync_all()?;
+        partial.persist_noclobber(path)?;
+        File::open(directory)?.sync_all()
+    };
+
+    create().map_err(|error| Exit::error(format!("write {}: {}", path.display(), error_text(&error))))?;
+    print_error_line(&format!("Snapshot saved at {}", path.display()));
+    Ok(())
 }

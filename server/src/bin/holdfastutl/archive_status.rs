@@ -1,15 +1,23 @@
 //! `snapshot status` of an archive of continuous backups.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{fmt, thread};
+
 use holdfast_archive::catalog::Generation;
 use holdfast_archive::link::Moment;
+use holdfast_archive::objects::{Fault, Objects, ReadError};
 use holdfast_archive::spans::Spans;
 use holdfast_ctl::archive::Archive;
 use holdfast_ctl::archive::moment::read_catalog;
 use holdfast_ctl::command::journal::time_text;
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::table::Table;
-use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported};
+use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
 use serde_json::{Value, json};
+
+/// How long the check of all objects may take before a first answer is printed.
+const FIRST_ANSWER_AFTER: Duration = Duration::from_secs(1);
 
 struct Status(Vec<Report>);
 
@@ -22,6 +30,8 @@ struct Report {
     checked: Option<String>,
     /// Each has its kind, and its two ends.
     periods: Vec<(&'static str, Moment, Moment)>,
+    /// The first and the last time of each jump of the clock.
+    ambiguous_times: Vec<[String; 2]>,
     problems: Vec<String>,
 }
 
@@ -33,19 +43,66 @@ pub async fn print(archive: Archive, printer: Printer, skips_hash_check: bool) -
 }
 
 fn read(archive: &Archive, skips_hash_check: bool) -> Result<Status, Exit> {
-    let mut found = Vec::new();
-    for generation in read_catalog(archive)?.generations {
-        let spans =
-            if skips_hash_check { Ok(Spans::assume(&generation)) } else { Spans::read(archive, &generation) };
-        found.push((spans.map_err(Exit::error)?, generation));
+    let generations = read_catalog(archive)?.generations;
+    let listed = Status::read(archive, &generations, Spans::assume)?;
+    if skips_hash_check {
+        return Ok(listed);
     }
-    // An uploader may have removed the oldest objects while they were read.
-    let later = read_catalog(archive)?;
-    for (spans, generation) in &mut found {
-        let later = later.generation(generation.number);
-        spans.damage.retain(|damage| later.is_none_or(|later| !later.is_outdated(damage.name)));
+
+    thread::scope(|scope| {
+        let (_is_checking, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            if ended.recv_timeout(FIRST_ANSWER_AFTER) == Err(RecvTimeoutError::Timeout) {
+                print_error_line(&format!(
+                    "If its objects are intact, the archive offers:\n{listed}Each is now checked. A restore need not \
+                     wait for that, since it checks those that it reads."
+                ));
+            }
+        });
+        Status::read(archive, &generations, Spans::read)
+    })
+}
+
+impl Status {
+    fn read(
+        archive: &Archive,
+        generations: &[Generation],
+        read_spans: fn(&dyn Objects, &Generation) -> Result<Spans, ReadError>,
+    ) -> Result<Status, Exit> {
+        let mut reports = Vec::new();
+        for generation in generations {
+            let mut spans = read_spans(archive, generation).map_err(Exit::error)?;
+
+            // An uploader may have removed the oldest objects, also while they were read.
+            if !spans.damage.is_empty()
+                && let Some(later) = read_catalog(archive)?.generation(generation.number)
+            {
+                spans
+                    .damage
+                    .retain(|damage| damage.fault == Fault::Altered || !later.is_given_up(damage.name));
+            }
+            reports.push(Report::new(generation, &spans));
+        }
+        Ok(Status(reports))
     }
-    Ok(Status(found.iter().map(|(spans, generation)| Report::new(generation, spans)).collect()))
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Report { number, cluster_id, base_count, checked, periods, ambiguous_times, .. } in &self.0 {
+            let checked = checked.as_deref().unwrap_or("none");
+            write!(f, "Generation {number}, of cluster {cluster_id:x}. ")?;
+            writeln!(f, "Bases: {base_count}. Last passed check: {checked}.")?;
+
+            for (kind, from, to) in periods {
+                writeln!(f, "  {kind:16}  {from} to {to}")?;
+            }
+            for [from, to] in ambiguous_times {
+                writeln!(f, "  {:16}  {from} to {to}", "ambiguous times")?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Report {
@@ -69,6 +126,11 @@ impl Report {
             base_count: generation.bases.len(),
             checked: (summary.checked_base > 0).then(|| time_text(summary.checked_unix_ms)),
             periods,
+            ambiguous_times: generation
+                .ambiguous_times()
+                .iter()
+                .map(|times| [*times.start(), *times.end()].map(time_text))
+                .collect(),
             problems: damage.iter().map(ToString::to_string).chain(disputed).collect(),
         }
     }
@@ -85,6 +147,7 @@ impl Report {
             "bases": self.base_count,
             "lastCheck": self.checked,
             "periods": Value::from_iter(periods),
+            "ambiguousTimes": self.ambiguous_times,
             "problems": self.problems,
         })
     }
@@ -92,12 +155,7 @@ impl Report {
 
 impl Printable for Status {
     fn simple(&self, out: &mut Lines) {
-        for Report { number, cluster_id, base_count, checked, periods, .. } in &self.0 {
-            let checked = checked.as_deref().unwrap_or("none");
-            out.raw(format!("Generation {number}, of cluster {cluster_id:x}. "));
-            out.raw(format!("Bases: {base_count}. Last passed check: {checked}.\n"));
-            periods.iter().for_each(|(kind, from, to)| out.raw(format!("  {kind:16}  {from} to {to}\n")));
-        }
+        out.raw(self.to_string());
     }
 
     fn json(&self, _style: Style) -> Result<String, Unsupported> {

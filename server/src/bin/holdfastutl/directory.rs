@@ -70,15 +70,14 @@ fn migrate(parsed: &ParsedArgs) -> CommandResult {
         return Ok(());
     }
     Err(Exit::error(format!(
-        "{path} has storage version {major}.{minor}, the only one that holdfast supports; an earlier etcd can be \
-         started from a \
-         snapshot (`etcdctl downgrade enable 3.6`, `etcdctl snapshot save`, then its `etcdutl snapshot restore`)"
+        "{path} has storage version {major}.{minor}, the only one that holdfast supports; for an earlier etcd, use \
+         `holdfastutl to-etcd`"
     )))
 }
 
 /// Checks that the required flags are set, and returns the directory.
 /// Source: cobra 1.10.2 (`ValidateRequiredFlags`).
-fn required(parsed: &ParsedArgs, flags: &[Flag<String>]) -> Result<String, Exit> {
+pub fn required(parsed: &ParsedArgs, flags: &[Flag<String>]) -> Result<String, Exit> {
     let missing: Vec<String> = flags
         .iter()
         .filter(|flag| !parsed.is_on_command_line(**flag))

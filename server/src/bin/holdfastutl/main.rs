@@ -7,6 +7,7 @@ mod accept_loss;
 mod archive_restore;
 mod archive_status;
 mod directory;
+mod etcd_flags;
 mod hashkv;
 mod incident;
 mod rescue;
@@ -14,6 +15,7 @@ mod snapshot;
 mod snapshot_file;
 mod snapshot_restore;
 mod table;
+mod to_etcd;
 
 fn main() -> std::process::ExitCode {
     holdfast_ctl::main(&table::ROOT)

@@ -2,10 +2,11 @@
 //!
 //! Source: etcd 3.7.4 etcdutl/etcdutl/snapshot_command.go, printer*.go.
 
+use std::fs::File;
 use std::path::Path;
 
 use holdfast_api::go::humanize;
-use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive};
+use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, single_base};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::Spec;
 use holdfast_ctl::exit::{Code, CommandResult, Exit};
@@ -43,7 +44,8 @@ checksum is refused.
 The simple format has these fields: hash, revision, total keys, total size, storage version.
 
 For an archive of continuous backups, the command shows the generations, the periods that can be restored,
-and the gaps. It reads and checks all objects, unless --skip-hash-check is set.",
+and the gaps. It reads and checks all objects, unless --skip-hash-check is set. If that takes longer than a
+second, it first prints to standard error what the list of the objects shows.",
 )
 .flags(&[
     ENCRYPTION_KEY_FILE.spec,
@@ -59,21 +61,25 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
     };
     let printer = Printer::new(&parsed.get(crate::table::WRITE_OUT), false)
         .ok_or_else(|| Exit::new(Code::BadFeature, "unsupported output format"));
+    let skips_hash_check = parsed.get(rescue::SKIP_HASH_CHECK);
+
+    if let Some(base) = single_base::fetch(parsed, path).await? {
+        return printer?.print(&Status(contents_of_file(base, path.as_ref(), skips_hash_check)?));
+    }
     if is_archive(path) {
-        let archive = Archive::open(parsed, path)?.with_progress();
-        return archive_status::print(archive, printer?, parsed.get(rescue::SKIP_HASH_CHECK)).await;
+        let archive = Archive::open_for_reading(parsed, path)?;
+        return archive_status::print(archive, printer?, skips_hash_check).await;
     }
     parsed.refuse_flags(&[ENCRYPTION_KEY_FILE.spec, S3_INSTANCE_CREDENTIALS.spec], ARCHIVE)?;
     let path = Path::new(path);
     let contents = match rescue::snapshot_of(path, parsed)? {
         Some(snapshot) => Snapshot::read(snapshot.as_slice()).map_err(Exit::error)?.contents().clone(),
-        None => contents_of_file(path, parsed.get(rescue::SKIP_HASH_CHECK))?,
+        None => contents_of_file(snapshot_file::open(path)?, path, skips_hash_check)?,
     };
     printer?.print(&Status(contents))
 }
 
-fn contents_of_file(path: &Path, skip_hash_check: bool) -> Result<Contents, Exit> {
-    let mut file = snapshot_file::open(path)?;
+fn contents_of_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Contents, Exit> {
     let lacks_hash =
         !skip_hash_check && !check_hash(path, &mut file).map_err(|why| snapshot_file::explain(why, path))?;
     let snapshot = Snapshot::read(&file).map_err(|why| snapshot_file::explain(why, path))?;

@@ -19,7 +19,7 @@ const FORMATS: [(usize, &[u8], &str); 10] = [
     (0, b"\x04\x22\x4d\x18", "it is compressed with lz4; decompress it with unlz4"),
     (0, b"PK\x03\x04", "it is a zip archive; extract it with unzip"),
     (257, b"ustar", "it is a tar archive; extract it with `tar -xf`"),
-    (0, b"HFASTENC", "it is an encrypted part of an archive; pass the archive and its key instead"),
+    (0, b"HFASTENC", "it is an encrypted part of an archive; pass its key with --encryption-key-file"),
     (0, b"HFASTWAL", "it is a segment of a member's log; pass the member's data directory instead"),
     (0, b"HFASTCKP", "it is a checkpoint of a member; pass the member's data directory instead"),
 ];

@@ -2,14 +2,16 @@
 //!
 //! Source: etcd 3.7.4 etcdutl/etcdutl/snapshot_command.go (snapshotRestoreCommandFunc).
 
+use std::ffi::OsStr;
 use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_core::members::Bootstrap;
 use holdfast_ctl::archive::moment::{AT, GENERATION, REVISION};
-use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive};
+use holdfast_ctl::archive::{Archive, ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, single_base};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
-use holdfast_ctl::cli::spec::{Flag, FlagSpec, Spec};
+use holdfast_ctl::cli::spec::{Flag, Spec};
 use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
@@ -45,15 +47,6 @@ pub const UNIQUE: Flag<bool> = Flag::bool(
 const WAL_DIR: Flag<String> =
     Flag::text("wal-dir", "", "WAL directory to create (default: inside the data directory)");
 
-const ARCHIVE_FLAGS: [FlagSpec; 6] = [
-    AT.spec,
-    ENCRYPTION_KEY_FILE.spec,
-    GENERATION.spec,
-    OUTPUT.spec,
-    REVISION.spec,
-    S3_INSTANCE_CREDENTIALS.spec,
-];
-
 pub static SPEC: Spec = Spec::leaf(
     "restore <filename>",
     "Creates the data directory of a new member from a snapshot",
@@ -74,7 +67,8 @@ and a cluster of one member, which the others join later.
 
 The argument may also be an archive of continuous backups. --at or --rev selects the moment; the default is
 the latest. Unless --bump-revision is set, the new cluster gets a revision that was never used, and the
-archive records it. --output writes an ordinary snapshot, which etcd can restore too.",
+archive records it. --output writes the result as an ordinary snapshot, from which all members can then be
+restored, also by etcd. A single base of an archive can be named too, even if its links are lost.",
 )
 .flags(&[
     AT.spec,
@@ -97,6 +91,34 @@ archive records it. --output writes an ordinary snapshot, which etcd can restore
     WAL_DIR.spec,
 ]);
 
+/// What the argument names.
+enum Source {
+    Archive(Archive),
+    /// One base of an archive, which has been fetched or decrypted.
+    Base(File),
+    /// An ordinary snapshot, or a data directory.
+    Path,
+}
+
+impl Source {
+    /// Errors: a flag would have no effect with this source.
+    async fn open(parsed: &ParsedArgs, target: &OsStr) -> Result<Source, Exit> {
+        let base = single_base::fetch(parsed, target).await?;
+        if base.is_none() && is_archive(target) {
+            return Archive::open_for_reading(parsed, target).map(Source::Archive);
+        }
+
+        parsed.refuse_flags(&[AT.spec, GENERATION.spec, REVISION.spec], ARCHIVE)?;
+        if let Some(base) = base {
+            return Ok(Source::Base(base));
+        }
+
+        parsed
+            .refuse_flags(&[ENCRYPTION_KEY_FILE.spec, OUTPUT.spec, S3_INSTANCE_CREDENTIALS.spec], ARCHIVE)?;
+        Ok(Source::Path)
+    }
+}
+
 async fn restore(parsed: &ParsedArgs) -> CommandResult {
     let words = parsed.os_arguments();
     let [path] = words.as_slice() else {
@@ -115,9 +137,9 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
         skip_hash_check: parsed.get(rescue::SKIP_HASH_CHECK),
         bump_revision,
     };
-    let archive =
-        is_archive(path).then(|| Archive::open(parsed, path)).transpose()?.map(Archive::with_progress);
-    let is_reserved = archive.is_some() && !parsed.is_on_command_line(BUMP_REVISION);
+
+    let source = Source::open(parsed, path).await?;
+    let is_reserved = matches!(source, Source::Archive(_)) && !parsed.is_on_command_line(BUMP_REVISION);
     let keeps_revision = bump_revision == 0 && !is_reserved;
     if parsed.get(UNIQUE) && (keeps_revision || options.bootstrap.members.len() > 1) {
         // Each member would get another revision.
@@ -125,20 +147,27 @@ async fn restore(parsed: &ParsedArgs) -> CommandResult {
             "--unique needs --bump-revision, and an --initial-cluster with one member",
         ));
     }
-    match &archive {
-        Some(archive) if parsed.is_on_command_line(OUTPUT) => return export(parsed, archive, options).await,
-        Some(_) => {}
-        None => parsed.refuse_flags(&ARCHIVE_FLAGS, ARCHIVE)?,
+    if parsed.is_on_command_line(OUTPUT) {
+        return export(parsed, source, options).await;
     }
+
     let paths_json = paths(&options);
     log("restoring snapshot", &paths_json);
     options.check_target().map_err(Exit::error)?;
-    if let Some(archive) = &archive {
-        let restored = archive_restore::read(parsed, archive, &mut options).await?;
-        options.restore_records(restored.backup, restored.records).await.map_err(Exit::error)?;
-    } else {
-        restore_snapshot(parsed, &mut options).await?;
+    match source {
+        Source::Archive(archive) => {
+            let restored = archive_restore::read(parsed, &archive, &mut options).await?;
+            options.restore_records(restored.backup, restored.records).await.map_err(Exit::error)?;
+        }
+        Source::Base(base) => {
+            if parsed.get(UNIQUE) {
+                make_unique(&mut options, revision_of(&base).unwrap_or(0));
+            }
+            options.restore_file(base).await.map_err(Exit::error)?;
+        }
+        Source::Path => restore_snapshot(parsed, &mut options).await?,
     }
+
     let cluster_id = format!("{:x}", options.bootstrap.cluster_id());
     for member in options.bootstrap.members() {
         let fields = json!({
@@ -157,9 +186,7 @@ async fn restore_snapshot(parsed: &ParsedArgs, options: &mut RestoreOptions) -> 
     if parsed.get(UNIQUE) {
         let revision = match rescued.as_deref() {
             Some(bytes) => Snapshot::read(bytes).ok().map(|snapshot| snapshot.backup().revision),
-            None => File::open(&options.snapshot)
-                .ok()
-                .and_then(|file| Some(Snapshot::read(&file).ok()?.backup().revision)),
+            None => File::open(&options.snapshot).ok().and_then(|file| revision_of(&file)),
         };
         // If the snapshot cannot be read, the restore reports why.
         make_unique(options, revision.unwrap_or(0));
@@ -174,8 +201,12 @@ async fn restore_snapshot(parsed: &ParsedArgs, options: &mut RestoreOptions) -> 
     restored.map_err(|why| snapshot_file::explain(why, &options.snapshot))
 }
 
+fn revision_of(snapshot: &File) -> Option<i64> {
+    Some(Snapshot::read(snapshot).ok()?.backup().revision)
+}
+
 /// `--output`.
-async fn export(parsed: &ParsedArgs, archive: &Archive, mut options: RestoreOptions) -> CommandResult {
+async fn export(parsed: &ParsedArgs, source: Source, mut options: RestoreOptions) -> CommandResult {
     let of_members =
         [DATA_DIR.spec, INITIAL_CLUSTER.spec, INITIAL_CLUSTER_TOKEN.spec, NAME.spec, WAL_DIR.spec];
     parsed.refuse_flags(&of_members, "a restore into a data directory, and not with --output")?;
@@ -183,8 +214,18 @@ async fn export(parsed: &ParsedArgs, archive: &Archive, mut options: RestoreOpti
     if path.exists() {
         return Err(Exit::error(format!("--output={}: the file exists", path.display())));
     }
-    let restored = archive_restore::read(parsed, archive, &mut options).await?;
-    archive_restore::write_snapshot(restored, &options, &path)
+
+    match source {
+        Source::Archive(archive) => {
+            let restored = archive_restore::read(parsed, &archive, &mut options).await?;
+            archive_restore::write_snapshot(restored, &options, &path)
+        }
+        Source::Base(mut base) => {
+            parsed.refuse_flags(&[BUMP_REVISION.spec], "the restore of the file that --output writes")?;
+            archive_restore::save(&path, |mut file| io::copy(&mut base, &mut file).map(drop))
+        }
+        Source::Path => unreachable!("`Source::open` has refused --output"),
+    }
 }
 
 /// No cluster creates a million revisions in each second, so none that was restored earlier has overtaken the clock.

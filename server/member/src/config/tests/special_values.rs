@@ -45,6 +45,10 @@ const MEANINGS: &[(&str, &[Meaning])] = &[
     ("auth-token-ttl", &[Like("300")]),
     ("warning-unary-request-duration", &[Like("300ms"), Own("a warning for each request")]),
     ("warning-apply-duration", &[Own("a warning for each batch"), Like("0")]),
+    (
+        "distributed-tracing-sampling-rate",
+        &[Own("only callers ask for traces"), Own("refused if tracing is on")],
+    ),
     ("corrupt-check-time", &[Own("no checks"), Refused]),
     ("compact-hash-check-time", &[Refused, Refused]),
     ("downgrade-check-time", &[Own("no checks"), Like("100ms")]),

@@ -14,7 +14,7 @@ use super::{LINK, LOCK, MEMBER, Refusal, is_empty, is_same, log_directory, names
 use crate::journal::{self, SIZE_FILE};
 
 /// The directory of etcd's database in the member directory.
-pub(super) const ETCD_SNAPSHOTS: &str = "snap";
+pub const ETCD_SNAPSHOTS: &str = "snap";
 
 /// The log with which a member starts.
 #[derive(Debug)]

@@ -48,7 +48,7 @@ impl ReplyNotes {
 impl<C: MemberClock> CoreLoop<C> {
     pub(super) fn on_inbound(&mut self, inbound: Inbound) {
         match inbound {
-            Inbound::Call { waiter, credentials, request, reply, origin } => {
+            Inbound::Call { waiter, credentials, request, mut reply, origin } => {
                 self.clients.count(self.turn_at, origin, &credentials, &request);
                 self.clients.note_user(origin, self.node.user_of(&credentials));
                 let sender = Sender { origin, credentials: &credentials };
@@ -67,12 +67,16 @@ impl<C: MemberClock> CoreLoop<C> {
                 }
                 let grantee = matches!(request, Request::LeaseGrant(_))
                     .then(|| Box::new((origin, self.node.user_of(&credentials).to_owned())));
+                if let Some(span) = reply.span.take() {
+                    self.traced.begin(waiter, span);
+                }
                 self.waiters.insert(waiter, Waiter { reply, grantee, pending, report });
                 self.inputs.push(Input::Client { waiter, credentials, request });
             }
             Inbound::Abandon { waiter } => {
                 if let Some(Waiter { report, pending, .. }) = self.waiters.remove(&waiter) {
                     report.on_abandoned(&self.node, &self.parts.metrics);
+                    self.traced.end(waiter, Some(Status::ContextCanceled));
                     // The request may still take effect.
                     self.record(pending, Some(Status::ContextCanceled));
                     self.inputs.push(Input::Abandon { waiter });
@@ -127,7 +131,9 @@ impl<C: MemberClock> CoreLoop<C> {
         let held = notes.held.contains(&waiter).then(|| self.parts.core_handle.hold(waiter));
         let Some(Waiter { reply, grantee, pending, report }) = self.waiters.remove(&waiter) else { return };
         report.on_reply(&self.node, &self.parts.metrics, &result, self.share_of_request);
-        self.record(pending, result.as_ref().err().copied());
+        let error = result.as_ref().err().copied();
+        self.traced.end(waiter, error);
+        self.record(pending, error);
 
         if let (Ok(Response::LeaseGrant { id, .. }), Some(grantee)) = (&result, grantee) {
             let (origin, user) = *grantee;

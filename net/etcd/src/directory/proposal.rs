@@ -9,10 +9,11 @@ use holdfast_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_api::proto::{authpb, etcdserverpb as pb};
 use holdfast_api::{convert, request_message};
 use holdfast_core::command::{Action, AuthChange, Command, CommandHeader};
-use holdfast_etcd_files::directory::messages::{
+use prost::Message;
+
+use super::messages::{
     Attributes, Body, InternalRequest, Login, Proposer, Publication, RequestHeader, Unread,
 };
-use prost::Message;
 
 /// `etcd_id` must differ from the ids of the requests that etcd's members wait for.
 /// `None`: only a leader of Holdfast can log this command.

@@ -1,0 +1,172 @@
+//! Steps of the uploader's clock, and the times that they make ambiguous.
+//!
+//! A replay relies on the samples passing a time exactly once. That holds for each time that no step has skipped or
+//! repeated, and all others are refused.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use crate::catalog::Generation;
+use crate::chain::Chain;
+use crate::link::{Base, ClockStep, Moment};
+use crate::objects::{Objects, ReadError};
+
+/// A clock that jumps by no more than the interval of the samples has not stepped.
+const TOLERANCE_MS: u64 = 1000;
+
+/// Each link repeats the steps, so the oldest are merged beyond this number.
+const STEPS_MAX: usize = 32;
+
+/// The first sample after a base can be so many links after the one that names it.
+const LINKS_AFTER_BASE: u64 = 2;
+
+/// A time for which the user has to choose a revision.
+#[derive(Debug, Default)]
+pub struct Ambiguous {
+    /// The samples at which the clock has shown the time.
+    pub shown: Vec<Moment>,
+    /// The samples on both sides of each jump over it.
+    pub around: Vec<Moment>,
+    is_repeated: bool,
+}
+
+impl ClockStep {
+    pub(crate) fn between(from_ms: i64, to_ms: i64) -> Option<ClockStep> {
+        (from_ms.abs_diff(to_ms) > TOLERANCE_MS).then_some(ClockStep { from_ms, to_ms, link: 0 })
+    }
+
+    pub(crate) fn back(from_ms: i64, to_ms: i64) -> Option<ClockStep> {
+        ClockStep::between(from_ms, to_ms).filter(|step| step.is_back())
+    }
+
+    /// Adds this step to a list, unless that has it.
+    pub(crate) fn add_to(self, steps: &mut Vec<ClockStep>) {
+        if !self.is_among(steps) {
+            steps.push(self);
+        }
+
+        if steps.len() > STEPS_MAX {
+            let oldest = steps.remove(0);
+            (steps[0].from_ms, steps[0].to_ms) = oldest.times_with(steps[0]).into_inner();
+        }
+    }
+
+    /// Whether one of these steps has jumped over the same times in the same direction.
+    pub(crate) fn is_among(self, steps: &[ClockStep]) -> bool {
+        steps.iter().any(|other| other.is_back() == self.is_back() && other.times_with(self) == other.times())
+    }
+
+    fn is_back(self) -> bool {
+        self.to_ms < self.from_ms
+    }
+
+    /// Whether this step takes back most of an earlier one.
+    fn corrects(self, earlier: ClockStep) -> bool {
+        let [own_ms, earlier_ms] = [self, earlier].map(|step| step.from_ms.abs_diff(step.to_ms));
+        self.is_back() != earlier.is_back() && own_ms.abs_diff(earlier_ms) < own_ms.min(earlier_ms)
+    }
+
+    fn times(self) -> RangeInclusive<i64> {
+        self.times_with(self)
+    }
+
+    fn times_with(self, other: ClockStep) -> RangeInclusive<i64> {
+        let mut times = [self.from_ms, self.to_ms, other.from_ms, other.to_ms];
+        times.sort_unstable();
+        let [first, .., last] = times;
+        first..=last
+    }
+}
+
+impl Generation {
+    /// The times that the clock has skipped or repeated, and those between a step and its correction.
+    pub fn ambiguous_times(&self) -> Vec<RangeInclusive<i64>> {
+        let mut steps = self.clock_steps.iter().copied().peekable();
+        let mut times = Vec::new();
+        while let Some(step) = steps.next() {
+            let correction = steps.next_if(|next| next.corrects(step));
+            times.push(step.times_with(correction.unwrap_or(step)));
+        }
+        times
+    }
+
+    pub fn is_ambiguous(&self, unix_ms: i64) -> bool {
+        self.ambiguous_times().iter().any(|times| times.contains(&unix_ms))
+    }
+}
+
+impl Ambiguous {
+    /// `None`: the time has one meaning. Earlier releases have recorded no steps, so the samples are searched too.
+    /// Cost: reads the deltas of the base before the time and, if it is ambiguous, those of the bases before steps.
+    pub(crate) fn find(
+        objects: &dyn Objects,
+        generation: &Generation,
+        unix_ms: i64,
+    ) -> Result<Option<Ambiguous>, ReadError> {
+        let is_recorded = generation.is_ambiguous(unix_ms);
+        let mut found = Ambiguous::default();
+
+        for (at, base) in generation.bases.iter().enumerate() {
+            let next = generation.bases.get(at + 1);
+            let end_ms = next.map_or(i64::MAX, |next| next.file.unix_ms);
+            let links = base.first_link..=next.map_or(u64::MAX, |next| next.number + LINKS_AFTER_BASE);
+
+            let has_time = (base.file.unix_ms..end_ms).contains(&unix_ms);
+            let has_step = generation.clock_steps.iter().any(|step| links.contains(&step.link));
+            if has_time || end_ms < base.file.unix_ms || (is_recorded && has_step) {
+                found.search(Chain::after(objects, generation, base), *links.end(), unix_ms)?;
+            }
+            if let Some(next) = next.map(Base::moment).filter(|_| end_ms < base.file.unix_ms) {
+                found.compare(base.moment(), next, unix_ms);
+            }
+        }
+
+        for moments in [&mut found.shown, &mut found.around] {
+            moments.sort_by_key(|moment| moment.revision);
+            moments.dedup_by_key(|moment| moment.revision);
+        }
+        Ok((is_recorded || found.is_repeated).then_some(found))
+    }
+
+    fn search(&mut self, mut chain: Chain<'_>, last_link: u64, unix_ms: i64) -> Result<(), ReadError> {
+        let mut previous = None;
+        // The replay reports the damage that matters.
+        while chain.next_number <= last_link
+            && let Some(link) = chain.next(&mut Vec::new())?
+        {
+            for next in link.samples.iter().map(|sample| sample.moment) {
+                if let Some(previous) = previous.replace(next) {
+                    self.compare(previous, next, unix_ms);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes whether the clock has passed a time between two moments.
+    fn compare(&mut self, previous: Moment, next: Moment, unix_ms: i64) {
+        let goes_back = ClockStep::back(previous.unix_ms, next.unix_ms)
+            .is_some_and(|step| step.times().contains(&unix_ms));
+        let passes = (previous.unix_ms..next.unix_ms).contains(&unix_ms);
+
+        self.is_repeated |= goes_back;
+        if passes && next.unix_ms - previous.unix_ms <= Moment::PRECISION_MS {
+            self.shown.push(previous);
+        } else if passes || goes_back {
+            self.around.extend([previous, next]);
+        }
+    }
+}
+
+impl fmt::Display for Ambiguous {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "that time is ambiguous, because the clock of the uploader has jumped; choose a revision")?;
+        for moment in &self.shown {
+            write!(f, "\n  --rev {}: the clock showed that time", moment.revision)?;
+        }
+        for moment in &self.around {
+            write!(f, "\n  --rev {}: next to a jump, at {}", moment.revision, moment.time())?;
+        }
+        Ok(())
+    }
+}
