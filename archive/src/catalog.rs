@@ -11,6 +11,8 @@ pub struct Catalog {
     /// The generations that have a link, oldest first.
     pub generations: Vec<Generation>,
     pub reservations: BTreeSet<Reservation>,
+    /// The newest base of each generation whose links end at an earlier revision, or are all missing.
+    pub bases_beyond_links: Vec<Name>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -63,12 +65,16 @@ impl Catalog {
                 Name::Reservation(reservation) => catalog.reservations.insert(reservation),
             };
         }
-        listed.retain(|_, generation| !generation.listed_links.is_empty());
+
         for (number, mut generation) in listed {
             generation.number = number;
             generation.read_kept_bases(objects)?;
             generation.find_missing();
-            catalog.generations.push(generation);
+
+            catalog.bases_beyond_links.extend(generation.base_beyond_links());
+            if !generation.listed_links.is_empty() {
+                catalog.generations.push(generation);
+            }
         }
         Ok(catalog)
     }
@@ -112,6 +118,12 @@ impl Generation {
 
     pub(crate) fn first_base(&self) -> u64 {
         self.head.as_ref().map_or(1, |head| head.summary.first_base.max(1))
+    }
+
+    fn base_beyond_links(&self) -> Option<Name> {
+        let newest = self.listed_bases.last()?;
+        let is_beyond = self.extent().is_none_or(|(_, last)| last.revision < newest.revision);
+        is_beyond.then(|| self.base_name(*newest))
     }
 
     fn read_kept_bases(&mut self, objects: &dyn Objects) -> Result<(), ReadError> {

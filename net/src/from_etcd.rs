@@ -70,6 +70,7 @@ enum Stage {
     },
     TakenOver {
         at: Instant,
+        has_leader: bool,
     },
 }
 
@@ -97,10 +98,12 @@ impl EtcdPeers {
     pub fn observe(&self, node: &Node) {
         let state = node.state();
         let is_joining = state.kv.revision() == 1;
+        let has_leader = node.gauges().has_leader;
+
         let stage = match self.stage() {
-            Stage::TakenOver { .. } => return,
+            Stage::TakenOver { at, .. } => Stage::TakenOver { at, has_leader },
             _ if state.applied < self.replay_end => return,
-            _ if !state.seen.is_empty() => Stage::TakenOver { at: Instant::now() },
+            _ if !state.seen.is_empty() => Stage::TakenOver { at: Instant::now(), has_leader },
             _ if state.follows_etcd() || is_joining => Stage::Following { cluster: state.versions.cluster },
             _ => return,
         };
@@ -145,9 +148,10 @@ impl EtcdPeers {
     }
 
     /// Whether this etcd must stop, so that its clients use other members. A removed member is never told so: after
-    /// `--force-new-cluster` on a learner, the removed ones are a healthy cluster.
+    /// `--force-new-cluster` on a learner, the removed ones are a healthy cluster. And without a leader, this member
+    /// may be the one that was forgotten when the majority went back to etcd.
     fn dismisses(&self, member: MemberId) -> bool {
-        matches!(self.stage(), Stage::TakenOver { at } if at.elapsed() >= DISMISS_AFTER)
+        matches!(self.stage(), Stage::TakenOver { at, has_leader: true } if at.elapsed() >= DISMISS_AFTER)
             && self.shared.roster.borrow().members.iter().any(|known| known.id == member)
     }
 

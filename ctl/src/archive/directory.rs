@@ -3,12 +3,13 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_api::go::system::error_text;
+use holdfast_archive::names::GENERATIONS;
 
 use super::store::{Store, is_new};
 use crate::exit::Exit;
@@ -21,14 +22,27 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
 pub struct Directory {
     root: PathBuf,
+    /// The file system on which the directory was at the start.
+    device: u64,
 }
 
 impl Directory {
     /// Errors: the directory does not exist. It is not created, because its disk may not be mounted.
     pub fn open(root: &Path) -> Result<Directory, Exit> {
-        fs::read_dir(root)
+        let metadata = fs::read_dir(root)
+            .and_then(|_| root.metadata())
             .map_err(|error| Exit::error(format!("open {}: {}", root.display(), error_text(&error))))?;
-        Ok(Directory { root: root.to_owned() })
+        Ok(Directory { root: root.to_owned(), device: metadata.dev() })
+    }
+
+    /// Errors: only the mount point is left. Objects that are written there vanish when the file system returns.
+    fn mounted_root(&self) -> io::Result<&Path> {
+        // A file system that is mounted again may get another number.
+        let is_other = self.root.metadata().is_ok_and(|metadata| metadata.dev() != self.device);
+        if is_other && !self.root.join(GENERATIONS).is_dir() {
+            return Err(io::Error::other("the file system of the archive is no longer mounted"));
+        }
+        Ok(&self.root)
     }
 
     fn create_from(&self, path: &str, mut contents: impl Read) -> io::Result<bool> {
@@ -37,14 +51,14 @@ impl Directory {
         partial.as_file().sync_all()?;
         let (directory, _) = path.rsplit_once('/').expect("each object is in a directory");
         let directory = self.make_directory(directory)?;
-        let is_created = is_new(fs::hard_link(partial.path(), self.root.join(path)))?;
+        let is_created = is_new(fs::hard_link(partial.path(), self.mounted_root()?.join(path)))?;
         // A name that exists may come from an attempt whose flush has failed.
         File::open(directory)?.sync_all()?;
         Ok(is_created)
     }
 
     fn make_directory(&self, relative: &str) -> io::Result<PathBuf> {
-        relative.split('/').try_fold(self.root.clone(), |parent, name| {
+        relative.split('/').try_fold(self.mounted_root()?.to_owned(), |parent, name| {
             if is_new(DirBuilder::new().mode(0o700).create(parent.join(name)))? {
                 File::open(&parent)?.sync_all()?;
             }
@@ -68,7 +82,7 @@ impl Directory {
 
 impl Store for Directory {
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
-        let entries = match fs::read_dir(self.root.join(directory)) {
+        let entries = match fs::read_dir(self.mounted_root()?.join(directory)) {
             Err(error) if error.kind() == ErrorKind::NotFound && self.root.is_dir() => return Ok(Vec::new()),
             entries => entries?,
         };
@@ -82,11 +96,11 @@ impl Store for Directory {
     }
 
     fn read(&self, path: &str) -> io::Result<Bytes> {
-        fs::read(self.root.join(path)).map(Bytes::from)
+        fs::read(self.mounted_root()?.join(path)).map(Bytes::from)
     }
 
     fn fetch(&self, path: &str, on_part: &dyn Fn(usize)) -> io::Result<File> {
-        let file = File::open(self.root.join(path))?;
+        let file = File::open(self.mounted_root()?.join(path))?;
         on_part(file.metadata()?.len() as usize);
         Ok(file)
     }
@@ -101,6 +115,25 @@ impl Store for Directory {
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        fs::remove_file(self.root.join(path))
+        fs::remove_file(self.mounted_root()?.join(path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bare_mount_point_is_neither_written_nor_taken_for_an_empty_archive() {
+        let scratch = tempfile::tempdir().expect("a scratch directory");
+        let directory = Directory { root: scratch.path().to_owned(), device: u64::MAX };
+        let link = "generations/1/0000000002";
+
+        assert!(directory.create(link, Bytes::new()).is_err());
+        assert!(directory.list(GENERATIONS).is_err());
+        assert_eq!(directory.read(link).map_err(|error| error.kind()), Err(ErrorKind::Other));
+
+        fs::create_dir(scratch.path().join(GENERATIONS)).expect("nothing was written");
+        assert!(directory.create(link, Bytes::new()).expect("the archive is back"));
     }
 }

@@ -107,5 +107,12 @@ pub fn read_catalog(archive: &Archive) -> Result<Catalog, Exit> {
         let advice = archive.advise_bases().unwrap_or_default();
         return Err(Exit::error(format!("{} contains no continuous backup{advice}", archive.target())));
     }
+
+    for base in &catalog.bases_beyond_links {
+        print_error_line(&format!(
+            "Warning: {}/{base} is newer than the links of its generation. To restore it, name it by itself.",
+            archive.target()
+        ));
+    }
     Ok(catalog)
 }

@@ -70,7 +70,7 @@ fn section(text: &str, heading: &[&str]) -> BTreeMap<String, String> {
         if let Some((words, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_inside = words.split_whitespace().eq(heading.iter().flat_map(|word| word.split(' ')));
             other_service = None;
-        } else if let Some((name, value)) = line.split_once('=')
+        } else if let Some((name, value)) = line.split_once(['=', ':'])
             && is_inside
             && !line.starts_with(['#', ';'])
             && other_service.is_none_or(|outer| indentation <= outer)
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn only_the_chosen_profile_and_its_service_are_read() {
-        let config = "[default]\nregion = a\n[profile  backup]\nservices = own\n\
+        let config = "[default]\nregion: a\n[profile  backup]\nservices = own\n\
                       [services own]\ns3 =\n  endpoint_url = right\nsts =\n  endpoint_url = wrong\n";
         let credentials =
             "\u{feff}[default]\r\nKEY=a\r\n# token = old\r\n\r\n[backup] ; nightly\ntoken = c=\n";

@@ -53,12 +53,19 @@ fn decrypt(key: &Key, path: &Path) -> Result<File, OpenError> {
     }
 
     let file_name = path.file_name().unwrap_or_default().display();
+    let name_in = |generation: u32| format!("{GENERATIONS}/{generation}/{file_name}");
+    if !matches!(Name::parse(&name_in(1)), Some(Name::Base { .. })) {
+        return Err(OpenError::Key(
+            "can be decrypted only under its name in the archive, snapshot-TIME-REVISION-HASH.db",
+        ));
+    }
+
     let of_directory = path.parent().and_then(|directory| directory.file_name()?.to_str()?.parse().ok());
     let plain = scratch_file(&std::env::temp_dir())?;
 
     for generation in of_directory.into_iter().chain(1..=GUESSED_GENERATIONS) {
         sealed.rewind()?;
-        match key.open(&format!("{GENERATIONS}/{generation}/{file_name}"), &sealed, &plain) {
+        match key.open(&name_in(generation), &sealed, &plain) {
             // A wrong name fails at the first segment.
             Err(OpenError::Altered) if plain.metadata()?.len() == 0 => {}
             opened => return opened.map(|()| plain),

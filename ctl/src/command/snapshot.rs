@@ -25,7 +25,7 @@ use self::continuous_backup::ContinuousBackup;
 use self::download::Download;
 use self::partial_file::PartialFile;
 use self::scheduled_backups::ScheduledBackups;
-use crate::archive::{ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_url};
+use crate::archive::{ENCRYPTION_KEY_FILE, S3_INSTANCE_CREDENTIALS, is_archive, is_url};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
@@ -132,6 +132,12 @@ async fn save(parsed: &ParsedArgs) -> CommandResult {
             .await;
     }
     if parsed.is_on_command_line(EVERY) {
+        if is_archive(path.as_os_str()) {
+            print_error_line(
+                "Warning: the directory is an archive. Without --changes-every, it gets only snapshots, which are not \
+                 encrypted.",
+            );
+        }
         return ScheduledBackups::new(parsed, config, &path)?.run_until_signal().await;
     }
     if parsed.get(NEWEST) {

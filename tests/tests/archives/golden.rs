@@ -13,7 +13,7 @@
 use std::fs;
 use std::process::Command;
 
-use holdfast_tests::process::{Program, run};
+use holdfast_tests::process::{Program, built, run};
 use serde_json::{Value, json};
 
 use super::site::Site;
@@ -45,6 +45,38 @@ fn encrypted_base_is_restored_without_its_archive() {
 
     site.restore(&format!("{name} --encryption-key-file=key"));
     assert_later_state(&site);
+
+    fs::copy(&base, site.path("renamed.db")).expect("scratch is writable");
+    let refusal =
+        site.utl("snapshot restore renamed.db --encryption-key-file=key").expect_err("its key depends on it");
+    assert!(refusal.contains("only under its name in the archive"), "{refusal}");
+}
+
+#[test]
+fn restore_names_its_token_and_what_it_repeats_or_leaves_out() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let archive = scratch.path().join("archive");
+    run(Command::new("cp").args(["-R", &format!("{GOLDEN}/plain")]).arg(&archive));
+
+    let restore = |flags: &str| {
+        let file = scratch.path().join("restored.db");
+        let mut command = Command::new(built("holdfastutl"));
+        command.args(["snapshot", "restore", "--mark-compacted", "--output"]).args([&file, &archive]);
+        let output = command.args(flags.split(' ')).output().expect("it is built");
+        fs::remove_file(file).expect("the restore has written it");
+        String::from_utf8(output.stderr).expect("it is text")
+    };
+    let token = |flags| restore(flags).split_once("restored-").expect("it is the last word").1.to_owned();
+
+    // All begin at revision 100.
+    assert_eq!(token("--rev=7 --bump-revision=93"), token("--rev=7 --bump-revision=93"));
+    assert_ne!(token("--rev=7 --bump-revision=93"), token("--rev=8 --bump-revision=92"));
+    assert!(restore("--rev=7 --bump-revision=1").contains("up to 19 will be used a second time"));
+
+    for link in 5..=37 {
+        fs::remove_file(archive.join(format!("generations/1/{link:010}"))).expect("it was copied");
+    }
+    assert!(restore("--bump-revision=100").contains("-18-2adc62b6.db is newer than the links"));
 }
 
 fn check_archive(archive: &str, status_file: &str) {

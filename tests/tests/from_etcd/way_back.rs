@@ -14,7 +14,7 @@ use holdfast_net::from_etcd::{DATABASE, write};
 use holdfast_server::disk::durable::FlushMethod;
 use holdfast_server::disk::{Disk as _, RealDisk};
 use holdfast_tests::cluster::{ProcessCluster, STEADY};
-use holdfast_tests::process::{Program, Server, built, free_port, run_ctl};
+use holdfast_tests::process::{Program, Server, built, free_port, run, run_ctl};
 
 use super::{assert_equal_hashes, become_holdfast, contents, refusal, releases, start};
 
@@ -149,6 +149,32 @@ async fn member_returns_to_its_running_cluster_before_the_takeover() {
     }
 }
 
+#[tokio::test]
+async fn forgotten_member_does_not_stop_the_majority_and_is_converted_later() {
+    let Some((minor, etcd)) = releases().pop() else { return };
+    let convert = |member: &mut Server| {
+        to_etcd(member.directory(), &format!("--version=3.{minor}")).expect("it is stopped");
+        member.set_program(etcd.clone());
+        member.spawn();
+    };
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    cluster.members.iter().for_each(|member| drop(ctl(member, "put k 1")));
+    cluster.members.iter_mut().for_each(Server::kill);
+
+    let (forgotten, majority) = cluster.members.split_first_mut().expect("there are three");
+    become_holdfast(forgotten);
+    forgotten.spawn();
+    majority.iter_mut().for_each(convert);
+    majority.iter_mut().for_each(Server::wait_ready);
+    assert!(!try_ctl(forgotten, "--dial-timeout=3s --command-timeout=3s get k").0);
+    ctl(&majority[0], "put k 2");
+
+    forgotten.kill();
+    convert(forgotten);
+    forgotten.wait_ready();
+    assert_equal_hashes(&cluster, None).await;
+}
+
 /// Turns a finished conversion back by this many steps.
 fn take_back(dir: &Path, wal_dir: &Path, step_count: usize) {
     let rename = |from: &Path, to: &Path| fs::rename(from, to).expect("it exists");
@@ -188,6 +214,12 @@ fn interrupted_conversion_is_completed_or_undone() {
         }
         assert!(refusal(&mut server, &flags).contains("holdfastutl to-etcd"));
         assert!(to_etcd(&dir, "--version=3.6").expect_err("it is for 3.7").contains("--undo"));
+
+        let copy = scratch.path().join(format!("copy-{step_count}"));
+        run(Command::new("cp").arg("-a").args([&dir, &copy]));
+        let log = contents(&wal_dir);
+        assert!(to_etcd(&copy, "--undo").expect_err("the log is not its own").contains("is a copy"));
+        assert_eq!(contents(&wal_dir), log);
 
         to_etcd(&dir, "--undo").expect("etcd has not run");
         assert_eq!(contents(&dir), before, "{step_count} steps");
@@ -238,7 +270,7 @@ fn restore_in_place_ignores_the_files_that_were_set_aside() {
 
     let mut restore = Command::new(built("holdfastutl"));
     restore.args(["snapshot", "restore"]).arg(dir.join("before-etcd")).arg("--data-dir").arg(&dir);
-    holdfast_tests::process::run(&mut restore);
+    run(&mut restore);
 
     // k0s looks for this file.
     fs::create_dir(dir.join("member/snap"))

@@ -118,7 +118,8 @@ impl EtcdMove<'_> {
                     " To compare the data before that, run `endpoint hashkv --cluster`, which pauses writes."
                 });
                 format!(
-                    "Save a backup, {}. Holdfast then takes over, and etcd cannot return.{comparison}",
+                    "Save a backup, {}. Holdfast then takes over, and etcd can return only if all members \
+                     stop.{comparison}",
                     swap(leader)
                 )
             }

@@ -24,6 +24,7 @@ use holdfast_api::replacement;
 use holdfast_core::checkpoint;
 use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, watermark};
+pub(super) use owner::check_not_copied;
 pub use refusal::Refusal;
 pub(crate) use removed::Cause;
 pub(super) use survey::ETCD_SNAPSHOTS;

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 
+use holdfast_api::go::humanize;
 use holdfast_core::boundary::Limits;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::ledger::{self, Ledger};
@@ -56,6 +57,12 @@ pub enum ToEtcdError {
     Unusable(Box<dyn std::error::Error + Send + Sync>),
     #[error("{} is a symbolic link, or contains the --wal-dir, so it cannot be exchanged", .0.display())]
     Layout(PathBuf),
+    #[error(
+        "the files of etcd need {}, but the disk has {} free",
+        humanize::bytes(*needed_bytes),
+        humanize::bytes(*free_bytes)
+    )]
+    NoSpace { needed_bytes: u64, free_bytes: u64 },
     #[error("etcd {0} may still lead the cluster of this member, so --version must be {0}")]
     FollowsEtcd(ClusterVersion),
     #[error("the cluster has {0} learners, and etcd {EARLIEST} allows only one")]
@@ -113,8 +120,9 @@ impl ToEtcd {
 
         if self.is_dry_run {
             let database_bytes = write::database(&conversion, self.version, io::empty());
-            let (converted, _) =
+            let (converted, segment) =
                 self.translate_log(conversion, database_bytes.expect("nothing is written"))?;
+            self.check_space(converted.database_bytes + segment.len() as u64)?;
             return Ok(converted);
         }
 
@@ -124,6 +132,15 @@ impl ToEtcd {
         let converted = exchanged.inspect_err(|_| drop(exchange.clean_up()))?;
         exchange.finish()?;
         Ok(converted)
+    }
+
+    fn check_space(&self, needed_bytes: u64) -> Result<(), ToEtcdError> {
+        match rustix::fs::statvfs(&self.data_dir).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
+            Ok(free_bytes) if free_bytes < needed_bytes => {
+                Err(ToEtcdError::NoSpace { needed_bytes, free_bytes })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reads the member with the checks of a start.

@@ -48,14 +48,23 @@ pub async fn read(
     if parsed.get(UNIQUE) {
         make_unique(options, moment.revision);
     }
+
+    let lowest = moment.revision.saturating_add_unsigned(options.bump_revision);
     if !parsed.is_on_command_line(BUMP_REVISION) {
         let claim = Claim { cluster: options.bootstrap.cluster_id().0, member, other_members };
         let is_moment_fixed = choice.goal != Goal::Latest && !parsed.get(AT).starts_with('-');
-        let lowest = moment.revision.saturating_add_unsigned(options.bump_revision);
         let revision = archive.run(move |archive| reserve(archive, &claim, lowest, is_moment_fixed)).await?;
         options.bump_revision = revision.abs_diff(moment.revision);
         print_error_line(&format!("The new cluster begins at revision {revision}."));
+    } else if let Some((_, last)) = generation.extent()
+        && lowest < last.revision
+    {
+        print_error_line(&format!(
+            "Warning: with this --bump-revision, the revisions up to {} will be used a second time.",
+            last.revision
+        ));
     }
+
     options.bootstrap.token += &format!("-{}", options.bump_revision);
     Ok(restored)
 }
@@ -133,7 +142,8 @@ fn reserve(archive: &Archive, claim: &Claim, lowest: i64, is_moment_fixed: bool)
 /// Writes an ordinary snapshot.
 pub fn write_snapshot(mut restored: Restored, options: &RestoreOptions, path: &Path) -> CommandResult {
     restored.backup = options.with_raised_revision(restored.backup).map_err(Exit::error)?;
-    let token = format!("restored-{:x}", hash_of(&restored));
+    // `read` has made this id depend on the state and on the new revision.
+    let token = format!("restored-{:x}", options.bootstrap.cluster_id());
 
     save(path, |file| write_state(restored, file))?;
     print_error_line(&format!("Restore each member from this file, with --initial-cluster-token {token}"));

@@ -1,10 +1,10 @@
 //! `snapshot status` of an archive of continuous backups.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
-use holdfast_archive::catalog::Generation;
+use holdfast_archive::catalog::{Catalog, Generation};
 use holdfast_archive::link::Moment;
 use holdfast_archive::objects::{Fault, Objects, ReadError};
 use holdfast_archive::spans::Spans;
@@ -16,7 +16,7 @@ use holdfast_ctl::output::table::Table;
 use holdfast_ctl::output::{Lines, Printable, Printer, Style, Unsupported, print_error_line};
 use serde_json::{Value, json};
 
-/// How long the check of all objects may take before a first answer is printed.
+/// How long the command may take before a first answer is printed.
 const FIRST_ANSWER_AFTER: Duration = Duration::from_secs(1);
 
 struct Status(Vec<Report>);
@@ -43,6 +43,7 @@ pub async fn print(archive: Archive, printer: Printer, skips_hash_check: bool) -
 }
 
 fn read(archive: &Archive, skips_hash_check: bool) -> Result<Status, Exit> {
+    let began = Instant::now();
     let generations = read_catalog(archive)?.generations;
     let listed = Status::read(archive, &generations, Spans::assume)?;
     if skips_hash_check {
@@ -52,7 +53,8 @@ fn read(archive: &Archive, skips_hash_check: bool) -> Result<Status, Exit> {
     thread::scope(|scope| {
         let (_is_checking, ended) = mpsc::channel::<()>();
         scope.spawn(move || {
-            if ended.recv_timeout(FIRST_ANSWER_AFTER) == Err(RecvTimeoutError::Timeout) {
+            let wait = FIRST_ANSWER_AFTER.saturating_sub(began.elapsed());
+            if ended.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
                 print_error_line(&format!(
                     "If its objects are intact, the archive offers:\n{listed}Each is now checked. A restore need not \
                      wait for that, since it checks those that it reads."
@@ -75,7 +77,8 @@ impl Status {
 
             // An uploader may have removed the oldest objects, also while they were read.
             if !spans.damage.is_empty()
-                && let Some(later) = read_catalog(archive)?.generation(generation.number)
+                && let Some(later) =
+                    Catalog::read(archive).map_err(Exit::error)?.generation(generation.number)
             {
                 spans
                     .damage

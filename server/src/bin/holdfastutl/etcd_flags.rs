@@ -17,6 +17,7 @@ const SINCE_3_6: &str = "bootstrap-defrag-threshold-megabytes compact-hash-check
     warning-unary-request-duration watch-progress-notify-interval";
 
 const QUOTA: &str = "quota-backend-bytes";
+const QUOTA_VARIABLE: &str = "ETCD_QUOTA_BACKEND_BYTES";
 const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 pub struct MemberFlags(Vec<MemberFlag>);
@@ -44,7 +45,9 @@ impl MemberFlags {
     /// `None`: the quota is turned off.
     pub fn quota_bytes(&self) -> Option<u64> {
         let flag = self.0.iter().rfind(|flag| flag.name == QUOTA);
-        match flag.and_then(|flag| number::parse_int(&flag.value, 0).ok()) {
+        let value = flag.map(|flag| flag.value.clone()).or_else(|| std::env::var(QUOTA_VARIABLE).ok());
+
+        match value.and_then(|value| number::parse_int(&value, 0).ok()) {
             None | Some(0) => Some(DEFAULT_QUOTA_BYTES),
             Some(bytes) => u64::try_from(bytes).ok(),
         }

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::{LINK, MEMBER, is_same, segments};
+use super::{LINK, MEMBER, Refusal, is_same, segments};
 
 pub(super) const FILE: &str = "location";
 const TEMPORARY: &str = "location.tmp";
@@ -49,7 +49,7 @@ fn read(dir: &Path) -> Option<(u64, PathBuf)> {
 /// Finds the owner of `log`, which the data directory `dir` is about to use or is linked to.
 pub(super) fn find(dir: &Path, log: &Path) -> Owner {
     let is_this = |other: &Path| is_same(&other.join(MEMBER), &dir.join(MEMBER));
-    let is_rival = |other: &Path| !is_this(other) && is_same(&other.join(LINK), log);
+    let is_rival = |other: &Path| is_rival(other, dir, log);
     let Some((inode, path)) = read(dir) else {
         if is_older(dir, log) {
             return Owner::This;
@@ -67,6 +67,21 @@ pub(super) fn find(dir: &Path, log: &Path) -> Owner {
     }
     // The original may have been renamed.
     siblings(&path).find(|other| has_inode(other) && is_rival(other)).map_or(Owner::Unknown, Owner::Other)
+}
+
+/// Refuses a copy whose own files, with the record of their location, have been moved to `aside`.
+pub fn check_not_copied(dir: &Path, aside: &Path) -> Result<(), Refusal> {
+    match (read(aside), fs::canonicalize(dir.join(LINK))) {
+        (Some((_, original)), Ok(log)) if is_rival(&original, dir, &log) => {
+            Err(Refusal::Copy { dir: dir.to_owned(), original, log })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a data directory other than `dir` is linked to this log.
+fn is_rival(other: &Path, dir: &Path, log: &Path) -> bool {
+    !is_same(&other.join(MEMBER), &dir.join(MEMBER)) && is_same(&other.join(LINK), log)
 }
 
 fn siblings(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -18,7 +18,7 @@ use holdfast_core::wal::segment::DIR as LOG;
 use holdfast_net::from_etcd::write::FIRST_SEGMENT;
 
 use crate::disk::data_dir::{
-    ETCD_SNAPSHOTS, MEMBER, Refusal, create_private, flush_directory, link_log, names,
+    ETCD_SNAPSHOTS, MEMBER, Refusal, check_not_copied, create_private, flush_directory, link_log, names,
 };
 use crate::disk::from_etcd::{exchange, numbered_names};
 
@@ -137,7 +137,7 @@ impl Exchange {
 
     /// Steps 2 and 3.
     pub fn finish(&self) -> Result<(), Refusal> {
-        let Record { aside_name, .. } = self.record().expect("the directories have been exchanged");
+        let Record { aside_name, .. } = self.own_record()?;
         self.flush_exchange()?;
 
         let log = self.member.join(LOG);
@@ -153,7 +153,7 @@ impl Exchange {
 
     /// Undoes steps 3 to 1.
     pub fn reverse(&self) -> Result<(), Refusal> {
-        let Record { aside_name, .. } = self.record().expect("the directories have been exchanged");
+        let Record { aside_name, .. } = self.own_record()?;
         rename_unless_done(&self.dir.join(&aside_name), &self.staging)?;
 
         let log = self.member.join(LOG);
@@ -181,6 +181,14 @@ impl Exchange {
             fs::remove_dir_all(&self.staging).map_err(Refusal::io("remove", &self.staging))?;
         }
         Ok(())
+    }
+
+    /// The record after step 1. Errors: the next steps would change the `--wal-dir` of another data directory.
+    fn own_record(&self) -> Result<Record, Refusal> {
+        let record = self.record().expect("the directories have been exchanged");
+        check_not_copied(&self.dir, &self.staging)?;
+        check_not_copied(&self.dir, &self.dir.join(&record.aside_name))?;
+        Ok(record)
     }
 
     fn record(&self) -> Option<Record> {
