@@ -96,6 +96,10 @@ impl Generation {
 }
 
 impl Ambiguous {
+    pub(crate) fn next_to(sample: Moment) -> Ambiguous {
+        Ambiguous { around: vec![sample], ..Ambiguous::default() }
+    }
+
     /// `None`: the time has one meaning. Earlier releases have recorded no steps, so the samples are searched too.
     /// Cost: reads the deltas of the base before the time and, if it is ambiguous, those of the bases before steps.
     pub(crate) fn find(

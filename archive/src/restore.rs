@@ -83,6 +83,15 @@ impl Restored {
         }
 
         let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
+
+        // The last sample may come from a clock that was behind, and whose uploader has recorded no correction.
+        if let Goal::Time(unix_ms) = goal
+            && unix_ms - replay.moment.unix_ms > Moment::PRECISION_MS
+            && generation.is_ambiguous(replay.moment.unix_ms)
+        {
+            return Err(RestoreError::Ambiguous(Ambiguous::next_to(replay.moment)));
+        }
+
         let Replay {
             keys, base: BaseState { backup, version }, moment, tables, later_tables, damage, ..
         } = replay;

@@ -109,8 +109,8 @@ impl Introduction {
         if self.is_stranger_to(other) && other.is_stranger_to(self) {
             return Err(Objection::Diverged);
         }
-        self.check_not_outdated(other.of_receiver.published)?;
-        other.check_not_outdated(self.of_receiver.published)
+        self.check_not_outdated(other)?;
+        other.check_not_outdated(self)
     }
 
     /// Terms never fall along the committed entries of one cluster.
@@ -123,8 +123,9 @@ impl Introduction {
         !self.runs.may_include(published) || self.runs.began_otherwise(sighting)
     }
 
-    /// `published`: a run of the sender that the other member has in its log.
-    fn check_not_outdated(&self, published: u64) -> Result<(), Objection> {
+    /// Checks that the sender has had the run that the witness has in its log.
+    fn check_not_outdated(&self, witness: &Introduction) -> Result<(), Objection> {
+        let published = witness.of_receiver.published;
         let runs = &self.runs;
         if runs.may_include(published) {
             return Ok(());
@@ -133,7 +134,13 @@ impl Introduction {
         let has_served_since = runs.published == runs.current()
             || (runs.may_include(runs.published)
                 && boot_record_of(runs.published) >= boot_record_of(published));
-        Err(if has_served_since { Objection::Diverged } else { Objection::Outdated(self.from) })
+        // A member that has gone back to etcd and moved again has forgotten its runs, but is not an older copy.
+        let has_later_commits = self.committed > witness.last;
+        Err(if has_served_since || has_later_commits {
+            Objection::Diverged
+        } else {
+            Objection::Outdated(self.from)
+        })
     }
 
     /// Whether the sender's log lacks something that `other` has seen in it.

@@ -149,14 +149,14 @@ async fn member_returns_to_its_running_cluster_before_the_takeover() {
     }
 }
 
-#[tokio::test]
-async fn forgotten_member_does_not_stop_the_majority_and_is_converted_later() {
-    let Some((minor, etcd)) = releases().pop() else { return };
-    let convert = |member: &mut Server| {
-        to_etcd(member.directory(), &format!("--version=3.{minor}")).expect("it is stopped");
-        member.set_program(etcd.clone());
-        member.spawn();
-    };
+fn convert_and_spawn(member: &mut Server, (minor, etcd): &(u32, Program)) {
+    to_etcd(member.directory(), &format!("--version=3.{minor}")).expect("it is stopped");
+    member.set_program(etcd.clone());
+    member.spawn();
+}
+
+/// A cluster that has gone back to etcd and taken a write, while its first member still runs Holdfast.
+fn cluster_with_forgotten_member(release: &(u32, Program)) -> ProcessCluster {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     cluster.members.iter().for_each(|member| drop(ctl(member, "put k 1")));
     cluster.members.iter_mut().for_each(Server::kill);
@@ -164,15 +164,40 @@ async fn forgotten_member_does_not_stop_the_majority_and_is_converted_later() {
     let (forgotten, majority) = cluster.members.split_first_mut().expect("there are three");
     become_holdfast(forgotten);
     forgotten.spawn();
-    majority.iter_mut().for_each(convert);
+    majority.iter_mut().for_each(|member| convert_and_spawn(member, release));
     majority.iter_mut().for_each(Server::wait_ready);
-    assert!(!try_ctl(forgotten, "--dial-timeout=3s --command-timeout=3s get k").0);
-    ctl(&majority[0], "put k 2");
 
+    assert!(!try_ctl(forgotten, "--dial-timeout=3s --command-timeout=3s get k").0);
+    majority.iter().for_each(|member| drop(ctl(member, "put k 2")));
+    cluster
+}
+
+#[tokio::test]
+async fn forgotten_member_does_not_stop_etcd_and_is_converted_later() {
+    let Some(release) = releases().pop() else { return };
+    let mut cluster = cluster_with_forgotten_member(&release);
+
+    let forgotten = &mut cluster.members[0];
     forgotten.kill();
-    convert(forgotten);
+    convert_and_spawn(forgotten, &release);
     forgotten.wait_ready();
     assert_equal_hashes(&cluster, None).await;
+}
+
+#[test]
+fn forgotten_member_gives_way_when_the_majority_moves_again() {
+    let Some(release) = releases().pop() else { return };
+    let mut cluster = cluster_with_forgotten_member(&release);
+
+    let (forgotten, majority) = cluster.members.split_first_mut().expect("there are three");
+    majority.iter_mut().for_each(Server::kill);
+    majority.iter_mut().for_each(become_holdfast);
+    majority.iter_mut().for_each(Server::spawn);
+    majority.iter_mut().for_each(Server::wait_ready);
+
+    forgotten.wait_end();
+    assert!(forgotten.log().contains("work without this member"), "{}", forgotten.log_tail());
+    assert_eq!(ctl(&majority[0], "get k"), "k\n2\n");
 }
 
 /// Turns a finished conversion back by this many steps.
