@@ -232,8 +232,9 @@ impl Node {
             Input::Stream { stream, op } => self.on_stream(turn.now, stream, op),
             Input::PasswordHashed { job, hash } => {
                 let (caller, command) = self.requests.authentication.on_password_hashed(job, hash);
-                self.memory.promises.on_hashed(self.requests.proposals.next_counter());
+                let counter = self.requests.proposals.next_counter();
                 self.requests.propose(turn, view, caller, command);
+                self.memory.promises.on_hashed(self.requests.proposals.contains(counter).then_some(counter));
             }
             Input::PasswordChecked { job, fits, entropy } => {
                 let checked = self.requests.authentication.on_password_checked(turn, job, fits, entropy);

@@ -58,7 +58,7 @@ impl Node {
                 self.cluster.versions.releases.insert(from, (version, turn.now));
             }
             PeerMessage::Forward { commands } => {
-                self.requests.proposals.log_forwarded(&mut self.consensus, &self.machine.state.seen, commands)
+                self.requests.proposals.log_forwarded(&mut self.consensus, &self.machine.state, commands)
             }
             PeerMessage::Request { epoch, number, request } => {
                 let caller = Caller::Peer { member: from, epoch, number };

@@ -44,10 +44,13 @@ impl Promises {
         self.total_bytes += promise.bytes;
     }
 
-    /// Ties the oldest promise with the tag `AWAITS_HASH` to its proposal.
-    pub fn on_hashed(&mut self, counter: u64) {
-        if let Some(promise) = self.open.iter_mut().find(|promise| promise.tag == AWAITS_HASH) {
-            *promise = Promise { counter, tag: 0, ..*promise };
+    /// Ties the oldest promise with the tag `AWAITS_HASH` to its proposal. `None`: the request was refused.
+    pub fn on_hashed(&mut self, counter: Option<u64>) {
+        let Some(at) = self.open.iter().position(|promise| promise.tag == AWAITS_HASH) else { return };
+
+        match counter {
+            Some(counter) => self.open[at] = Promise { counter, tag: 0, ..self.open[at] },
+            None => self.total_bytes -= self.open.remove(at).expect("it was just found").bytes,
         }
     }
 

@@ -8,10 +8,13 @@
 //! etcd applies every entry, also a repeated one. So while it may lead, nothing is repeated. No entry of etcd follows
 //! the takeover, so a proposal that has not been applied by then can safely be repeated.
 
+mod backlog;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
+use self::backlog::Backlog;
 use super::{ClusterView, Turn, View};
 use crate::auth::Auth;
 use crate::base::{Instant, LogIndex, MemberId, Term, WaiterId};
@@ -23,6 +26,7 @@ use crate::peer::{Caller, PeerMessage, Proposal};
 use crate::raft::{Consensus, Dropped};
 use crate::request::Identity;
 use crate::seen::AppliedRequests;
+use crate::state::State;
 use crate::status::Status;
 
 /// Proposals that wait for a leader or for their result.
@@ -41,6 +45,7 @@ pub(super) struct Proposals {
     /// A membership change from another member. It waits until this one, as the leader of the term, has applied the
     /// previous change and the entries of earlier terms.
     forwarded_change: Option<(Term, Bytes)>,
+    backlog: Backlog,
     /// The proposals in flight up to this counter are repeated at the takeover.
     awaits_takeover: u64,
     /// Those up to this counter are never repeated.
@@ -106,6 +111,7 @@ impl Proposals {
             in_flight,
             refused: BTreeSet::new(),
             forwarded_change: None,
+            backlog: Backlog::default(),
             awaits_takeover: 0,
             unrepeatable: 0,
             imitates_etcd: false,
@@ -263,6 +269,7 @@ impl Proposals {
         view: &View<'_>,
         is_safe: impl Fn(&ConfChangeKind) -> bool,
     ) -> Vec<Caller> {
+        self.backlog.forget_applied(view.consensus.term(), view.state.applied);
         if view.state.follows_etcd() {
             return Vec::new();
         }
@@ -364,25 +371,25 @@ impl Proposals {
     }
 
     /// Appends the commands that another member forwards. The sender repeats those that this one drops.
-    pub fn log_forwarded(
-        &mut self,
-        consensus: &mut Consensus,
-        applied: &AppliedRequests,
-        commands: Vec<Proposal>,
-    ) {
+    pub fn log_forwarded(&mut self, consensus: &mut Consensus, state: &State, commands: Vec<Proposal>) {
         if !consensus.is_leader() {
             return;
         }
 
         // A member that lags repeats commands that have long been applied.
-        let is_new = |command: Command| !applied.contains(command.header.id);
-        let is_new_change = |change: ConfCommand| !applied.contains(change.header.id);
+        let term = consensus.term();
+        let is_new_change = |change: ConfCommand| !state.seen.contains(change.header.id);
         let mut batch = Vec::new();
+        let mut ids = Vec::new();
         for proposal in commands {
             match proposal {
-                // A command that cannot be decoded would stop every member that applies it.
-                Proposal::Command(bytes) if Command::decode(bytes.clone()).is_ok_and(is_new) => {
-                    batch.push(bytes)
+                Proposal::Command(bytes) => {
+                    // A command that cannot be decoded would stop every member that applies it.
+                    let Ok(Command { header, .. }) = Command::decode(bytes.clone()) else { continue };
+                    if !state.seen.contains(header.id) && !self.backlog.contains(term, header.id) {
+                        batch.push(bytes);
+                        ids.push(header.id);
+                    }
                 }
                 // The sender has checked this change without knowing of the other one, and will check it again.
                 Proposal::Conf(_) if consensus.is_committing_change() => {}
@@ -390,11 +397,12 @@ impl Proposals {
                     self.forwarded_change = Some((consensus.term(), bytes));
                     self.log_forwarded_change(consensus);
                 }
-                Proposal::Command(_) | Proposal::Conf(_) => {}
+                Proposal::Conf(_) => {}
             }
         }
-        if !batch.is_empty() {
-            let _dropped_if_overloaded = propose(consensus, batch, self.imitates_etcd);
+
+        if !batch.is_empty() && propose(consensus, batch, self.imitates_etcd).is_ok() && !self.imitates_etcd {
+            self.backlog.add(term, state.applied, consensus.last_index(), ids);
         }
     }
 
@@ -495,6 +503,7 @@ impl Proposals {
             in_flight,
             refused: _,
             forwarded_change,
+            backlog,
             member: _,
             epoch: _,
             counter: _,
@@ -504,6 +513,7 @@ impl Proposals {
         } = self;
         held.count("queued proposals", queued.len());
         held.count("proposals in flight", in_flight.len());
+        held.count("forwarded commands", backlog.len());
         held.flag("forwarded membership change", forwarded_change.is_some());
     }
 }

@@ -180,9 +180,20 @@ impl DurabilityTracker {
     pub fn hold(&mut self, message: Message, by_leader: bool) {
         if by_leader && !is_binding(message.get_msg_type()) {
             self.held_by_vote.push_back((self.vote_barrier, message));
-        } else {
+        } else if !self.is_surplus(&message) {
             self.held.push_back((self.barrier, message));
         }
+    }
+
+    /// Whether the queue is long, and already has this response to an append. A leader sends all later entries again
+    /// after each rejection, so such copies can pile up.
+    fn is_surplus(&self, message: &Message) -> bool {
+        const LONG_QUEUE_COUNT: usize = 1024;
+        let gist = |m: &Message| (m.get_msg_type(), m.to, m.term, m.index, m.reject);
+
+        self.held.len() >= LONG_QUEUE_COUNT
+            && message.get_msg_type() == MessageType::MsgAppendResponse
+            && self.held.iter().rev().take(LONG_QUEUE_COUNT).any(|(_, held)| gist(held) == gist(message))
     }
 
     /// Takes the next message that may be sent.

@@ -22,6 +22,8 @@ pub struct Pressure {
     /// The writes of its clients that may still take memory, by the number of the request.
     writes: BTreeMap<usize, Write>,
     open_bytes: u64,
+    /// No write times out before the first append of the process is durable.
+    is_booted: bool,
     /// Their number and size before the responses of the current turn.
     turn_count: usize,
     turn_bytes: u64,
@@ -57,6 +59,10 @@ impl Pressure {
             Input::Peer { message: message @ PeerMessage::Forward { .. }, .. } => {
                 self.forwarded_bytes += message_bytes(message);
             }
+            Input::Persisted { .. } if !self.is_booted => {
+                self.is_booted = true;
+                self.writes.values_mut().for_each(|write| write.arrived = now);
+            }
             Input::Tick => self.transfer_ticks = self.transfer_ticks.saturating_sub(1),
             _ => {}
         }
@@ -81,7 +87,7 @@ impl Pressure {
         }
 
         // The write of a client that has left may first wait for its token, and then for the leader.
-        while let Some(oldest) = self.writes.first_entry().filter(|_| turn.has_tick)
+        while let Some(oldest) = self.writes.first_entry().filter(|_| turn.has_tick && self.is_booted)
             && turn.now.since_ns(oldest.get().arrived) > 2 * request_ns(env, turn.member)
         {
             self.open_bytes -= oldest.remove().bytes;

@@ -1,11 +1,11 @@
 //! A leader logs what followers forward, acts on what they have acknowledged, and steps down without them. A follower
 //! accepts no entries while it has too many to apply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::{MemberId, WaiterId};
 use holdfast_core::boundary::{Effect, Input};
-use holdfast_core::command::Command;
+use holdfast_core::command::{Command, RequestId};
 use holdfast_core::conf::ConfCommand;
 use holdfast_core::node::Gauges;
 use holdfast_core::peer::{PeerMessage, Proposal};
@@ -27,6 +27,8 @@ pub struct Replication {
     may_be_outdated: bool,
     /// The number of entries that the forwarded proposals of this turn must become.
     forwarded_count: u64,
+    /// The commands that were forwarded since the whole log was last applied. Their copies need not become entries.
+    forwarded: BTreeSet<RequestId>,
     /// The last promotion of this turn, with what its learner had acknowledged.
     promotion: Option<(WaiterId, u64)>,
 }
@@ -55,6 +57,14 @@ impl Monitor for Replication {
     fn on_input(&mut self, before: &Before<'_>, input: &Input) {
         let gauges = before.gauges;
         if !gauges.is_leader || !before.is_booted {
+            // An earlier input of this turn may have elected the member.
+            if let Input::Peer { message: PeerMessage::Forward { commands }, .. } = input {
+                let decoded = commands.iter().filter_map(|proposal| match proposal {
+                    Proposal::Command(bytes) => Command::decode(bytes.clone()).ok(),
+                    Proposal::Conf(_) => None,
+                });
+                self.forwarded.extend(decoded.map(|command| command.header.id));
+            }
             return;
         }
         match input {
@@ -74,8 +84,9 @@ impl Monitor for Replication {
             {
                 let applied = &before.node.state().seen;
                 let is_new = |proposal: &&Proposal| match proposal {
-                    Proposal::Command(bytes) => Command::decode(bytes.clone())
-                        .is_ok_and(|command| !applied.contains(command.header.id)),
+                    Proposal::Command(bytes) => Command::decode(bytes.clone()).is_ok_and(|command| {
+                        !applied.contains(command.header.id) && self.forwarded.insert(command.header.id)
+                    }),
                     Proposal::Conf(bytes) => ConfCommand::decode(bytes.clone())
                         .is_ok_and(|change| !applied.contains(change.header.id)),
                 };
@@ -125,6 +136,9 @@ impl Monitor for Replication {
     fn on_end(&mut self, after: &After<'_>) -> Verdict {
         let turn = after.turn;
         let forwarded_count = std::mem::take(&mut self.forwarded_count);
+        if !turn.gauges.is_leader || turn.gauges.applied == turn.gauges.last_index {
+            self.forwarded.clear();
+        }
         self.promotion = None;
         self.may_be_outdated = self.may_be_outdated && turn.node.queues().messages > 0;
         check_backlog(after)?;
