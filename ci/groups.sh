@@ -24,7 +24,7 @@ group packages "the tarball, the lab's packages and the chart" \
     chart lab server/lab ci/package ci/packages docs/install tests/envtest
 group etcd-suite "a sample of etcd's own tests" 'ci/etcd-suite*' ci/suites
 group coverage "the share of the core that random seeds reach" ci/coverage.txt
-group planted "the seeds still find six of the planted bugs"
+group planted "the seeds still find thirty of the planted bugs"
 group macos "everything compiles for macOS" ci/macos
 group counts "the core's instructions and allocations" \
     core/src Cargo.{lock,toml} 'ci/counts*' tests/counts docs/counts.tsv

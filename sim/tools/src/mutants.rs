@@ -11,6 +11,8 @@ mod results;
 mod ring;
 mod sample;
 mod scenarios;
+mod switches;
+mod tools;
 mod tree;
 mod trial;
 
@@ -24,6 +26,7 @@ use results::{Key, MutantResult, Results, Table};
 pub use ring::Ring;
 pub use sample::Sample;
 pub use scenarios::check_names;
+use tools::{Tool, Tools};
 pub use tree::Tree;
 use trial::{Trial, Verdict};
 
@@ -142,7 +145,7 @@ pub struct MutationSummary {
 impl MutationRun {
     /// The mutants to test.
     pub fn patches(&self) -> Result<Vec<Patch>, MutationError> {
-        let mut patches = Patch::read_all(&self.workspace.join(self.ring.patches()))?;
+        let mut patches = self.all_patches()?;
         if let Some(only) = &self.only {
             patches.retain(|patch| patch.name.starts_with(only.as_str()));
             if patches.is_empty() {
@@ -152,6 +155,10 @@ impl MutationRun {
         Ok(patches)
     }
 
+    fn all_patches(&self) -> Result<Vec<Patch>, MutationError> {
+        Patch::read_all(&self.workspace.join(self.ring.patches()))
+    }
+
     /// Plants and tests each mutant. `print` receives a line for each. If all were tested, their results are published.
     pub fn run(&self, print: &mut dyn FnMut(&str)) -> Result<MutationSummary, MutationError> {
         let patches = self.patches()?;
@@ -159,6 +166,7 @@ impl MutationRun {
         let tree = Tree::refresh(&self.workspace, &folder, self.ring)?;
         let mut results = Results::read(folder.join(self.ring.results()))?;
         let clean = self.check_control(&tree, &folder, &mut results, print)?;
+        let tools = Tools::new(&tree, &folder, self.all_patches()?);
         let mut table = Table::new();
         let found_by = self.found_by_scenarios()?;
         for patch in &patches {
@@ -167,7 +175,7 @@ impl MutationRun {
             let outcome = match reusable.filter(|_| !self.fresh) {
                 Some(outcome) => outcome.clone(),
                 None => {
-                    let outcome = self.test_mutant(&tree, patch, &clean)?;
+                    let outcome = self.test_mutant(&tree, patch, tools.with(patch)?, &clean)?;
                     results.record(key, outcome.clone())?;
                     outcome
                 }
@@ -231,7 +239,7 @@ impl MutationRun {
         let known = results.reusable(&key, CONTROL_SEEDS, tree.digest);
         let clean_tool = folder.join(self.ring.clean_tool());
         let mut trial = Trial {
-            tool: clean_tool.clone(),
+            tool: Tool::at(&clean_tool),
             output: folder.join("output.txt"),
             jobs: self.jobs,
             profile: None,
@@ -254,8 +262,13 @@ impl MutationRun {
         Ok(trial)
     }
 
-    fn test_mutant(&self, tree: &Tree, patch: &Patch, clean: &Trial) -> Result<MutantResult, MutationError> {
-        let tool = tree.build_with_patch(patch)?;
+    fn test_mutant(
+        &self,
+        tree: &Tree,
+        patch: &Patch,
+        tool: Tool,
+        clean: &Trial,
+    ) -> Result<MutantResult, MutationError> {
         let trial = Trial { tool, ..clean.clone() };
         let with_profile = Trial { profile: patch.profile.clone(), ..trial.clone() };
         let seeds_with_profile = if patch.profile.is_some() { self.seeds.div_ceil(PROFILE_SHARE) } else { 0 };

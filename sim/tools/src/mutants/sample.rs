@@ -145,7 +145,7 @@ impl SeedRuns<'_> {
         let switches: Vec<String> = switches.iter().map(usize::to_string).collect();
         let mut command = Command::new(self.tool);
         command.args(["outcome", "--seed", &self.seed.to_string()]);
-        command.env(switches::VARIABLE, switches.join(",")).env("MIMALLOC_PURGE_DELAY", "-1");
+        command.env(super::switches::VARIABLE, switches.join(",")).env("MIMALLOC_PURGE_DELAY", "-1");
         let (end, cpu_time) = run_within(&command, &output, self.time_limit.unwrap_or(FIRST_RUN_TIME_MAX))?;
         let run = read_run(&read(&output)?, end);
         fs::remove_file(&output).map_err(|error| MutationError::io(&output, error))?;

@@ -10,6 +10,7 @@ use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::scenarios;
 
 use super::results::{self, Key, MutantResult, Results};
+use super::tools::{Tool, Tools};
 use super::trial::Trial;
 use super::{MutationError, MutationRun, MutationSummary, Patch, Tree, describe, outcome, published};
 
@@ -51,7 +52,7 @@ impl MutationRun {
     /// Runs each scenario without a mutant and with each one that it names, and publishes the results. `only` is a
     /// prefix of the mutant's or the scenario's name.
     pub fn run_scenarios(&self, print: &mut dyn FnMut(&str)) -> Result<MutationSummary, MutationError> {
-        let patches = MutationRun { only: None, ..self.clone() }.patches()?;
+        let patches = self.all_patches()?;
         let scenarios = scenarios(&self.workspace)?;
         let mut pairs = pairs(&scenarios, &patches)?;
         if let Some(only) = &self.only {
@@ -68,7 +69,7 @@ impl MutationRun {
         let mut results = Results::read(folder.join("stories.tsv"))?;
         self.check_scenarios(&tree, &folder, &pairs, &mut results, print)?;
         pairs.sort_by(|first, second| first.patch.name.cmp(&second.patch.name));
-        let mut built: Option<(&str, PathBuf)> = None;
+        let tools = Tools::new(&tree, &folder, patches.clone());
         for pair in &mut pairs {
             let name = pair.name();
             let key = self.key(pair);
@@ -76,13 +77,8 @@ impl MutationRun {
             let outcome = match reusable_result {
                 Some(outcome) => outcome.clone(),
                 None => {
-                    let tool = match built.take().filter(|(mutant, _)| *mutant == pair.patch.name) {
-                        Some((_, tool)) => tool,
-                        None => tree.build_with_patch(pair.patch)?,
-                    };
-                    let trial = self.trial(&tool, &folder, pair.scenario);
+                    let trial = self.trial(tools.with(pair.patch)?, &folder, pair.scenario);
                     let verdict = trial.run("run", self.base, SEEDS)?;
-                    built = Some((&pair.patch.name, tool));
                     let outcome = outcome(&tree, verdict.seeds, verdict.cpu_time, verdict.failed_check);
                     results.record(key, outcome.clone())?;
                     outcome
@@ -146,9 +142,9 @@ impl MutationRun {
         Ok(found.collect())
     }
 
-    fn trial(&self, tool: &Path, folder: &Path, scenario: &Scenario) -> Trial {
+    fn trial(&self, tool: Tool, folder: &Path, scenario: &Scenario) -> Trial {
         Trial {
-            tool: tool.to_owned(),
+            tool,
             output: folder.join("output.txt"),
             jobs: 1,
             profile: None,
@@ -179,7 +175,7 @@ impl MutationRun {
                 continue;
             }
             let built = tool.take().map_or_else(|| tree.build(), Ok)?;
-            let verdict = self.trial(&built, folder, scenario).run("run", self.base, SEEDS)?;
+            let verdict = self.trial(Tool::at(&built), folder, scenario).run("run", self.base, SEEDS)?;
             tool = Some(built);
             let outcome = outcome(tree, verdict.seeds, verdict.cpu_time, verdict.failed_check.clone());
             print(&describe(&name, &outcome));

@@ -1,4 +1,4 @@
-//! A copy of the workspace in which mutants are planted and built, one after the other.
+//! A copy of the workspace in which mutants are planted and built.
 //!
 //! The copy is below `target/`, so an interrupted run leaves the sources unchanged. Its build is kept, so for each
 //! mutant only the changed crate is built again.
@@ -82,6 +82,14 @@ impl Tree {
         self.remove(planted)?;
         let message = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
         Err(MutationError::File { path: patch.path.clone(), what: format!("it does not apply: {message}") })
+    }
+
+    /// The text of each file of a mutant, with the mutant.
+    pub fn read_with(&self, patch: &Patch) -> Result<Vec<String>, MutationError> {
+        let planted = self.plant(patch)?;
+        let texts = patch.files.iter().map(|file| self.read(file)).collect();
+        self.remove(planted)?;
+        texts
     }
 
     /// Restores the files that a mutant changed.

@@ -1,11 +1,11 @@
 //! Runs seeds with a built tool, in a separate process: a mutant may loop, use up memory or abort.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use super::MutationError;
 use super::limits::{End, read, run_within};
+use super::tools::Tool;
 
 /// Processor time that a run may always take.
 const RUN_TIME_MIN: Duration = Duration::from_secs(60);
@@ -15,7 +15,7 @@ const SLOWER_MAX: u32 = 10;
 /// A built tool and how to run it.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    pub tool: PathBuf,
+    pub tool: Tool,
     /// The file for its output.
     pub output: PathBuf,
     pub jobs: usize,
@@ -59,7 +59,7 @@ impl Trial {
     }
 
     fn spawn(&self, args: &[&str], seeds: u64) -> Result<Verdict, MutationError> {
-        let mut command = Command::new(&self.tool);
+        let mut command = self.tool.command();
         command.args(args);
         let seeds_u32 = u32::try_from(seeds).unwrap_or(u32::MAX);
         let time_limit = RUN_TIME_MIN + self.seed_takes * SLOWER_MAX * seeds_u32;

@@ -1,16 +1,12 @@
 //! Builds the simulator with all changes of a sample. A change that does not compile is replaced by the next one drawn.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-
-use serde_json::Value;
 
 use super::change::Change;
 use super::progress::Tally;
-use super::switches::{Rewritten, Switch, with_switches};
+use crate::mutants::switches::{ROOT_OF_CORE, Rewritten, Switch, at_fault, with_switches};
 use crate::mutants::{MutationError, Tree};
-
-const ROOT_OF_CORE: &str = "core/src/lib.rs";
 
 /// A file of the core without changes.
 struct Source {
@@ -85,7 +81,7 @@ impl<'a> Planting<'a> {
             let number = self.tried;
             self.tried += 1;
             let Source { text, syntax } = self.read(&change.file)?;
-            let Some(switch) = Switch::new(number, change, text, syntax) else { continue };
+            let Some(switch) = Switch::of_change(number, change, text, syntax) else { continue };
             if !self.switches_in(&change.file).iter().any(|other| other.conflicts_with(&switch)) {
                 self.switches.insert(number, switch);
             }
@@ -110,50 +106,5 @@ impl<'a> Planting<'a> {
             files.insert(file, rewritten);
         }
         Ok(files)
-    }
-}
-
-/// The switches that cause the errors of a build. Errors: no switch does.
-fn at_fault(diagnostics: &str, files: &BTreeMap<&str, Rewritten>) -> Result<BTreeSet<usize>, MutationError> {
-    let lines = diagnostics.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let errors: Vec<Value> = lines.filter(|line| line["message"]["level"] == "error").collect();
-    let switch_of = |error: &Value| {
-        let primary = error["message"]["spans"].as_array()?.iter().find(|span| span["is_primary"] == true);
-        // An error inside of a macro names the place of the call last.
-        let span = std::iter::successors(primary, |span| span["expansion"].get("span")).last()?;
-        files.get(span["file_name"].as_str()?)?.switch_at(usize::try_from(span["byte_start"].as_u64()?).ok()?)
-    };
-    let switches: BTreeSet<usize> = errors.iter().filter_map(switch_of).collect();
-    if switches.is_empty() {
-        let output = errors.iter().filter_map(|error| error["message"]["rendered"].as_str()).collect();
-        return Err(MutationError::Build { output });
-    }
-    Ok(switches)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::super::change::example;
-    use super::*;
-
-    #[test]
-    fn errors_are_traced_to_switches_also_through_macros() {
-        let source = "fn f() { 1 }";
-        let syntax = syn::parse_file(source).expect("the source is valid");
-        let switch = Switch::new(4, &example(source, "FnValue", "1", "vec![]"), source, &syntax);
-        let files = BTreeMap::from([("a.rs", Rewritten::new(source, switch.iter().collect()))]);
-        let at_fault = |level: &str, span: &Value| {
-            let line = json!({"message": {"level": level, "spans": [span], "rendered": "it is wrong"}});
-            at_fault(&line.to_string(), &files).map(Vec::from_iter).map_err(|error| error.to_string())
-        };
-        let call = json!({"file_name": "a.rs", "byte_start": 20, "is_primary": true, "expansion": null});
-        let in_macro = json!({"file_name": "macros.rs", "is_primary": true, "expansion": {"span": call}});
-        let elsewhere = json!({"file_name": "b.rs", "byte_start": 20, "is_primary": true});
-        assert_eq!(at_fault("error", &call), Ok(vec![4]));
-        assert_eq!(at_fault("error", &in_macro), Ok(vec![4]));
-        assert_eq!(at_fault("error", &elsewhere), Err("the tree cannot be built:\nit is wrong".into()));
-        assert!(at_fault("warning", &call).is_err());
     }
 }

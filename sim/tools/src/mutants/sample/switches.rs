@@ -1,9 +1,5 @@
-//! Rewrites a file of the core so that it contains several changes, each behind a switch.
-//!
-//! `a + b` becomes `(if on(7) { a - b } else { a + b })`. A process reads from its environment which switches are on,
-//! and prints `reached 7` when it first asks for that one.
+//! Puts a change of cargo-mutants behind a switch: `a + b` becomes `(if on(7) { a - b } else { a + b })`.
 
-use std::cmp::Reverse;
 use std::ops::Range;
 
 use syn::spanned::Spanned;
@@ -11,52 +7,11 @@ use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, ExprBinary};
 
 use super::change::Change;
-
-/// The variable with the numbers of the switches that are on, separated by commas.
-pub const VARIABLE: &str = "HOLDFAST_SWITCHES";
-
-/// Adds the switches with numbers below `count` to the root of the core. `pick` asks for its switch only if the two
-/// values differ, so that a change of `<` to `<=` counts as reached only at the boundary.
-pub fn with_switches(root: &str, count: usize) -> String {
-    format!(
-        r#"#![allow(warnings, arithmetic_overflow, unconditional_panic)] {root}
-mod switches {{
-    static SWITCHES: [std::sync::OnceLock<bool>; {count}] = [const {{ std::sync::OnceLock::new() }}; {count}];
-
-    #[inline]
-    pub fn on(number: usize) -> bool {{
-        *SWITCHES[number].get_or_init(|| {{
-            println!("reached {{number}}");
-            std::env::var("{VARIABLE}").is_ok_and(|list| list.split(',').any(|on| on.parse() == Ok(number)))
-        }})
-    }}
-
-    #[inline]
-    pub fn pick(number: usize, original: bool, changed: bool) -> bool {{
-        original != (original != changed && on(number))
-    }}
-}}
-"#
-    )
-}
-
-/// The text that puts one change behind its switch.
-#[derive(Clone, Debug)]
-pub struct Switch {
-    number: usize,
-    /// The bytes of the file that it encloses.
-    bytes: Range<usize>,
-    /// Among switches that enclose the same bytes, those with a lower depth are outside.
-    depth: u8,
-    before: String,
-    /// Enclosed bytes that it replaces, and their new text.
-    middle: Option<(Range<usize>, String)>,
-    after: String,
-}
+use crate::mutants::switches::Switch;
 
 impl Switch {
     /// `None`: the change is of an unknown kind, or its place is not in the syntax of the file.
-    pub fn new(number: usize, change: &Change, source: &str, syntax: &syn::File) -> Option<Switch> {
+    pub fn of_change(number: usize, change: &Change, source: &str, syntax: &syn::File) -> Option<Switch> {
         let replaced = change.bytes(source);
         let new = &change.replacement;
         let on = format!("crate::switches::on({number})");
@@ -70,7 +25,7 @@ impl Switch {
             after: after.to_owned(),
         };
         match change.genre.as_str() {
-            "FnValue" => return Some(enclosing(replaced, 0, format!("if {on} {{ return {new}; }} "), "")),
+            "FnValue" => return Some(Switch::returning(number, replaced, new)),
             "MatchArmGuard" => {
                 return Some(enclosing(replaced, 0, format!("{pick}, "), &format!(", {new})")));
             }
@@ -91,11 +46,6 @@ impl Switch {
                 [&source[bytes.start..replaced.start], new, &source[replaced.end..bytes.end]].concat();
             Some(enclosing(bytes, 1, format!("(if {on} {{ ({changed}) }} else {{ ("), ") })"))
         }
-    }
-
-    /// Whether both replace the same bytes, so that a file cannot contain both.
-    pub fn conflicts_with(&self, other: &Switch) -> bool {
-        self.middle.is_some() && self.middle == other.middle
     }
 }
 
@@ -152,62 +102,19 @@ fn is_chain(outer: &ExprBinary, operand: &ExprBinary) -> bool {
     operators.into_iter().all(is_logic) || operators.into_iter().all(is_arithmetic)
 }
 
-/// A file with its switches.
-#[derive(Debug, Default)]
-pub struct Rewritten {
-    pub text: String,
-    /// The number of each switch, and the bytes of `text` that it covers.
-    places: Vec<(usize, Range<usize>)>,
-}
-
-impl Rewritten {
-    pub fn new(source: &str, mut switches: Vec<&Switch>) -> Rewritten {
-        switches.sort_by_key(|switch| (switch.bytes.start, Reverse(switch.bytes.end), switch.depth));
-        let mut edits = Vec::new();
-        for (at, switch) in switches.iter().enumerate() {
-            let Range { start, end } = switch.bytes;
-            // At the same byte, inner switches end first, and then outer ones begin first.
-            let rank = at as isize + 1;
-            edits.push((start..start, rank, at, &switch.before));
-            edits.extend(switch.middle.iter().map(|(bytes, text)| (bytes.clone(), 0, at, text)));
-            edits.push((end..end, -rank, at, &switch.after));
-        }
-        edits.sort_by_key(|(bytes, rank, ..)| (bytes.start, *rank));
-        let mut text = String::new();
-        let mut places: Vec<_> = switches.iter().map(|switch| (switch.number, 0..0)).collect();
-        let mut copied = 0;
-        for (bytes, rank, at, new) in edits {
-            text.push_str(&source[copied..bytes.start]);
-            if rank > 0 {
-                places[at].1.start = text.len();
-            }
-            text.push_str(new);
-            places[at].1.end = text.len();
-            copied = bytes.end;
-        }
-        text.push_str(&source[copied..]);
-        Rewritten { text, places }
-    }
-
-    /// The switch that most likely causes an error at this byte: the innermost one around it, or else the nearest.
-    pub fn switch_at(&self, byte: usize) -> Option<usize> {
-        let distance =
-            |place: &Range<usize>| place.start.saturating_sub(byte) + byte.saturating_sub(place.end);
-        self.places.iter().min_by_key(|(_, place)| (distance(place), place.len())).map(|(number, _)| *number)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::change::example;
     use super::*;
+    use crate::mutants::switches::{Rewritten, with_switches};
 
     /// Rewrites a function with this body. Each change has its kind, its old text and its new text.
     fn rewrite(body: &str, changes: &[(&str, &str, &str)]) -> Rewritten {
         let source = format!("fn f() {{ {body} }}");
         let syntax = syn::parse_file(&source).expect("the source is valid");
         let switch = |(number, (genre, old, new)): (usize, &(&str, &str, &str))| {
-            Switch::new(number, &example(&source, genre, old, new), &source, &syntax).expect("it has a place")
+            Switch::of_change(number, &example(&source, genre, old, new), &source, &syntax)
+                .expect("it has a place")
         };
         let switches: Vec<Switch> = changes.iter().enumerate().map(switch).collect();
         let rewritten = Rewritten::new(&source, switches.iter().collect());
