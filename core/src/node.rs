@@ -423,6 +423,8 @@ impl Node {
         self.watch.assert_invariants(&state.kv);
         self.checkpoint.assert_invariants(state);
         self.integrity.assert_invariants(state);
+        self.memory.promises.assert_invariants();
+        self.prefix_quotas.promises.assert_invariants();
         if let Some(compactor) = &self.auto_compactor {
             compactor.assert_invariants();
         }

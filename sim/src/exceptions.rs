@@ -53,8 +53,11 @@ exceptions! {
         "A transfer of leadership times out after a lost message, an election, or trouble of a voter.",
         "That costs only availability.";
     ForwardedPromotion = "forwarded-promotion",
-        "A forwarded promotion of a learner gets the refusal of a busy leader.",
+        "A forwarded promotion of a learner is refused, and a leader has been overloaded since its call.",
         "A write gets `too many requests` while earlier ones fill";
+    HeldTransfer = "held-transfer",
+        "The chunks of a snapshot are not timed if the members change during its transfer.",
+        "No latency is guaranteed.";
     SkippedBySnapshot = "skipped-by-snapshot",
         "A write gets a timeout in the turn that installs a snapshot.",
         "if a snapshot has skipped the write";
@@ -97,6 +100,15 @@ exceptions! {
     VanishedAppend = "vanished-append",
         "A member is kept down if its last append has vanished, and another voter lacks it.",
         "The last write of B has vanished";
+    BlockedConnections = "blocked-connections",
+        "In ring 2, a failover is not timed while a firewall blocks connections.",
+        "That costs only availability.";
+    LateJoin = "late-join",
+        "In ring 2, a joining member gives up if faults hide the others for its whole timeout.",
+        "That costs only availability.";
+    RemovalNotice = "removal-notice",
+        "In ring 2, a removed member still runs when the clients have left.",
+        "A removed member that may have led";
 }
 
 /// How often each exception was the only excuse.
@@ -128,6 +140,14 @@ impl Excuses {
         self.0[exception as usize]
     }
 
+    /// The exceptions that were needed, as in `no-leader:3,late-join:1`.
+    pub fn describe(&self) -> String {
+        let needed = Exception::ALL.iter().filter(|exception| self.of(**exception) > 0);
+        let counts: Vec<String> = needed.map(|it| format!("{}:{}", it.name(), self.of(*it))).collect();
+
+        if counts.is_empty() { "none".to_owned() } else { counts.join(",") }
+    }
+
     pub fn add(&mut self, other: &Excuses) {
         self.0.iter_mut().zip(other.0).for_each(|(count, more)| *count += more);
     }
@@ -157,5 +177,6 @@ mod tests {
         assert!(excuses.accept_any(&[(NoLeader, true), (SlowQuorum, true)]));
         assert!(excuses.accept_any(&[(NoLeader, false), (SlowQuorum, true)]));
         assert_eq!([excuses.of(NoLeader), excuses.of(SlowQuorum)], [0, 1]);
+        assert_eq!(excuses.describe(), "slow-quorum:1");
     }
 }

@@ -20,6 +20,8 @@ impl Node {
             checkpoint,
             integrity,
             log_repair,
+            memory,
+            prefix_quotas,
             // This has one record for each member.
             trust: _,
             // These have a fixed size, or last for one turn.
@@ -29,9 +31,6 @@ impl Node {
             auto_compactor: _,
             etcd_move: _,
             relief: _,
-            // Its promises end with the proposals.
-            memory: _,
-            prefix_quotas: _,
             outputs: _,
         } = self;
         let mut held = Holdings::default();
@@ -39,6 +38,8 @@ impl Node {
         held.flag("doubt", self.is_in_doubt());
         held.flag("damaged log", log_repair.is_some());
         held.count("connections to removed members", cluster.leaving.len());
+        held.count("promises of memory", memory.promises.count());
+        held.count("promises of quotas", prefix_quotas.promises.count());
         consensus.add_holdings(&mut held);
         machine.add_holdings(&mut held);
         requests.add_holdings(now, &mut held);

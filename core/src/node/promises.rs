@@ -91,4 +91,16 @@ impl Promises {
         self.sums.clear();
         self.summed_count = 0;
     }
+
+    pub fn assert_invariants(&self) {
+        let total_bytes: u64 = self.open.iter().map(|promise| promise.bytes).sum();
+        assert_eq!(self.total_bytes, total_bytes, "the total counts each open promise once");
+
+        let summed = || self.open.range(..self.summed_count);
+        for (tag, bytes) in &self.sums {
+            let of_tag = summed().filter(|promise| promise.tag == *tag).map(|promise| promise.bytes);
+            assert_eq!(*bytes, of_tag.sum::<u64>(), "a sum counts the promises with its tag");
+        }
+        assert!(summed().all(|promise| self.sums.contains_key(&promise.tag)), "each tag has its sum");
+    }
 }

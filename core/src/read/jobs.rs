@@ -303,9 +303,9 @@ impl Jobs {
             queues,
             memory,
             waiting,
-            lacks_room: _,
-            short_since: _,
-            claim_bytes: _,
+            lacks_room,
+            short_since,
+            claim_bytes,
             sizes: _,
             work_done: _,
             patience_ns: _,
@@ -313,6 +313,10 @@ impl Jobs {
         } = self;
         held.count("queues of running reads", queues.iter().filter(|queue| !queue.is_empty()).count());
         held.flag("queue of reads that wait for memory", !waiting.is_empty());
+        held.flag(
+            "shortage of room for reads",
+            *lacks_room || short_since.is_some() || claim_bytes.is_some(),
+        );
         if let Some(memory) = memory {
             memory.add_holdings(held);
         }

@@ -206,6 +206,12 @@ impl Memory {
     pub fn assert_invariants(&self) {
         let sum: u64 = self.holds.values().map(|hold| hold.bytes).sum();
         assert_eq!(self.held_bytes, sum, "the total counts each hold once");
+        let own_bytes: u64 = self.holds.values().map(Hold::own_bytes).sum();
+        assert_eq!(self.own_bytes, own_bytes, "the memory of each hold counts once");
+        let holds = self.holds.values().chain(self.exempt.as_ref().map(|(_, hold)| hold));
+        let retired_bytes: u64 = holds.map(|hold| hold.retired_bytes).sum();
+        assert_eq!(self.retired_bytes, retired_bytes, "replaced blocks count as long as their hold");
+
         assert!(self.held_bytes <= self.budget_bytes, "the holds fit into the budget");
         assert!(self.exempt.is_none_or(|(waiter, _)| !self.holds.contains_key(&waiter)), "one is exempt");
     }

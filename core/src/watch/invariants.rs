@@ -18,6 +18,8 @@ impl WatchHub {
             id_count += stream.ids.len();
             timer_count += usize::from(stream.progress_at.is_some());
         }
+        let watcher_bytes: u64 = self.streams.values().map(|stream| stream.watcher_bytes).sum();
+        assert_eq!(self.watcher_bytes, watcher_bytes, "the total counts the watchers of each stream");
         assert_eq!(id_count, self.watchers.len(), "each watcher belongs to one stream");
         assert_eq!(timer_count, self.next_progress.len(), "each timer belongs to one stream");
     }

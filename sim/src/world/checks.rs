@@ -100,6 +100,11 @@ pub struct Checks {
     pub takeover: Takeover,
     forced_start: Option<disasters::ForcedStart>,
     pub troubles: Troubles,
+    /// The newest log that any leader has had.
+    newest_log: monitors::LogEnd,
+    /// The member that has campaigned as soon as it gave up the leader of a term. A restore repeats terms, so the key
+    /// begins with the number of leaders so far.
+    first_candidates: BTreeMap<(usize, u64), usize>,
     reportable: Reportable,
     leftovers: Leftovers,
     /// The member to which a planted fault has sent another value.

@@ -23,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
 use super::history::{CallOutcome, ClientRequest, History, Keys, ObservedKey};
+use holdfast_sim::exceptions::Exception;
 use holdfast_sim::rng::Rng;
 
 /// Timeout of calls after the faults have ended.
@@ -68,6 +69,11 @@ impl Shared {
     pub fn record<T>(&self, note: impl FnOnce(&mut History, u64) -> T) -> T {
         let now_ns = self.now_ns();
         note(&mut self.history.lock().expect("no thread panics while it holds the lock"), now_ns)
+    }
+
+    /// Counts that a check has forgiven something, or that a fault was held back.
+    pub fn excuse(&self, exception: Exception) {
+        self.record(|history, _| history.excuses.count(exception));
     }
 
     /// Time since the beginning of the run.

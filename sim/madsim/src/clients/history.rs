@@ -7,6 +7,7 @@ use holdfast_core::status::Status;
 
 use super::trace;
 use holdfast_sim::blackbox::history::{self as blackbox, ClientHistory, StreamMessage};
+use holdfast_sim::exceptions::Excuses;
 use holdfast_sim::rng::mix;
 
 /// A key as a client read it.
@@ -83,6 +84,7 @@ pub struct History {
     pub seen: Vec<blackbox::Call>,
     pub streams: Vec<blackbox::Stream>,
     pub marks: Marks,
+    pub excuses: Excuses,
     /// Raft terms in response headers.
     pub leader_terms: BTreeSet<u64>,
     hash: u64,
@@ -103,6 +105,7 @@ impl Default for History {
             seen: Vec::new(),
             streams: Vec::new(),
             marks: Marks::new(),
+            excuses: Excuses::default(),
             leader_terms: BTreeSet::new(),
             hash: 0,
         }

@@ -76,6 +76,8 @@ pub struct SimMember {
     is_wiped: AtomicBool,
     /// False while an orchestrator keeps it stopped.
     is_wanted: AtomicBool,
+    /// Whether it has ever waited in vain to join the cluster.
+    pub has_given_up: AtomicBool,
     /// How often the process gave up the data of a removed member.
     pub data_set_aside: AtomicU64,
     /// How often the process ended by itself, after a failed flush or on a full disk.
@@ -125,6 +127,7 @@ impl SimMember {
             is_removed_by_operator: AtomicBool::new(false),
             is_wiped: AtomicBool::new(false),
             is_wanted: AtomicBool::new(true),
+            has_given_up: AtomicBool::new(false),
             data_set_aside: AtomicU64::new(0),
             stopped_by_disk_error: AtomicU64::new(0),
             checkpoints_found: AtomicU64::new(0),
@@ -280,6 +283,7 @@ impl SimMember {
             Ok(member) => member,
             // Faults may hide all members that have applied the addition for longer than a joining member waits.
             Err(StartError::Join(_)) if self.joins && began.elapsed() >= JOIN_TIMEOUT => {
+                self.has_given_up.store(true, Ordering::Relaxed);
                 return self.kill(false);
             }
             Err(StartError::Boot(BootError::BootstrapChanged { .. })) if self.has_members_file() => {

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb::{self as pb, cluster_client::ClusterClient};
+use holdfast_sim::exceptions::Exception;
 use holdfast_sim::rng::Rng;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
@@ -99,13 +100,17 @@ impl Orchestrator {
             if is_settled {
                 self.loss = None;
             }
-            if self.rng.chance(if is_settled { 0.5 } else { 0.1 })
-                && let Some(mark) = self.change(&lock(cluster), is_settled)
-            {
-                shared.record(|history, now_ns| {
+            if !self.rng.chance(if is_settled { 0.5 } else { 0.1 }) {
+                continue;
+            }
+
+            let change = self.change(&lock(cluster), is_settled);
+            match change {
+                Some(mark) => shared.record(|history, now_ns| {
                     history.add_to_hash(&format!("{now_ns} {mark} {:?}", self.wiped));
                     history.mark(mark);
-                });
+                }),
+                None => shared.excuse(Exception::DisksOfMajority),
             }
         }
     }

@@ -33,6 +33,7 @@ use crate::clients::history::{History, Keys, Marks};
 use crate::clients::watcher::Watcher;
 use crate::clients::{check_history, read_all};
 use holdfast_sim::disk::DiskFaults;
+use holdfast_sim::exceptions::{Exception, Excuses};
 use holdfast_sim::plan::draw_layout;
 use holdfast_sim::rng::{Rng, derive, mix};
 
@@ -103,6 +104,7 @@ pub struct RandomRunReport {
     /// Histories for which the black-box checker reached its limit.
     pub undecided: u64,
     pub marks: Marks,
+    pub excuses: Excuses,
     /// Digest of everything that clients saw, everything that members wrote, and the times of all their turns.
     pub trace: u64,
 }
@@ -160,8 +162,7 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     let cluster = Arc::new(Mutex::new(cluster));
     // With a members file, each host must be able to connect to the others.
     let firewalls = Firewalls::draw(seed).filter(|_| orchestrator.is_none());
-    // Behind a firewall, a member loses messages while it waits for the other one to connect.
-    let ends_with_single_fault = firewalls.is_none() && orchestrator.is_none();
+    let has_firewalls = firewalls.is_some();
     if let Some(firewalls) = firewalls {
         firewalls.close(&cluster, &shared);
     }
@@ -181,8 +182,10 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     let revisions = async {
         resign(candidates, &cluster).await?;
         settle_members(seed, &cluster, &shared).await?;
-        if ends_with_single_fault {
-            single_fault::check(seed, &cluster, &shared).await?;
+        single_fault::check(seed, &cluster, &shared).await?;
+        if has_firewalls {
+            shared.excuse(Exception::BlockedConnections);
+        } else {
             evidence::check(seed, &cluster, &shared).await?;
         }
         read_revisions(seed, &cluster, &shared).await
@@ -201,7 +204,7 @@ async fn run(seed: u64) -> Result<RandomRunReport, String> {
     sleep(LAST_EVENTS_TIMEOUT).await;
     lock(&cluster).failure().map_err(|why| format!("died/member  {why}"))?;
     let revisions = revisions?;
-    check_leftovers(&cluster).await?;
+    check_leftovers(&cluster, &shared).await?;
     report(&lock(&cluster), &shared, &revisions)
 }
 
@@ -278,12 +281,13 @@ pub async fn settle_members(seed: u64, cluster: &Mutex<SimCluster>, shared: &Sha
 }
 
 /// Checks after the end of all clients that no removed member is running, and no watch stream is left.
-async fn check_leftovers(cluster: &Mutex<SimCluster>) -> Result<(), String> {
+async fn check_leftovers(cluster: &Mutex<SimCluster>, shared: &Shared) -> Result<(), String> {
     /// A removed leader repeats its notice for 60 election timeouts if no majority confirms it. Its clock may be slow.
     const REMOVAL_NOTICE_MAX: Duration = Duration::from_secs(70);
     let members = lock(cluster).members.clone();
     for member in &members {
         if member.is_removed_by_operator() && member.is_up() {
+            shared.excuse(Exception::RemovalNotice);
             sleep(REMOVAL_NOTICE_MAX).await;
         }
         if member.is_removed_by_operator() && member.is_up() {
@@ -313,10 +317,19 @@ fn report(cluster: &SimCluster, shared: &Shared, revisions: &[Keys]) -> Result<R
         count_up("data_set_aside", member.data_set_aside.load(Ordering::Relaxed));
         count_up("sectors_lost", counts.sectors_lost);
         count_up("sectors_torn", counts.sectors_torn);
+        history.excuses.accept(Exception::LateJoin, member.has_given_up.load(Ordering::Relaxed));
     }
     let trace = mix(history.hash(), &cluster.digest().to_le_bytes());
     let events = marks.get("watch_events").copied().unwrap_or(0);
-    Ok(RandomRunReport { calls, acknowledged, events, undecided, marks, trace })
+    Ok(RandomRunReport {
+        calls,
+        acknowledged,
+        events,
+        undecided,
+        marks,
+        excuses: history.excuses.clone(),
+        trace,
+    })
 }
 
 impl RunSettings {

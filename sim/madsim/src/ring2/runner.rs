@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::time::Instant;
 
 use super::random_run::{MARKS, RandomRunReport, run_random_seed};
+use holdfast_sim::exceptions::Excuses;
 use holdfast_sim::rng::derive;
 use holdfast_sim::threads::run_each;
 
@@ -114,9 +115,12 @@ impl Ring2Results<RandomRunReport> {
         let missing = self.missing();
         let rarest: Vec<String> =
             self.seeds_by_mark()[..RAREST].iter().map(|(mark, seeds)| format!("{mark}:{seeds}")).collect();
+        let mut excuses = Excuses::default();
+        self.reports.iter().for_each(|report| excuses.add(&report.excuses));
+
         format!(
             "ring2 seeds={} failed={} ops={} acked={} events={} {} marks_missing={} marks_rarest={} undecided={} \
-             wall_s={:.1}",
+             excused={} wall_s={:.1}",
             self.tried,
             self.failed.len(),
             self.sum(|report| report.calls),
@@ -126,6 +130,7 @@ impl Ring2Results<RandomRunReport> {
             if missing.is_empty() { "none".to_owned() } else { missing.join(",") },
             rarest.join(","),
             self.sum(|report| report.undecided),
+            excuses.describe(),
             self.wall_s,
         )
     }

@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_sim::exceptions::Exception;
 use holdfast_sim::rng::Rng;
 use tokio::time::{Instant, sleep};
 
@@ -67,12 +68,13 @@ pub async fn check(seed: u64, cluster: &Mutex<SimCluster>, shared: &Shared) -> R
         ended = async { tokio::join!(writes, fault.inject(duration, &mut rng, cluster, shared)) } => ended,
         never = watch_elections => never,
     };
-    match lost.into_iter().flatten().next() {
-        Some(m) if !has_slow_election => {
-            Err(format!("liveness/single_fault  m{m} has lost a write during {fault:?} of {duration:?}"))
-        }
-        _ => Ok(()),
+
+    let Some(m) = lost.into_iter().flatten().next() else { return Ok(()) };
+    if has_slow_election {
+        shared.excuse(Exception::NoLeader);
+        return Ok(());
     }
+    Err(format!("liveness/single_fault  m{m} has lost a write during {fault:?} of {duration:?}"))
 }
 
 /// Sends a put to the member, unless the fault has ended its process.

@@ -36,7 +36,8 @@ const HELD_MESSAGES_MAX: u64 = 1200;
 /// Number of puts from which a transaction counts as large.
 const MANY: usize = 100;
 
-/// A turn does not count if the previous one did so much work. Greedy clients can keep a member busy for any time.
+/// A turn does not count if the previous one did so much work, or read a further chunk of a snapshot. Greedy clients
+/// and large states can keep a member busy for any time.
 const USEFUL_UNITS: u64 = 20;
 
 /// Number of turns between two checks of the queues.
@@ -169,7 +170,8 @@ impl Checks {
                 _ => {}
             }
         }
-        if self.runs[m].last_turn.work.total() < USEFUL_UNITS {
+        let previous = &self.runs[m].last_turn;
+        if previous.work.total() < USEFUL_UNITS && !previous.has_advanced_load {
             self.count(env, machines, m, Work::Turn);
         }
         if env.counts.turns.is_multiple_of(QUEUE_TURNS) {

@@ -9,13 +9,16 @@ mod checkpoints;
 mod comparisons;
 mod etcd_move;
 mod figures;
+mod forwarding;
 mod leadership;
 mod lease_timers;
 mod loyalty;
 mod peers;
+mod pre_votes;
 pub mod prefix_quotas;
 mod promptness;
 mod replication;
+mod slow_disks;
 mod space;
 mod streams;
 mod transfers;
@@ -27,8 +30,10 @@ use holdfast_core::boundary::{Effect, EtcdDifference, Input, Note};
 use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
 
+pub use self::pre_votes::LogEnd;
 use super::timeouts::{REVOCATION_RETRY_NS, request_ns};
 use super::{Checks, MemberLog, Turn};
+use crate::exceptions::Exception;
 use crate::oracle::model::ModelCommand;
 use crate::plan::MemberPlan;
 use crate::world::environment::{Environment, op_of};
@@ -97,7 +102,11 @@ struct After<'a> {
     log: &'a MemberLog,
     /// The logs of all members.
     logs: &'a [MemberLog],
+    /// No member has ever had a newer log.
+    newest_log: LogEnd,
     is_booted: bool,
+    /// Whether the process may ever have been in doubt about its log.
+    has_doubted: bool,
     /// Whether a snapshot has replaced the state between two inputs of the turn.
     has_new_state: bool,
     wake_at: Option<Instant>,
@@ -147,19 +156,23 @@ pub struct Monitors {
     /// Those of the last turn.
     gauges: Gauges,
     is_booted: bool,
+    has_doubted: bool,
     admission: admission::Admission,
     auto_compaction: auto_compaction::AutoCompactions,
     checkpoints: checkpoints::Checkpoints,
     comparisons: comparisons::Comparisons,
     etcd_move: etcd_move::EtcdMove,
     figures: figures::Figures,
+    forwarding: forwarding::Forwarding,
     leadership: leadership::Leadership,
     lease_timers: lease_timers::LeaseTimers,
     loyalty: loyalty::Loyalty,
     peers: peers::Peers,
+    pre_votes: pre_votes::PreVotes,
     prefix_quotas: prefix_quotas::PrefixQuotas,
     promptness: promptness::Promptness,
     replication: replication::Replication,
+    slow_disks: slow_disks::SlowDisks,
     space: space::Space,
     streams: streams::Streams,
     transfers: transfers::Transfers,
@@ -175,13 +188,16 @@ macro_rules! each_monitor {
         $monitors.comparisons.$($call)+;
         $monitors.etcd_move.$($call)+;
         $monitors.figures.$($call)+;
+        $monitors.forwarding.$($call)+;
         $monitors.leadership.$($call)+;
         $monitors.lease_timers.$($call)+;
         $monitors.loyalty.$($call)+;
         $monitors.peers.$($call)+;
+        $monitors.pre_votes.$($call)+;
         $monitors.prefix_quotas.$($call)+;
         $monitors.promptness.$($call)+;
         $monitors.replication.$($call)+;
+        $monitors.slow_disks.$($call)+;
         $monitors.space.$($call)+;
         $monitors.streams.$($call)+;
         $monitors.transfers.$($call)+;
@@ -229,19 +245,23 @@ impl Checks {
         self.runs[m].monitors = Some(Monitors {
             gauges,
             is_booted: false,
+            has_doubted: process.node.is_in_doubt(),
             admission: Default::default(),
             auto_compaction: auto_compaction::AutoCompactions::new(now),
             checkpoints: checkpoints::Checkpoints::new(checkpoint.0, last_index_max),
             comparisons: comparisons::Comparisons::new(now),
             etcd_move: Default::default(),
             figures: figures::Figures::new(machines[m].directory.past_size),
+            forwarding: Default::default(),
             leadership: Default::default(),
             lease_timers: Default::default(),
             loyalty: loyalty::Loyalty::new(env.plan.orders_elections(m)),
             peers: peers::Peers::new(gauges.committed),
+            pre_votes: Default::default(),
             prefix_quotas: Default::default(),
             promptness: Default::default(),
             replication: Default::default(),
+            slow_disks: Default::default(),
             space: Default::default(),
             streams: Default::default(),
             transfers: Default::default(),
@@ -259,9 +279,10 @@ impl Checks {
     pub fn on_doubt(&mut self, m: usize) {
         self.runs[m].is_idle = false;
         if let Some(monitors) = &mut self.runs[m].monitors {
+            monitors.has_doubted = true;
             monitors.loyalty.has_reason = true;
             monitors.leadership.has_reason = true;
-            monitors.vacancies.due = None;
+            monitors.vacancies.vacancy = None;
         }
     }
 
@@ -276,12 +297,19 @@ impl Checks {
     pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
         let m = turn.member;
         self.members[m].last_index_max = self.members[m].last_index_max.max(turn.gauges.last_index);
+        if turn.gauges.is_leader {
+            let log_end = LogEnd { term: turn.gauges.term, index: turn.gauges.last_index };
+            self.newest_log = self.newest_log.max(log_end);
+        }
+
         let run = &mut self.runs[m];
         // A removed member has no duties.
         if turn.node.state().members.is_removed(turn.node.id()) {
             run.monitors = None;
         }
         let Some(monitors) = &mut run.monitors else { return };
+        monitors.has_doubted |= turn.node.is_in_doubt();
+
         let plan = env.plan.member(m);
         let is_installed = |effect: &Effect| matches!(effect, Effect::Note(Note::SnapshotInstalled { .. }));
         let after = After {
@@ -293,7 +321,9 @@ impl Checks {
             before: &std::mem::replace(&mut monitors.gauges, turn.gauges),
             log: &self.logs[m],
             logs: &self.logs,
+            newest_log: self.newest_log,
             is_booted: monitors.is_booted,
+            has_doubted: monitors.has_doubted,
             has_new_state: turn.effects.iter().any(is_installed),
             wake_at: run.wake_at,
             dropped_at: run.pressure.dropped_at,
@@ -302,6 +332,21 @@ impl Checks {
         };
         if let Err((check, what)) = monitors.judge(&after) {
             env.fail(check, format!("m{m} {what}"));
+        }
+        env.excuses.accept(Exception::HeldTransfer, monitors.transfers.newly_held_count > 0);
+
+        // Members that know different voters also compute different orders.
+        if monitors.vacancies.is_first_candidate && env.plan.members_max() == env.plan.members.len() {
+            self.check_first_candidate(env, turn);
+        }
+    }
+
+    /// Checks that only one voter campaigns without waiting for its turn. Two would often split the votes.
+    fn check_first_candidate(&mut self, env: &mut Environment, turn: &Turn<'_>) {
+        let (m, term) = (turn.member, turn.gauges.term);
+        let first = *self.first_candidates.entry((env.history.leaderships.len(), term)).or_insert(m);
+        if first != m {
+            env.fail("election", format!("m{m} and m{first} both take the first turn after term {term}"));
         }
     }
 }

@@ -11,6 +11,7 @@ use super::monitors::prefix_quotas::limited_puts;
 use crate::check::matching::goes_through_log;
 use crate::check::members::is_about_members;
 use crate::exceptions::Exception;
+use crate::history::Op;
 use crate::oracle::wire::entry_bytes;
 use crate::world::environment::Environment;
 
@@ -45,7 +46,7 @@ impl Checks {
             Err(Status::NoSpace) => self.may_lack_space(env, op),
             Err(Status::TooManyRequests) => {
                 is_judged_elsewhere(env, m, request) || {
-                    let overloads = self.overloads(env, m, request);
+                    let overloads = self.overloads(env, m, &env.history.ops[op]);
                     env.excuses.accept_any(&overloads)
                 }
             }
@@ -78,24 +79,27 @@ impl Checks {
         ticks >= env.plan.election_ticks_of(m).into()
     }
 
+    /// Whether too many entries may have waited to be applied at some moment of a member's last turn.
+    pub(super) fn has_backlog(&self, env: &Environment, m: usize) -> bool {
+        let status = self.statuses[m];
+        status.committed - status.applied_before > env.plan.member(m).limits.proposals_max as u64
+    }
+
     /// The reasons for `too many requests`, and whether each applies.
-    fn overloads(&self, env: &Environment, m: usize, request: &Request) -> [(Exception, bool); 4] {
+    fn overloads(&self, env: &Environment, m: usize, op: &Op) -> [(Exception, bool); 4] {
+        let request = &op.request;
         let status = self.statuses[m];
         let plan = env.plan.member(m);
         let pressure = &self.runs[m].pressure;
         let lacks_memory = plan.memory_limit_bytes.is_some_and(|bytes| pressure.may_lack_memory(bytes));
+        let is_forwarded = matches!(request, Request::MemberPromote { .. }) && !(status.leads && status.led);
+        let had_busy_leader = self.troubles.overloaded_ns >= Some(op.call.at_ns);
 
         [
-            (
-                Exception::UnappliedEntries,
-                status.committed - status.applied_before > plan.limits.proposals_max as u64,
-            ),
+            (Exception::UnappliedEntries, self.has_backlog(env, m)),
             (Exception::UncommittedBytes, pressure.is_log_full),
             (Exception::PromisedMemory, lacks_memory && goes_through_log(request)),
-            (
-                Exception::ForwardedPromotion,
-                matches!(request, Request::MemberPromote { .. }) && !(status.leads && status.led),
-            ),
+            (Exception::ForwardedPromotion, is_forwarded && had_busy_leader),
         ]
     }
 }

@@ -37,6 +37,8 @@ pub struct Troubles {
     pub slow_ns: u64,
     /// A leader may have dropped proposals: it was overloaded, or had to hand over.
     dropped_ns: u64,
+    /// A leader may have refused a change of members, because too many of its entries were unapplied.
+    pub overloaded_ns: Option<u64>,
     /// An etcd may have led.
     etcd_ns: Option<u64>,
     /// The number of lost messages, and the times of the last two.
@@ -125,6 +127,9 @@ impl Checks {
         let status = self.statuses[m];
         if self.runs[m].pressure.dropped_at == Some(turn.now) {
             self.troubles.dropped_ns = now_ns;
+        }
+        if (status.leads || status.led) && (self.has_backlog(env, m) || self.runs[m].pressure.is_log_full) {
+            self.troubles.overloaded_ns = Some(now_ns);
         }
         if turn.node.state().follows_etcd() {
             self.troubles.etcd_ns = Some(now_ns);

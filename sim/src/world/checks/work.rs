@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::boundary::FurtherOutput;
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::raft::Payload;
 use holdfast_core::request::{AuthResponse, Request, Response};
@@ -34,6 +35,9 @@ pub struct LastTurn {
     pub work: TurnWork,
     /// The ticks for which the disk had not responded when it began.
     pub stalled_ticks: u64,
+    /// The position in a received snapshot that it has asked for, and whether that is beyond the previous one.
+    read_offset: u64,
+    pub has_advanced_load: bool,
     /// What was unfinished when it began.
     was_applying: bool,
     was_deleting: bool,
@@ -81,7 +85,15 @@ impl Checks {
     /// Records the work that the node has counted in its turn.
     pub fn note_work(&mut self, machines: &Machines, m: usize) {
         let process = machines[m].process.as_ref().expect("it has just taken a turn");
-        self.runs[m].last_turn.work = process.node.turn_work();
+        let turn = &mut self.runs[m].last_turn;
+        turn.work = process.node.turn_work();
+
+        turn.has_advanced_load = false;
+        for output in &machines[m].timeline.outputs {
+            if let FurtherOutput::ReadCheckpoint { offset, .. } = *output {
+                turn.has_advanced_load = std::mem::replace(&mut turn.read_offset, offset) < offset;
+            }
+        }
     }
 
     /// Checks the work that the node has counted, and the entries that it has applied.

@@ -42,14 +42,17 @@ pub struct Meeting {
 
 impl Process {
     /// Passes other rules in each period, so that groups are counted during all other work. All of them limit `leak/`
-    /// alike, and only warn about the keys of the workload. Returns whether it has.
+    /// alike, and never refuse the keys of the workload. Returns whether it has.
     pub fn change_quota_rules(&mut self, now_ns: u64, quota_bytes: u64) -> bool {
         const PERIOD_NS: u64 = 1_700_000_000;
+        /// Open writes to these prefixes must not count for `leak/`.
+        const ROOMY_RULES: &str = "c 1000000000\nd 1000000000\ne 1000000000\n";
+
         let period = now_ns / PERIOD_NS;
         let is_due = self.rules_period.replace(period) != Some(period);
         if is_due {
             let rules = ["*/ 1 warn\na 1 warn\nleak/", "/*/ 1 warn\nb 1 warn\nlea*/"][period as usize % 2];
-            let rules = format!("{rules} {quota_bytes}").parse().expect("they are valid");
+            let rules = format!("{ROOMY_RULES}{rules} {quota_bytes}").parse().expect("they are valid");
             self.node.pass(holdfast_core::FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)));
         }
         is_due

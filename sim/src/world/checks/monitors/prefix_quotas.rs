@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::Node;
-use holdfast_core::base::WaiterId;
+use holdfast_core::base::{Instant, WaiterId};
 use holdfast_core::boundary::{Effect, FurtherOutput, Input};
 use holdfast_core::request::{PutRequest, Request, RequestOp, TxnRequest};
 
 use super::{After, Before, Monitor, Verdict, require};
+use crate::world::checks::timeouts::{is_timeout, request_ns};
 use crate::world::clients::leaks::PREFIX;
 
 /// What a put takes besides its key and value.
@@ -15,8 +16,10 @@ const RECORD_BYTES: u64 = 48;
 
 #[derive(Debug, Default)]
 pub struct PrefixQuotas {
-    /// The bytes of each write to the prefix that has neither succeeded nor been refused for the quota.
+    /// The bytes of each write to the prefix that may still be applied.
     open: BTreeMap<WaiterId, u64>,
+    /// When the member has lost track of some of these, by a timeout or because the client has left.
+    given_up: BTreeMap<WaiterId, Instant>,
     /// The writes of this turn that are checked at once, each with the room that its last put may use.
     prompt: Vec<(WaiterId, u64)>,
     /// The size of the prefix after the last turn.
@@ -47,8 +50,36 @@ fn group_bytes(node: &Node) -> u64 {
     node.groups().find(|group| group.prefix == PREFIX).map_or(0, |group| group.bytes)
 }
 
+impl PrefixQuotas {
+    fn end_writes(&mut self, after: &After<'_>) {
+        let now = after.turn.now;
+        for effect in after.turn.effects {
+            match effect {
+                Effect::Reply { waiter, result: Err(status) } if is_timeout(*status) => {
+                    self.given_up.insert(*waiter, now);
+                }
+                Effect::Reply { waiter, .. } => drop(self.open.remove(waiter)),
+                _ => {}
+            }
+        }
+
+        if after.turn.has_tick {
+            let lasts_ns = request_ns(after.env, after.turn.member);
+            for (waiter, _) in self.given_up.extract_if(.., |_, at| now.since_ns(*at) > lasts_ns) {
+                self.open.remove(&waiter);
+            }
+        }
+    }
+}
+
 impl Monitor for PrefixQuotas {
     fn on_input(&mut self, before: &Before<'_>, input: &Input) {
+        if let Input::Abandon { waiter } = input
+            && self.open.contains_key(waiter)
+        {
+            self.given_up.insert(*waiter, before.now);
+        }
+
         let (Some(quota_bytes), Input::Client { waiter, request, .. }) =
             (before.plan.prefix_quota_bytes, input)
         else {
@@ -111,11 +142,7 @@ impl Monitor for PrefixQuotas {
             );
         }
 
-        for effect in turn.effects {
-            if let Effect::Reply { waiter, result: Ok(_) } = effect {
-                self.open.remove(waiter);
-            }
-        }
+        self.end_writes(after);
         self.group_bytes = group_bytes(turn.node);
         Ok(())
     }

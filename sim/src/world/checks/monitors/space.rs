@@ -1,11 +1,13 @@
 //! A member stays within its memory limit, and frees space by itself with `--auto-free-space`.
 
+use holdfast_core::base::Instant;
 use holdfast_core::boundary::{Effect, FurtherOutput, Input, StreamOp};
 use holdfast_core::memory::{MemoryAccount, peak_bytes_max};
 use holdfast_core::request::Alarm;
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 
 use super::{After, Before, Monitor, Verdict, require};
+use crate::world::checks::Turn;
 
 /// The chunks of the history have the size of production, which a simulated limit has no room for.
 const CHUNKS_BYTES: u64 = 32 << 10;
@@ -21,11 +23,42 @@ pub struct Space {
     has_full_prefix: bool,
     /// The ticks for which the member has led without any proposal or new entry.
     idle_ticks: u64,
+    /// Since when its alarm has had no reason, and it has had a leader but no proposal.
+    needless_alarm_since: Option<Instant>,
     /// The watchers that are requested in this turn. One that also ends in it appears in no account.
     create_count: u64,
 }
 
+/// A member disarms its alarm when it is less full. It measures that at the start of a turn, so this has a margin.
+const ROOMY_PERCENT: u64 = 85;
+/// How often a member decides about its space within the retention.
+const DECISIONS_PER_RETENTION: u64 = 30;
+
 impl Space {
+    /// Checks that a member with room proposes the end of its alarm at its next decision, also as a follower.
+    fn check_alarm(&mut self, after: &After<'_>, percent: u64, retention_ns: u64) -> Verdict {
+        let Turn { node, gauges, has_tick, .. } = *after.turn;
+        let has_needless_alarm =
+            percent < ROOMY_PERCENT && node.state().alarms.contains(&(node.id(), Alarm::NoSpace));
+        let could_propose = || {
+            gauges.has_leader
+                && after.is_booted
+                && !node.is_replaying()
+                && !node.state().follows_etcd()
+                && !after.may_have_dropped()
+                && node.configuration().is_some()
+        };
+        if !has_needless_alarm || gauges.proposals > 0 || !could_propose() {
+            self.needless_alarm_since = None;
+            return Ok(());
+        }
+
+        let waited_ns = after.turn.now.since_ns(*self.needless_alarm_since.get_or_insert(after.turn.now));
+        let is_due = has_tick && waited_ns > retention_ns / DECISIONS_PER_RETENTION;
+        require!("no_progress", !is_due, "does not disarm its alarm although it is {percent} % full");
+        Ok(())
+    }
+
     fn check_relief(&mut self, after: &After<'_>, account: &MemoryAccount, retention_ns: u64) -> Verdict {
         let turn = after.turn;
         let state = turn.node.state();
@@ -35,6 +68,8 @@ impl Space {
             of_quota.max(after.plan.memory_limit_bytes.map_or(0, of_limit))
         };
         let percent = fullness(account, state.kv.bytes());
+        self.check_alarm(after, percent, retention_ns)?;
+
         if turn.outputs.iter().any(|output| matches!(output, FurtherOutput::FreeingSpace { .. })) {
             let is_pressed = fullness(&self.account, after.before.bytes_in_use) >= 80
                 || self.has_full_prefix

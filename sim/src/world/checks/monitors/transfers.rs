@@ -1,6 +1,6 @@
 //! A leader keeps the window of each snapshot full, repeats its chunks after a pause, and gives up on a silent member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{Effect, Input, Note};
@@ -20,8 +20,11 @@ pub struct Transfers {
     by_member: BTreeMap<MemberId, Transfer>,
     /// The last id that each member has received.
     ids: BTreeMap<MemberId, u64>,
-    /// Whether the members have changed in this term. Chunks then wait for the disk, so their times show nothing.
-    may_be_held: bool,
+    /// The receivers of transfers during which the members have changed. Chunks then wait for the leader's disk, so
+    /// their times show nothing.
+    held: BTreeSet<MemberId>,
+    /// The transfers that have become held in the last turn.
+    pub newly_held_count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -104,10 +107,11 @@ impl Monitor for Transfers {
     fn on_effect(&mut self, _: &After<'_>, effect: &Effect) -> Verdict {
         match effect {
             Effect::Note(Note::LostLeader { .. }) => *self = Transfers::default(),
-            _ if self.may_be_held => {}
             Effect::Note(Note::SnapshotSending { to, .. }) => {
+                self.held.remove(to);
                 self.by_member.insert(*to, Transfer::default());
             }
+            Effect::Send { to, .. } if self.held.contains(to) => {}
             Effect::Send { to, message: PeerMessage::SnapshotChunk(chunk) } => self.on_chunk(*to, chunk)?,
             _ => {}
         }
@@ -121,9 +125,12 @@ impl Monitor for Transfers {
             |index| after.logs.iter().filter_map(|log| log.at(index)).find(|entry| entry.term == gauges.term);
         let entry_at = |index| after.log.at(index).or_else(|| of_followers(index));
         let is_change = |index| entry_at(index).is_some_and(|entry| entry.kind == EntryKind::Conf);
+        self.newly_held_count = 0;
         if gauges.is_leader && (after.before.applied + 1..=gauges.committed).any(is_change) {
-            *self = Transfers { may_be_held: true, ..Transfers::default() };
+            self.newly_held_count = self.by_member.len();
+            self.held.extend(std::mem::take(&mut self.by_member).into_keys());
         }
+
         let sizes = &after.plan.sizes;
         // Without any progress, a transfer may end earlier: the time for which it has waited to begin counts too.
         let running = self.by_member.values().filter(|transfer| transfer.acknowledged_count > 0);
