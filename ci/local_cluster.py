@@ -1,4 +1,4 @@
-"""A cluster of real processes on the loopback interface, of Holdfast or of etcd. `bad_disks.py` uses it."""
+"""A cluster of real processes, of Holdfast or of etcd. By default, they listen on the loopback interface."""
 
 import base64
 import http.client
@@ -54,7 +54,7 @@ class Cluster:
         self.folder = folder
         self.members = list(range(size))
         self.client_ports = [free_port() for _ in self.members]
-        self.peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in self.members]
+        self.peer_urls = [f"http://{self.host(member)}:{free_port()}" for member in self.members]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.extra_flags: dict[int, list[str]] = {}
         self.grows = False
@@ -62,8 +62,14 @@ class Cluster:
     def directory(self, member: int) -> Path:
         return self.folder / f"m{member}"
 
+    def host(self, member: int) -> str:
+        return "127.0.0.1"
+
     def url(self, member: int) -> str:
-        return f"http://127.0.0.1:{self.client_ports[member]}"
+        return f"http://{self.host(member)}:{self.client_ports[member]}"
+
+    def listen_peer_url(self, member: int) -> str:
+        return self.peer_urls[member]
 
     def identity_flags(self, member: int) -> list[str]:
         known_urls = self.peer_urls[: member + 1] if self.grows else self.peer_urls
@@ -78,18 +84,20 @@ class Cluster:
     def is_running(self, member: int) -> bool:
         return member in self.processes and self.processes[member].poll() is None
 
+    def command(self, member: int) -> list[str]:
+        return [
+            str(self.product.server),
+            *self.identity_flags(member),
+            f"--listen-peer-urls={self.listen_peer_url(member)}",
+            f"--listen-client-urls={self.url(member)}",
+            f"--advertise-client-urls={self.url(member)}",
+            *self.extra_flags.get(member, []),
+        ]
+
     def start(self, *members: int) -> None:
         for member in (member for member in members if not self.is_running(member)):
-            command = [
-                str(self.product.server),
-                *self.identity_flags(member),
-                f"--listen-peer-urls={self.peer_urls[member]}",
-                f"--listen-client-urls={self.url(member)}",
-                f"--advertise-client-urls={self.url(member)}",
-                *self.extra_flags.get(member, []),
-            ]
             with (self.folder / f"m{member}.log").open("a") as log:
-                self.processes[member] = subprocess.Popen(command, stdout=log, stderr=log, env={})
+                self.processes[member] = subprocess.Popen(self.command(member), stdout=log, stderr=log, env={})
 
     def start_all(self) -> None:
         self.start(*self.members)
@@ -118,11 +126,14 @@ class Cluster:
     def run_tool(self, suffix: str, *arguments: str) -> None:
         subprocess.run([self.product.tool(suffix), *arguments], check=True, capture_output=True, timeout=60, env={})
 
-    def call(self, member: int, method: str, key: bytes) -> dict[str, Any] | None:
+    def call(self, member: int, method: str, key: bytes, timeout_s: float = 2) -> dict[str, Any] | None:
+        return self.post(member, f"kv/{method}", {"key": base64.b64encode(key).decode()}, timeout_s)
+
+    def post(self, member: int, path: str, request: dict[str, str], timeout_s: float) -> dict[str, Any] | None:
         """Returns None unless the request succeeds."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.client_ports[member], timeout=2)
+        connection = http.client.HTTPConnection(self.host(member), self.client_ports[member], timeout=timeout_s)
         try:
-            connection.request("POST", f"/v3/kv/{method}", json.dumps({"key": base64.b64encode(key).decode()}))
+            connection.request("POST", f"/v3/{path}", json.dumps(request))
             response = connection.getresponse()
             return dict(json.load(response)) if response.status == http.client.OK else None
         except (OSError, http.client.HTTPException):
