@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::link::{Base, ClockStep, Head, Moment, Verdict};
 use crate::names::{BaseName, LinkName, Name, Reservation};
 use crate::objects::{Damage, Fault, Objects, ReadError, unless_damaged};
+use crate::read_ahead::ReadAhead;
 
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
@@ -44,6 +45,7 @@ impl Catalog {
 
     /// Like `read`, with the bases that `--keep` has given up. A copy that never deletes still has them.
     pub fn read_all(objects: &dyn Objects) -> Result<Catalog, ReadError> {
+        let objects = &ReadAhead::new(objects)?;
         let mut catalog = Catalog::read(objects)?;
         for generation in &mut catalog.generations {
             generation.add_outdated_bases(objects)?;

@@ -1,7 +1,7 @@
 //! Steps of the uploader's clock, and the times that they make ambiguous.
 //!
 //! A replay relies on the samples passing a time exactly once. That holds for each time that no step has skipped or
-//! repeated, and all others are refused.
+//! repeated, and all others are refused. Only after a `Detour` are skipped times shown once, and can be restored.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -28,6 +28,35 @@ pub struct Ambiguous {
     /// The samples on both sides of each jump over it.
     pub around: Vec<Moment>,
     is_repeated: bool,
+    detours: Vec<Detour>,
+}
+
+/// A clock has jumped far ahead, and has been corrected. Without this case, a year's error would cost a year.
+#[derive(Clone, Debug)]
+pub(crate) struct Detour {
+    /// From the jump to its correction, by the right clock and by the wrong one.
+    right_ms: RangeInclusive<i64>,
+    wrong_ms: RangeInclusive<i64>,
+}
+
+impl Detour {
+    fn of(jump: ClockStep, correction: ClockStep) -> Option<Detour> {
+        let between =
+            |one: i64, other: i64, margin_ms| one.min(other) - margin_ms..=one.max(other) + margin_ms;
+        let right_ms = between(jump.from_ms, correction.to_ms, 0);
+        let wrong_ms = between(jump.to_ms, correction.from_ms, Moment::PRECISION_MS);
+
+        (!jump.is_back() && right_ms.end() < wrong_ms.start()).then_some(Detour { right_ms, wrong_ms })
+    }
+
+    pub fn has_shown(&self, unix_ms: i64) -> bool {
+        self.wrong_ms.contains(&unix_ms)
+    }
+
+    /// Whether it had ended when the right clock showed this time.
+    pub fn is_before(&self, unix_ms: i64) -> bool {
+        *self.right_ms.end() < unix_ms
+    }
 }
 
 impl ClockStep {
@@ -81,13 +110,32 @@ impl ClockStep {
 impl Generation {
     /// The times that the clock has skipped or repeated, and those between a step and its correction.
     pub fn ambiguous_times(&self) -> Vec<RangeInclusive<i64>> {
+        let times_of =
+            |(step, correction): (ClockStep, Option<ClockStep>)| match self.detour(step, correction) {
+                Some(Detour { right_ms, wrong_ms }) => vec![right_ms, wrong_ms],
+                None => vec![step.times_with(correction.unwrap_or(step))],
+            };
+        self.corrected_steps().flat_map(times_of).collect()
+    }
+
+    /// The detours whose samples come before a time, although they show a later one.
+    pub(crate) fn detours_over(&self, unix_ms: i64) -> Vec<Detour> {
+        let detours = self.corrected_steps().filter_map(|(step, correction)| self.detour(step, correction));
+        detours.filter(|detour| detour.is_before(unix_ms) && unix_ms < *detour.wrong_ms.start()).collect()
+    }
+
+    /// Each step, with the next one if that corrects it.
+    fn corrected_steps(&self) -> impl Iterator<Item = (ClockStep, Option<ClockStep>)> {
         let mut steps = self.clock_steps.iter().copied().peekable();
-        let mut times = Vec::new();
-        while let Some(step) = steps.next() {
-            let correction = steps.next_if(|next| next.corrects(step));
-            times.push(step.times_with(correction.unwrap_or(step)));
-        }
-        times
+        std::iter::from_fn(move || {
+            let step = steps.next()?;
+            Some((step, steps.next_if(|next| next.corrects(step))))
+        })
+    }
+
+    fn detour(&self, step: ClockStep, correction: Option<ClockStep>) -> Option<Detour> {
+        let may_be_merged = self.clock_steps.len() >= STEPS_MAX;
+        Detour::of(step, correction.filter(|_| !may_be_merged)?)
     }
 
     pub fn is_ambiguous(&self, unix_ms: i64) -> bool {
@@ -108,7 +156,7 @@ impl Ambiguous {
         unix_ms: i64,
     ) -> Result<Option<Ambiguous>, ReadError> {
         let is_recorded = generation.is_ambiguous(unix_ms);
-        let mut found = Ambiguous::default();
+        let mut found = Ambiguous { detours: generation.detours_over(unix_ms), ..Ambiguous::default() };
 
         for (at, base) in generation.bases.iter().enumerate() {
             let next = generation.bases.get(at + 1);
@@ -153,7 +201,8 @@ impl Ambiguous {
             .is_some_and(|step| step.times().contains(&unix_ms));
         let passes = (previous.unix_ms..next.unix_ms).contains(&unix_ms);
 
-        self.is_repeated |= goes_back;
+        self.is_repeated |=
+            goes_back && !self.detours.iter().any(|detour| detour.has_shown(previous.unix_ms));
         if passes && next.unix_ms - previous.unix_ms <= Moment::PRECISION_MS {
             self.shown.push(previous);
         } else if passes || goes_back {

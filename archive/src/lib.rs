@@ -19,6 +19,7 @@ pub mod fingerprint;
 pub mod link;
 pub mod names;
 pub mod objects;
+mod read_ahead;
 pub mod replay;
 pub mod reservations;
 pub mod restore;

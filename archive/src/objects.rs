@@ -37,7 +37,7 @@ pub enum ReadError {
     /// The store has failed, so nothing is known about the object. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The object needs another key, or a later release.
+    /// The object needs another key, other rights, or a later release.
     #[error("{0}")]
     Unreadable(String),
     #[error(transparent)]

@@ -7,6 +7,7 @@ use holdfast_core::mvcc::Record;
 
 use crate::catalog::Generation;
 use crate::chain::Chain;
+use crate::clock::Detour;
 use crate::link::{Base, Change, Contents, Moment, Sample, TableChanges};
 use crate::objects::{BaseState, Damage, Objects, ReadError, unless_damaged};
 use crate::tables::Tables;
@@ -36,14 +37,18 @@ pub(crate) struct Replay<K> {
     pub later_tables: Option<TableChanges>,
     /// Damaged objects that the replay has met.
     pub damage: Vec<Damage>,
+    /// Why newer bases could not be read, although they may be intact.
+    pub unread_bases: Vec<ReadError>,
     goal: Goal,
+    /// Those whose samples come before the goal, although they show a later time.
+    detours: Vec<Detour>,
     /// The moment of the base.
     start: Moment,
     /// The first sample after the goal.
     next: Option<Moment>,
     /// The changes of which it is not known yet whether they are complete, and before the goal.
     pending: VecDeque<Change>,
-    /// The tables were read before the base was made.
+    /// The tables were read before the base was made, or at an unknown time.
     has_older_tables: bool,
 }
 
@@ -74,7 +79,7 @@ impl Goal {
 }
 
 impl<K: Keys> Replay<K> {
-    /// Begins with the newest intact base before the goal.
+    /// Begins with the newest base before the goal that is intact and can be read.
     pub fn run(
         objects: &dyn Objects,
         generation: &Generation,
@@ -82,11 +87,17 @@ impl<K: Keys> Replay<K> {
         empty: &K,
     ) -> Result<Self, ReplayError> {
         let mut damage = Vec::new();
+        let mut unread_bases = Vec::new();
         let next_base = generation.bases.iter().map(Base::moment).find(|moment| !goal.includes(*moment));
         for base in generation.bases.iter().rev().filter(|base| goal.includes(base.moment())) {
             let mut keys = empty.clone();
             let read = objects.base(generation.number, &base.file, &mut |record| keys.apply(record));
+            if let Err(error @ ReadError::Unreadable(_)) = read {
+                unread_bases.push(error);
+                continue;
+            }
             let Some(state) = unless_damaged(read, &mut damage)? else { continue };
+
             let replay = Replay {
                 keys,
                 base: state,
@@ -94,13 +105,23 @@ impl<K: Keys> Replay<K> {
                 tables: None,
                 later_tables: None,
                 damage,
+                unread_bases,
                 goal,
+                detours: if let Goal::Time(unix_ms) = goal {
+                    generation.detours_over(unix_ms)
+                } else {
+                    Vec::new()
+                },
                 start: base.moment(),
                 next: None,
                 pending: VecDeque::new(),
                 has_older_tables: false,
             };
             return replay.follow(Chain::after(objects, generation, base), next_base);
+        }
+
+        if let Some(newest) = unread_bases.into_iter().next() {
+            return Err(newest.into());
         }
         if damage.is_empty() {
             damage.clone_from(&generation.damage);
@@ -122,7 +143,10 @@ impl<K: Keys> Replay<K> {
                     || self.next.is_some_and(|next| self.moment.stands_for(unix_ms, next))
             }
         };
-        if !is_reached {
+        if !is_reached && !self.ends_in_detour() {
+            if let Some(newest) = self.unread_bases.into_iter().next() {
+                return Err(newest.into());
+            }
             let why = Unreachable {
                 damage: self.damage,
                 before: Some(self.moment),
@@ -132,6 +156,19 @@ impl<K: Keys> Replay<K> {
         }
         self.tables.take_if(|_| self.has_older_tables);
         Ok(self)
+    }
+
+    /// Whether no sample of the corrected clock confirms the result, which may then be of another time than the goal.
+    pub fn ends_in_detour(&self) -> bool {
+        self.detours.iter().any(|detour| !detour.is_before(self.moment.unix_ms))
+    }
+
+    /// The right clock may later show the same times. But its first sample comes before those, as does a base.
+    fn is_of_detour(&self, sample: Moment) -> bool {
+        let precedes_base = self.moment == self.start && sample.revision <= self.start.revision;
+        self.detours.iter().any(|detour| {
+            detour.has_shown(sample.unix_ms) && (precedes_base || !detour.is_before(self.moment.unix_ms))
+        })
     }
 
     fn apply_link(&mut self, link: Contents) {
@@ -149,16 +186,20 @@ impl<K: Keys> Replay<K> {
 
     fn apply_sample(&mut self, sample: Sample) {
         let moment = sample.moment.not_before(self.start);
-        if self.next.is_some() || !self.goal.includes(moment) {
+        let is_of_detour = self.is_of_detour(sample.moment);
+        if self.next.is_some() || !(self.goal.includes(moment) || is_of_detour) {
             self.next.get_or_insert(moment);
             self.later_tables = self.later_tables.take().or(sample.tables);
             return;
         }
+
         self.advance_to(moment.revision);
-        self.moment.unix_ms = moment.unix_ms;
+        if !is_of_detour {
+            self.moment.unix_ms = moment.unix_ms;
+        }
         if let Some(changes) = sample.tables.filter(|changes| changes.is_complete || self.tables.is_some()) {
             self.tables.get_or_insert_default().apply(changes);
-            self.has_older_tables = sample.moment.revision < self.start.revision;
+            self.has_older_tables = sample.moment.revision < self.start.revision || is_of_detour;
         }
     }
 

@@ -36,6 +36,8 @@ pub struct Restored {
     pub records: Vec<Record>,
     /// Damaged objects without which the moment could be restored.
     pub damage: Vec<Damage>,
+    /// Why newer bases could not be read. The moment could be restored without them.
+    pub unread_bases: Vec<ReadError>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,15 +87,23 @@ impl Restored {
         let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
 
         // The last sample may come from a clock that was behind, and whose uploader has recorded no correction.
-        if let Goal::Time(unix_ms) = goal
-            && unix_ms - replay.moment.unix_ms > Moment::PRECISION_MS
-            && generation.is_ambiguous(replay.moment.unix_ms)
-        {
+        let is_doubtful = |unix_ms: i64| {
+            unix_ms - replay.moment.unix_ms > Moment::PRECISION_MS
+                && generation.is_ambiguous(replay.moment.unix_ms)
+        };
+        if replay.ends_in_detour() || matches!(goal, Goal::Time(unix_ms) if is_doubtful(unix_ms)) {
             return Err(RestoreError::Ambiguous(Ambiguous::next_to(replay.moment)));
         }
 
         let Replay {
-            keys, base: BaseState { backup, version }, moment, tables, later_tables, damage, ..
+            keys,
+            base: BaseState { backup, version },
+            moment,
+            tables,
+            later_tables,
+            damage,
+            unread_bases,
+            ..
         } = replay;
         let mut records: Vec<Record> = keys.records.into_values().collect();
         records.sort_unstable_by_key(|record| (record.main, record.sub));
@@ -136,6 +146,7 @@ impl Restored {
             had_alarms,
             records,
             damage,
+            unread_bases,
         })
     }
 }

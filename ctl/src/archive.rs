@@ -187,6 +187,12 @@ impl Archive {
     fn unread(&self, name: Name, error: impl Into<OpenError>) -> ReadError {
         match error.into() {
             OpenError::Io(error) if error.kind() == io::ErrorKind::NotFound => Fault::Missing.of(name),
+            // S3 also denies access to an object in cold storage. An uploader waits for that to end.
+            OpenError::Io(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && self.progress.is_some() =>
+            {
+                ReadError::Unreadable(self.failed("read", name)(error).to_string())
+            }
             OpenError::Io(error) => self.failed("read", name)(error),
             OpenError::Altered => Fault::Altered.of(name),
             OpenError::Key(why) => ReadError::Unreadable(format!("{}/{name} {why}", self.target)),

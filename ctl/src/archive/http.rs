@@ -1,7 +1,8 @@
 //! Sends the requests of `object_store` with our own HTTP and TLS, each on a connection of its own.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -32,7 +33,7 @@ const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// How long other requests may take. The size of their responses is unknown.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The time between two lines about errors.
+/// The time between two lines about errors, and until a slow request is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
@@ -95,28 +96,49 @@ impl Http {
             Method::PUT => WRITE_TIMEOUT + Duration::from_secs(length / BYTES_PER_SECOND_MIN),
             _ => TIMEOUT,
         };
-        let exchange = http_client::send(connector.connect().await?, request, RESPONSE_BYTES_MAX);
-        let late =
-            |_| io::Error::other(format!("{server} has not responded within {} seconds", limit.as_secs()));
-        timeout(limit, exchange).await.map_err(late)?
+        let mut exchange =
+            pin!(async { http_client::send(connector.connect().await?, request, RESPONSE_BYTES_MAX).await });
+
+        let began = Instant::now();
+        loop {
+            if let Ok(response) = timeout(REPORT_INTERVAL, &mut exchange).await {
+                return response;
+            }
+
+            let waited = began.elapsed();
+            let late = format!("{server} has not responded within {} seconds", waited.as_secs());
+            if waited >= limit {
+                return Err(io::Error::other(late));
+            }
+            self.report(&late);
+        }
     }
 
     /// Reports a passing error. Returns whether any request has had a response.
     fn note(&self, result: &io::Result<Response<Bytes>>) -> bool {
-        let mut history = self.history.lock().expect("no panic while it is held");
-        history.has_response |= result.is_ok();
+        self.history().has_response |= result.is_ok();
+        let has_response = self.history().has_response;
 
-        let error = match result {
-            Ok(response) => response.status().is_server_error().then(|| response.status().to_string()),
-            Err(error) => history.has_response.then(|| error.to_string()),
-        };
-        if let Some(error) = error.filter(|_| self.reports_errors)
-            && history.reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL)
-        {
-            history.reported_at = Some(Instant::now());
-            print_error_line(&format!("Waiting for the store: {error}"));
+        match result {
+            Ok(response) if response.status().is_server_error() => {
+                self.report(&response.status().to_string())
+            }
+            Err(error) if has_response => self.report(&error.to_string()),
+            _ => {}
         }
-        history.has_response
+        has_response
+    }
+
+    fn report(&self, why: &str) {
+        let mut history = self.history();
+        if self.reports_errors && history.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            history.reported_at = Some(Instant::now());
+            print_error_line(&format!("Waiting for the store: {why}"));
+        }
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().expect("no panic while it is held")
     }
 }
 

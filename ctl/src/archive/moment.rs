@@ -67,6 +67,9 @@ impl Choice {
         for damage in &restored.damage {
             print_error_line(&format!("Warning: {damage}, but these keys can be restored without it."));
         }
+        for error in &restored.unread_bases {
+            print_error_line(&format!("Warning: {error}. An earlier base and its deltas are used instead."));
+        }
         if let (Goal::Time(_), Some(step)) = (self.goal, generation.clock_steps.last()) {
             let [from, to] = [step.from_ms, step.to_ms].map(time_text);
             print_error_line(&format!(

@@ -62,6 +62,14 @@ impl World {
         }
     }
 
+    pub fn check_time_is_restored(&self, unix_ms: i64) {
+        let generation = self.catalog().generations.pop().expect("there is a backup");
+        let goal = Goal::Time(unix_ms);
+
+        let restored = Restored::read(&self.store, &generation, goal, &KeyRange::all());
+        self.check_restored(&generation, goal, &restored.expect("the time has one meaning"));
+    }
+
     fn goals_around(&mut self, Span { first, last, .. }: &Span) -> Vec<Goal> {
         let mut around = |low: i64, high: i64| {
             let [a, b] = [(); 2].map(|()| self.rng.between(low as u64, high as u64) as i64);

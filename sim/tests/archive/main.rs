@@ -122,6 +122,29 @@ fn corrected_clock_leads_to_no_other_moment() {
 }
 
 #[test]
+fn clock_that_was_a_year_ahead_blocks_no_later_time() {
+    const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+
+    for seed in 0..20 {
+        let mut world = World::new(seed, false);
+        world.processes.truncate(1);
+        world.settings.keep = 0;
+        world.processes[0].uploader = Uploader::new(world.settings);
+
+        world.run_calmly(30_000);
+        world.processes[0].clock_ahead_ms += YEAR_MS;
+        world.run_calmly(2000);
+        world.processes[0].clock_ahead_ms -= YEAR_MS;
+        let corrected_ms = world.unix_ms();
+        world.run_calmly(60_000);
+
+        for later_ms in [5000, 20_000, 50_000] {
+            world.check_time_is_restored(corrected_ms + later_ms);
+        }
+    }
+}
+
+#[test]
 fn lower_keep_makes_room_in_a_store_that_takes_no_link() {
     for seed in 0..20 {
         let mut world = World::new(seed, false);

@@ -79,6 +79,19 @@ fn restore_names_its_token_and_what_it_repeats_or_leaves_out() {
     assert!(restore("--bump-revision=100").contains("-18-2adc62b6.db is newer than the links"));
 }
 
+#[test]
+fn restore_writes_its_snapshot_to_a_pipe() {
+    let mut site = Site::new(Program::holdfast(), &[]);
+    let mut command = Command::new(built("holdfastutl"));
+    command.args(["snapshot", "restore", "--mark-compacted", "--bump-revision=100", "--output=-"]);
+
+    let output = command.arg(format!("{GOLDEN}/plain")).output().expect("it is built");
+    fs::write(site.path("piped.db"), output.stdout).expect("scratch is writable");
+
+    site.restore("piped.db");
+    assert_later_state(&site);
+}
+
 fn check_archive(archive: &str, status_file: &str) {
     // A restore writes to its archive, so it gets a copy.
     let mut site = Site::new(Program::holdfast(), &[]);

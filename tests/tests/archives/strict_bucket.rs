@@ -7,6 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use holdfast_tests::process::Program;
+use holdfast_tests::wait::block_until;
 
 use super::site::Site;
 
@@ -18,6 +19,8 @@ struct Bucket {
     key_id: &'static str,
     /// So many requests get the status 503.
     outage_count: u32,
+    /// Objects that are listed, but cannot be read.
+    denied: Vec<String>,
 }
 
 impl Bucket {
@@ -59,7 +62,9 @@ impl Bucket {
         } else if is_put {
             self.objects.insert(name.to_owned(), body);
             200
-        } else if let Some(object) = self.objects.get(name) {
+        } else if let Some(object) =
+            self.objects.get(name).filter(|_| !self.denied.iter().any(|it| it == name))
+        {
             return (if head.contains("range: ") { 206 } else { 200 }, object.clone());
         } else {
             403
@@ -75,8 +80,8 @@ impl Bucket {
     }
 }
 
-#[test]
-fn backup_outlives_renewed_keys_and_a_restore_outlives_an_outage() {
+/// Returns a bucket, and a site whose tools use it.
+fn start_bucket() -> (Arc<Mutex<Bucket>>, Site) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     let shared = Arc::new(Mutex::new(Bucket::default()));
@@ -87,11 +92,37 @@ fn backup_outlives_renewed_keys_and_a_restore_outlives_an_outage() {
             served.lock().expect("no panic").serve(stream).ok();
         }
     });
-    let bucket = || shared.lock().expect("no panic");
 
     let mut site = Site::new(Program::holdfast(), &[]);
     site.variables =
         vec![("AWS_CONFIG_FILE", "config".into()), ("AWS_ENDPOINT_URL", format!("http://{address}"))];
+    (shared, site)
+}
+
+#[test]
+fn restore_uses_an_earlier_base_if_the_newer_ones_are_denied() {
+    let (shared, mut site) = start_bucket();
+    let bucket = || shared.lock().expect("no panic");
+    let config = format!("[default]\nregion={REGION}\naws_access_key_id=id\naws_secret_access_key=s\n");
+    fs::write(site.path("config"), config).expect("scratch is writable");
+    bucket().key_id = "id";
+
+    let mut uploader = site.upload("--every=1s --keep=1000 s3://bucket");
+    site.ctl("put k v");
+    let base_count = uploader.count("Snapshot saved");
+    block_until("there are two more bases", || uploader.count("Snapshot saved") >= base_count + 2);
+    assert!(uploader.stop(), "{}", uploader.log());
+
+    let bases = Vec::from_iter(bucket().objects.keys().filter(|name| name.ends_with(".db")).cloned());
+    bucket().denied = bases[1..].to_vec();
+    site.restore("s3://bucket");
+    assert_eq!(site.ctl("get k"), "k\nv\n");
+}
+
+#[test]
+fn backup_outlives_renewed_keys_and_a_restore_outlives_an_outage() {
+    let (shared, mut site) = start_bucket();
+    let bucket = || shared.lock().expect("no panic");
     let set_keys = |id: &'static str, more: &str| {
         let text =
             format!("[default]\nregion={REGION}\naws_access_key_id={id}\naws_secret_access_key=s\n{more}");

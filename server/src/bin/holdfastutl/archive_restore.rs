@@ -160,8 +160,26 @@ fn write_state(restored: Restored, mut file: &File) -> io::Result<()> {
     file.write_all(&hash.finalize())
 }
 
+/// The path that stands for the standard output.
+pub const STANDARD_OUTPUT: &str = "-";
+
+/// A snapshot is not written in order, so it is completed in a temporary file.
+fn print(fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    let mut file = tempfile::tempfile()?;
+    fill(&file)?;
+    file.rewind()?;
+
+    io::copy(&mut file, &mut io::stdout())?;
+    io::stdout().flush()
+}
+
 /// Creates a snapshot file. It gets its name when it is complete, and replaces no other.
 pub fn save(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> CommandResult {
+    if path.as_os_str() == STANDARD_OUTPUT {
+        return print(fill)
+            .map_err(|error| Exit::error(format!("write the snapshot: {}", error_text(&error))));
+    }
+
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let create = || {
         let partial = tempfile::NamedTempFile::new_in(directory)?;

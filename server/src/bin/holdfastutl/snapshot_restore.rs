@@ -4,7 +4,7 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use holdfast_core::members::Bootstrap;
@@ -38,8 +38,11 @@ const INITIAL_MEMORY_MAP_SIZE: Flag<u64> = Flag::uint("initial-memory-map-size",
 const MARK_COMPACTED: Flag<bool> =
     Flag::bool("mark-compacted", "mark all earlier revisions as compacted (requires --bump-revision)");
 const NAME: Flag<String> = Flag::text("name", "default", "name of this member");
-const OUTPUT: Flag<String> =
-    Flag::text("output", "", "from an archive, write this snapshot file instead of a data directory");
+const OUTPUT: Flag<String> = Flag::text(
+    "output",
+    "",
+    "from an archive, write this snapshot file instead of a data directory; - is stdout",
+);
 pub const UNIQUE: Flag<bool> = Flag::bool(
     "unique",
     "take the revision and the ids from the clock, so that no earlier restore has used them",
@@ -211,7 +214,11 @@ async fn export(parsed: &ParsedArgs, source: Source, mut options: RestoreOptions
         [DATA_DIR.spec, INITIAL_CLUSTER.spec, INITIAL_CLUSTER_TOKEN.spec, NAME.spec, WAL_DIR.spec];
     parsed.refuse_flags(&of_members, "a restore into a data directory, and not with --output")?;
     let path = PathBuf::from(parsed.os_text(OUTPUT));
-    if path.exists() {
+    if path.as_os_str() == archive_restore::STANDARD_OUTPUT {
+        if io::stdout().is_terminal() {
+            return Err(Exit::error("--output=-: a snapshot is binary, so redirect it to a file or a pipe"));
+        }
+    } else if path.exists() {
         return Err(Exit::error(format!("--output={}: the file exists", path.display())));
     }
 
