@@ -185,3 +185,18 @@ async fn member_serves_and_stops_while_its_collector_is_silent() {
     server.terminate();
     assert!(server.log().contains("closed etcd server"), "{}", server.log_tail());
 }
+
+#[tokio::test]
+async fn collector_may_listen_on_a_socket_file() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let path = scratch.path().join("otel.sock");
+    let collector = tokio::net::UnixListener::bind(&path).expect("scratch is writable");
+    let address = format!("--distributed-tracing-address=unix://{}", path.display());
+    let flags = ["--enable-distributed-tracing", &address, "--distributed-tracing-sampling-rate=1000000"];
+    let server = Server::start(Program::holdfast(), scratch.path(), &flags);
+
+    Client::new(&server.endpoint()).put("k", "v").await.expect("served");
+
+    let accepted = tokio::time::timeout(std::time::Duration::from_secs(60), collector.accept()).await;
+    assert!(accepted.is_ok(), "the member does not connect: {}", server.log_tail());
+}

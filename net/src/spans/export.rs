@@ -17,6 +17,9 @@ use super::otlp::{Attribute, ExportRequest, Resource, ResourceSpans, Scope, Scop
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
+/// As in Go's gRPC, it precedes the path of a socket file.
+const UNIX_SCHEME: &str = "unix:";
+
 /// A span usually has 100 to 200 bytes, and at most 1,500.
 const QUEUED_SPANS_MAX: usize = 4096;
 const BATCH_SPANS_MAX: usize = 1024;
@@ -28,6 +31,7 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub struct Exporter {
+    url: String,
     endpoint: Endpoint,
     resource: Resource,
     queue: mpsc::Receiver<Vec<u8>>,
@@ -37,7 +41,12 @@ pub struct Exporter {
 
 /// Whether a collector can have this address.
 pub fn is_address(text: &str) -> bool {
-    text.parse::<Authority>().is_ok_and(|address| address.port().is_some() && !text.contains('@'))
+    match text.strip_prefix(UNIX_SCHEME) {
+        Some(path) => !path.trim_start_matches('/').is_empty(),
+        None => {
+            text.parse::<Authority>().is_ok_and(|address| address.port().is_some() && !text.contains('@'))
+        }
+    }
 }
 
 impl Exporter {
@@ -49,8 +58,9 @@ impl Exporter {
         samples_per_million: u32,
     ) -> (Tracer, Exporter) {
         let host = if address.starts_with(':') { "localhost" } else { "" };
-        let endpoint =
-            Endpoint::from_shared(format!("http://{host}{address}")).expect("the address was checked");
+        let scheme = if address.starts_with(UNIX_SCHEME) { "" } else { "http://" };
+        let url = format!("{scheme}{host}{address}");
+        let endpoint = Endpoint::from_shared(url.clone()).expect("the address was checked");
 
         let mut attributes = vec![Attribute::new("service.name", service_name)];
         if !instance_id.is_empty() {
@@ -58,7 +68,7 @@ impl Exporter {
         }
 
         let (sender, queue) = mpsc::channel(QUEUED_SPANS_MAX);
-        let exporter = Exporter { endpoint, resource: Resource { attributes }, queue, client: None };
+        let exporter = Exporter { url, endpoint, resource: Resource { attributes }, queue, client: None };
         (Tracer { samples_per_million, queue: sender }, exporter)
     }
 
@@ -80,7 +90,7 @@ impl Exporter {
                 Ok(()) => {}
                 Err(status) => {
                     if !std::mem::replace(&mut has_failed, true) {
-                        let address = self.endpoint.uri().to_string();
+                        let address = &self.url;
                         warn!(address, error = status.message(), "cannot export traces; spans are dropped");
                     }
                     self.client = None;

@@ -25,7 +25,9 @@ impl Traces {
         let Some(settings) = &config.monitoring.traces else { return Ok(None) };
         let TraceSettings { address, service_name, instance_id, samples_per_million } = settings;
         if !is_address(address) {
-            warn!("nothing is traced, because --distributed-tracing-address is not HOST:PORT");
+            warn!(
+                "nothing is traced, because --distributed-tracing-address is neither HOST:PORT nor unix://PATH"
+            );
             return Ok(None);
         }
 
