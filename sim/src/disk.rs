@@ -205,14 +205,21 @@ impl SimDisk {
 
     /// The whole file as a reader sees it.
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
-        let file = &self.files[self.names.get(name)?];
-        let length = file.length as usize;
-        let mut bytes = Vec::with_capacity(length);
-        for (number, page) in file.pages.range(..length.div_ceil(PAGE) as u32) {
-            bytes.resize(*number as usize * PAGE, 0);
-            bytes.extend_from_slice(&page[..PAGE.min(length - bytes.len())]);
+        self.read_at(name, 0, self.length(name)?)
+    }
+
+    /// A part of a file. `None`: the file is missing or too short.
+    pub fn read_at(&self, name: &str, offset: u64, len: u64) -> Option<Vec<u8>> {
+        let file = Some(&self.files[self.names.get(name)?]).filter(|file| offset + len <= file.length)?;
+        let (start, end) = (offset as usize, (offset + len) as usize);
+
+        let mut bytes = Vec::with_capacity(end - start);
+        for (number, page) in file.pages.range((start / PAGE) as u32..end.div_ceil(PAGE) as u32) {
+            let page_start = *number as usize * PAGE;
+            bytes.resize(page_start.saturating_sub(start), 0);
+            bytes.extend_from_slice(&page[start.saturating_sub(page_start)..PAGE.min(end - page_start)]);
         }
-        bytes.resize(length, 0);
+        bytes.resize(end - start, 0);
         Some(bytes)
     }
 

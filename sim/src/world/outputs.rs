@@ -19,9 +19,7 @@ impl World {
                 FurtherOutput::ReadCheckpoint { index, offset, len } => {
                     self.env.marks.hit(Mark::SnapshotReadFromFile);
                     let machine = &mut self.machines[m];
-                    let file = machine.disk.read(&checkpoint_file(index)).unwrap_or_default();
-                    let bytes =
-                        file.get(offset as usize..(offset + len) as usize).map(Bytes::copy_from_slice);
+                    let bytes = machine.disk.read_at(&checkpoint_file(index), offset, len).map(Bytes::from);
                     let node = &mut machine.process.as_mut().expect("it is running").node;
                     node.pass(FurtherInput::CheckpointRead(
                         bytes.ok_or_else(|| "the file is too short".to_owned()),
