@@ -100,7 +100,7 @@ pub struct Checks {
     pub takeover: Takeover,
     forced_start: Option<disasters::ForcedStart>,
     pub troubles: Troubles,
-    /// The newest log that any leader has had.
+    /// No leader has had a newer log.
     newest_log: monitors::LogEnd,
     /// The member that has campaigned as soon as it gave up the leader of a term. A restore repeats terms, so the key
     /// begins with the number of leaders so far.

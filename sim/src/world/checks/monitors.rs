@@ -297,7 +297,8 @@ impl Checks {
     pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
         let m = turn.member;
         self.members[m].last_index_max = self.members[m].last_index_max.max(turn.gauges.last_index);
-        if turn.gauges.is_leader {
+        // A leader may log entries in the turn in which it steps down.
+        if turn.gauges.is_leader || self.statuses[m].led {
             let log_end = LogEnd { term: turn.gauges.term, index: turn.gauges.last_index };
             self.newest_log = self.newest_log.max(log_end);
         }
