@@ -229,7 +229,7 @@ pub fn check(
             _ if entry.by.user.is_empty() => {
                 op.credentials == Credentials::None
                     || span.clone().any(|position| !accounts(position).is_enabled)
-                    || equals_anonymous_request(history, op)
+                    || equals_anonymous_request(history, model, own_floors, op, *position)
                     || may_be_of_the_member(history, op, entry)
             }
             _ => {
@@ -269,11 +269,20 @@ fn is_known_since(model: &Model, mut span: RangeInclusive<usize>, entry: &LogEnt
     span.any(|position| model.accounts_at(position).revision == entry.by.auth_revision)
 }
 
-/// Whether another client without credentials sent an equal request to the same run of the member. Each of the two may
-/// then own the other's entry.
-fn equals_anonymous_request(history: &History, op: &Op) -> bool {
-    history.ops.iter().any(|other| {
-        other.run == op.run && other.credentials == Credentials::None && other.request == op.request
+/// Whether the same run of the member has received an equal request without credentials, or while auth was off. Each of
+/// the two may then own the other's entry.
+fn equals_anonymous_request(
+    history: &History,
+    model: &Model,
+    own_floors: &[usize],
+    op: &Op,
+    position: usize,
+) -> bool {
+    history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
+        let was_auth_off = || (*own_floor..position).any(|position| !model.accounts_at(position).is_enabled);
+        other.run == op.run
+            && other.request == op.request
+            && (other.credentials == Credentials::None || was_auth_off())
     })
 }
 
