@@ -15,6 +15,7 @@ mod counters;
 pub mod describe;
 pub mod disk;
 pub mod disk_ops;
+pub mod exceptions;
 pub mod history;
 pub mod marks;
 pub mod oracle;
@@ -33,8 +34,6 @@ mod allocator;
 pub mod coverage;
 #[cfg(not(madsim))]
 pub mod crash_states;
-#[cfg(not(madsim))]
-pub mod exceptions;
 #[cfg(not(madsim))]
 pub mod pairs;
 #[cfg(not(madsim))]
