@@ -181,7 +181,9 @@ fn assert_refused(member: &mut Server) {
     for _ in 0..2 {
         member.spawn();
         assert!(!member.wait_end().success());
-        assert!(member.log_tail().contains("holdfastctl member replace"), "{}", member.log_tail());
+        let remedy =
+            "keep this directory; see docs/operate/troubleshooting.md#the-data-directory-is-empty-or-old";
+        assert!(member.log_tail().contains(remedy), "{}", member.log_tail());
         assert!(!accept_loss(member, &["--yes"]).status.success());
     }
 }

@@ -176,10 +176,10 @@ fn incomplete_or_replaced_log_is_refused() {
         ("rm data/member/wal/*2.wal".to_owned(), "instead of segment 2"),
         ("rm data/member/wal/*1.wal".to_owned(), "entry 1 is needed"),
         (replace("other"), "the log belongs to member"),
-        (replace("earlier"), "--skip-hash-check"),
+        (replace("earlier"), "lost files, see docs/operate/troubleshooting.md"),
         (format!("{AS_EARLIER_RELEASE}; {}", replace("earlier")), "an earlier cluster with the same ids"),
         (format!("{AS_EARLIER_RELEASE}; {}", replace("older")), "the log is an older copy"),
-        (replace("older"), "to start a single member with this log and lose the rest, remove"),
+        (replace("older"), "see docs/operate/troubleshooting.md#the-log-is-not-the-right-one"),
     ] {
         machine.sh(&format!("rm -r data; cp -r whole data; {accident}"));
         machine.assert_refused(&mut server, &[text]);
@@ -307,7 +307,10 @@ fn earlier_copy_that_is_copied_back_starts_or_names_the_remedy() {
     assert_eq!(value(&mut server), "1");
     run(&mut server, 2, "3");
     machine.sh("cp -r backup/. data");
-    machine.assert_refused(&mut server, &["an earlier copy must replace both directories"]);
+    machine.assert_refused(
+        &mut server,
+        &["put back the files", "for an earlier copy or lost files, see docs/operate/troubleshooting.md"],
+    );
     machine.sh("rm -r data; cp -r backup data");
     assert_eq!(value(&mut server), "1");
 }

@@ -33,7 +33,6 @@ pub mod watermark_writer;
 
 use std::future::Future;
 use std::io;
-use std::path::Path;
 
 use bytes::Bytes;
 use holdfast_core::disk::DiskOp;
@@ -58,16 +57,6 @@ pub trait Disk: Clone + Send + 'static {
     fn read_uncached(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
         self.read(path, offset, len)
     }
-}
-
-/// What to do if the missing files of the data directory `dir` cannot be put back.
-pub(crate) fn remedy_for_lost_data(dir: &Path) -> String {
-    format!(
-        "if the files are lost, keep the rest; while a majority runs without this member, replace it with `holdfastctl \
-         member replace`; otherwise use a backup, or `holdfastutl snapshot restore {} --skip-hash-check`, which \
-         saves what is left",
-        dir.display()
-    )
 }
 
 #[cfg(not(madsim))]

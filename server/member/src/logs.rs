@@ -11,6 +11,7 @@ pub mod event_log;
 pub mod welcome;
 
 pub(crate) mod entries;
+pub(crate) mod manual;
 pub(crate) mod requests;
 
 mod format;

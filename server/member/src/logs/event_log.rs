@@ -14,6 +14,8 @@ use holdfast_net::core_handle::ServerInfo;
 use holdfast_net::peer::{CLUSTER_MISMATCH, MEMBER_MISMATCH, PeerNote, SENDER_REMOVED, VERSION_MISMATCH};
 use tracing::{debug, error, info, warn};
 
+use super::manual::{DATA_DIFFERS, NO_SPACE};
+
 /// Writes an event of the node as a log line, except for the one that `auto_compaction` writes.
 pub fn write(note: &Note, identity: &ServerInfo) {
     let id = identity.member_id;
@@ -115,15 +117,16 @@ fn write_alarm(member: MemberId, alarm: Alarm, is_raised: bool) {
     if !is_raised {
         return info!("member-id" = member, alarm = name, "alarm disarmed");
     }
+
     let remedy = match alarm {
-        Alarm::NoSpace => {
-            "only reads and deletes are served: delete keys, compact, then disarm the alarm; with --auto-free-space, \
-             members compact and disarm by themselves"
-        }
-        Alarm::Corrupt => {
-            "only reads are served: save a backup of each member, then follow `holdfastctl cluster`"
-        }
-        Alarm::None => "",
+        Alarm::NoSpace => format!(
+            "only reads and deletes are served: delete keys, compact, then disarm the alarm; see {NO_SPACE}"
+        ),
+        Alarm::Corrupt => format!(
+            "only reads are served: save a backup of each member, then follow `holdfastctl cluster`; see \
+             {DATA_DIFFERS}"
+        ),
+        Alarm::None => String::new(),
     };
     warn!("member-id" = member, alarm = name, remedy, "alarm raised");
 }

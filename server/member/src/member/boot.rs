@@ -27,11 +27,11 @@ use thiserror::Error;
 use tracing::{error, info, warn};
 
 use crate::config::{ClusterError, ClusterSettings, ClusterState, Discovery, ServerConfig, Url};
+use crate::disk::Disk;
 use crate::disk::read_ahead::ReadAhead;
-use crate::disk::{Disk, remedy_for_lost_data};
 #[doc(hidden)]
 pub use crate::host::Progress;
-use crate::journal::SIZE_FILE;
+use crate::logs::manual::{DAMAGED_FILES, WRONG_LOG};
 use crate::member::run::Host;
 use crate::peers::join::{self, FirstStart, Joined};
 #[cfg(not(madsim))]
@@ -70,12 +70,12 @@ impl StartError {
     pub fn explain(&self, dir: &Path, log: &Path) -> String {
         let member = dir.join("member");
         let put_back = format!(
-            "put back the files that this member has left in {} and {}; an earlier copy must replace both directories, \
-             because newer files stay if it is copied over them, so move them away first and keep them",
+            "put back the files that this member has left in {} and {}, and keep the rest; for an earlier copy or \
+             lost files, see",
             member.display(),
             log.display()
         );
-        let lost = remedy_for_lost_data(dir);
+
         match self {
             StartError::Recover(RecoverError::UnknownFile { .. }) => {
                 format!("{self}; give the file its name back, or move it out of {}", log.display())
@@ -83,20 +83,17 @@ impl StartError {
             StartError::Recover(RecoverError::Read { .. } | RecoverError::NewerState { .. }) => {
                 self.to_string()
             }
-            StartError::Loss(Loss::OlderLog { .. } | Loss::OtherHistory) => format!(
-                "{self}; {put_back}; to start a single member with this log and lose the rest, remove {} and {}; \
-                 {lost}",
-                member.join(watermark::FILE).display(),
-                member.join(SIZE_FILE).display()
-            ),
+            StartError::Loss(Loss::OlderLog { .. } | Loss::OtherHistory) => {
+                format!("{self}; {put_back} {WRONG_LOG}")
+            }
             StartError::Loss(Loss::OtherOwner { .. }) => {
                 format!("{self}; mount the right disk, or correct --data-dir; a copy cannot replace a member")
             }
-            StartError::Recover(_) | StartError::Loss(_) => format!("{self}; {put_back}; {lost}"),
+            StartError::Recover(_) | StartError::Loss(_) => format!("{self}; {put_back} {DAMAGED_FILES}"),
             StartError::Boot(BootError::LogStartsTooLate { .. } | BootError::CommittedLost { .. }) => {
                 format!(
-                    "the data directory is refused and left untouched: {self}; a file in {} is missing; {put_back}; \
-                     {lost}",
+                    "the data directory is refused and left untouched: {self}; a file in {} is missing; {put_back} \
+                     {DAMAGED_FILES}",
                     member.join(checkpoint::files::DIR).display()
                 )
             }

@@ -31,6 +31,7 @@ use crate::config::ServerConfig;
 use crate::disk::data_dir::MEMBER;
 use crate::event::Event;
 use crate::host::worker;
+use crate::logs::manual::COMPARISON_WITH_ETCD;
 use crate::metrics::Metrics;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -184,9 +185,7 @@ impl EtcdComparison {
                 error!(
                     revision,
                     "the data of this member differs from that of etcd; it serves no clients and does not lead, but \
-                     still \
-                     votes, so keep it running; either side may be wrong, so save a backup of each member before you \
-                     replace one"
+                     still votes; keep it running, and save a backup of each member; see {COMPARISON_WITH_ETCD}"
                 );
                 *keys = Finding::Different;
                 self.core_handle.close();

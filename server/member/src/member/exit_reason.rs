@@ -4,6 +4,7 @@ use holdfast_core::boundary::{FORCED_OUT, OUTDATED_DATA};
 use holdfast_net::peer::REMOVED;
 
 use crate::event::DiskFailure;
+use crate::logs::manual::OLD_DIRECTORY;
 
 /// Why the loop ended without `Event::Stop`. The text is one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -30,11 +31,10 @@ impl ExitReason {
 }
 
 /// What to consider before the remedy in the reason for a halt. The others may be the ones that have lost their data.
-fn caution(why: &str) -> &'static str {
+fn caution(why: &str) -> String {
     if why.ends_with(OUTDATED_DATA) {
-        ", but check the data of the cluster first, and keep this directory; while a majority runs, \
-         `holdfastctl member replace` does that"
+        format!(", but check the data of the cluster first, and keep this directory; see {OLD_DIRECTORY}")
     } else {
-        ""
+        String::new()
     }
 }

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::config::{ClusterError, ClusterSettings, MemberUrls, Url};
+use crate::logs::manual::OLD_DIRECTORY;
 
 /// How long a joining member waits for a list that contains its addition.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,7 +81,7 @@ pub enum Refusal {
     Mismatch { members: String, why: String },
     #[error(
         "member {0:x} has already been bootstrapped: its data directory was lost or replaced; mount its disk, or \
-         correct --data-dir; if the data is gone, remove the member and add it again under a new id"
+         correct --data-dir; if the data is gone, see {OLD_DIRECTORY}"
     )]
     AlreadyStarted(MemberId),
     #[error(

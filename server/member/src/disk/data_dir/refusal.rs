@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::disk::remedy_for_lost_data;
+use crate::logs::manual::{MISSING_DIRECTORY, MOVE_FROM_ETCD};
 
 /// Why a data directory cannot be used. Each text is one line for the operator.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Refusal {
     #[error(
-        "{} contains data of etcd ({} was found) and is not changed; to convert it, start with --from-etcd, or move \
-         the data to another --data-dir with `etcdctl snapshot save` and `holdfastutl snapshot restore`, or with \
-         `etcdctl make-mirror`", dir.display(), found.display()
+        "{} contains data of etcd ({} was found) and is not changed; to convert it, start with --from-etcd; for \
+         other ways, see {MOVE_FROM_ETCD}",
+        dir.display(), found.display()
     )]
     RealEtcd { dir: PathBuf, found: PathBuf },
     #[error("{} is in use by another process (its lock is held)", dir.display())]
@@ -28,22 +28,20 @@ pub enum Refusal {
     OtherLog { requested: PathBuf, found: PathBuf },
     #[error(
         "the log of this member is missing: {} has no segments, but {} shows that the member has run before; mount the \
-         disk of the log, or set --wal-dir to the directory that has it; {}",
-        log.display(), proof.display(), remedy_for_lost_data(dir)
+         disk of the log, or set --wal-dir to the directory that has it; if the log is lost, see \
+         {MISSING_DIRECTORY}",
+        log.display(), proof.display()
     )]
     MissingLog { dir: PathBuf, log: PathBuf, proof: PathBuf },
     #[error(
         "the data directory of this member is missing: {log} has a log, but {dir} has no files of a member; mount its \
-         disk, or correct --data-dir; if the directory is lost, `mkdir -p {dir}/member/ckpt` lets the member start \
-         from the log alone, provided that the log is complete; to start as a new member, move the files in {log} away \
-         and keep them",
+         disk, or correct --data-dir; if the directory is lost, see {MISSING_DIRECTORY}",
         dir = dir.display(), log = log.display()
     )]
     MissingData { dir: PathBuf, log: PathBuf },
     #[error(
         "{dir} is a copy of {original}, and would write to its log in {log}; copy that directory too, and set \
-         --wal-dir \
-         to the copy; if {dir} replaces the original, remove the link {original}/member/wal",
+         --wal-dir to the copy; if {dir} replaces the original, remove the link {original}/member/wal",
         dir = dir.display(), original = original.display(), log = log.display()
     )]
     Copy { dir: PathBuf, original: PathBuf, log: PathBuf },

@@ -33,7 +33,8 @@ fn directory_of_real_etcd_is_refused_and_untouched() {
         let before = listing(dir.path());
         let refusal = DataDir::open(dir.path(), None).expect_err("the directory has data of etcd");
         assert!(matches!(refusal, Refusal::RealEtcd { .. }), "{refusal}");
-        assert!(refusal.to_string().contains("snapshot restore"), "{refusal}");
+        assert!(refusal.to_string().contains("start with --from-etcd"), "{refusal}");
+        assert!(refusal.to_string().ends_with("migration.md#move-from-etcd"), "{refusal}");
         assert_eq!(listing(dir.path()), before);
     }
 }
