@@ -8,6 +8,7 @@ mod plot;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub const OURS: &str = "holdfast";
 pub const ETCD: &str = "etcd";
@@ -175,9 +176,10 @@ impl Ratio {
     }
 }
 
-/// Three digits, or all digits before the point, in groups.
+/// Three digits, or all digits before the point, in groups. Zero has one digit.
 fn number(value: f64) -> String {
     let decimals = match value.abs() {
+        0.0 => 0,
         size if size >= 100.0 => 0,
         size if size >= 10.0 => 1,
         _ => 2,

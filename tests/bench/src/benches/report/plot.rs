@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::rows::{Row, Section};
+use super::verdict::Verdict;
 use super::{ETCD, OURS, Ratio, Results};
 use crate::benches::outage::{COURSE, COURSE_KILL_STEP, COURSE_STEP_MS, COURSE_STEPS};
 
@@ -36,6 +37,8 @@ pub fn plot(results: &Results, section: &Section) -> String {
     put(format_args!(r#"<text x="{LEFT}" y="14" fill="{BETTER}">← Holdfast is better</text>"#));
     let end = WIDTH - RIGHT;
     put(format_args!(r#"<text x="{end}" y="14" fill="{WORSE}" text-anchor="end">etcd is better →</text>"#));
+    let middle = x(1.0);
+    put(format_args!(r#"<text x="{middle}" y="14" fill="{AXIS}" text-anchor="middle">grey: level</text>"#));
     for (tick, name) in TICKS {
         let (x, colour) = (x(tick), if tick == 1.0 { AXIS } else { GRID });
         put(format_args!(r#"<path d="M{x:.1} {TOP}V{bottom}" stroke="{colour}"/>"#));
@@ -43,7 +46,11 @@ pub fn plot(results: &Results, section: &Section) -> String {
     }
     for (at, &(row, Ratio { median, span: (low, high) })) in rows.iter().enumerate() {
         let y = TOP + ROW_HEIGHT * (at as f64 + 0.5);
-        let colour = if median <= 1.0 { BETTER } else { WORSE };
+        let colour = match results.verdict(row) {
+            Some(Verdict::Holdfast) => BETTER,
+            Some(Verdict::Etcd) => WORSE,
+            Some(Verdict::Level) | None => AXIS,
+        };
         let (label, text_y) = (row.label.replace('&', "&amp;").replace('<', "&lt;"), y + 4.0);
         put(format_args!(r#"<text x="{}" y="{text_y}" text-anchor="end">{label}</text>"#, LEFT - 10.0));
         let [from, to] = [low, high].map(x);

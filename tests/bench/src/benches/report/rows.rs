@@ -46,7 +46,7 @@ impl Row {
     }
 }
 
-/// From this heading on, the page is written by hand, as it is before the first section.
+/// From this heading on, the page is written by hand, as is its method.
 pub const OTHER_MEASUREMENTS: &str = "\n## Other measurements\n";
 
 pub const SECTIONS: &[Section] = &[
