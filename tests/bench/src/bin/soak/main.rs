@@ -13,6 +13,7 @@ mod load;
 mod plot;
 mod registers;
 mod site;
+mod trend;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
