@@ -12,6 +12,7 @@ pub mod command;
 pub mod console;
 mod diagnosis;
 mod earlier_names;
+pub mod exit;
 pub mod go;
 pub mod output;
 mod probe;
@@ -33,7 +34,7 @@ use cli::parsed_args::ParsedArgs;
 use cli::spec::Spec;
 use cli::{find, parse, unknown, usage};
 use exit::{CommandResult, Exit};
-pub use holdfast_client::{exit, log};
+pub use holdfast_client::log;
 use output::{print, print_error_line};
 
 /// Runs the program with the commands in `root` and the command line of this process.

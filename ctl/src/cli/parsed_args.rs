@@ -14,7 +14,7 @@ use super::find::Path;
 use super::globals;
 use super::parse::{self, ARGUMENTS};
 use super::spec::{Flag, FlagSpec, Kind};
-use crate::exit::{Code, Exit};
+use crate::exit::{Code, Exit, bad_connection};
 use crate::go::csv;
 use crate::output::Printer;
 
@@ -163,7 +163,7 @@ impl ParsedArgs {
 
     async fn client(&self, config: Config) -> Result<(Client, Printer), Exit> {
         let printer = self.printer()?;
-        Ok((Client::new(config).await?, printer))
+        Ok((Client::connect(config).await.map_err(bad_connection)?, printer))
     }
 
     /// Like `connect`, but calls end at the deadline of `--command-timeout`.

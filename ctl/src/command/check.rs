@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{Code, CommandResult, Exit};
+use crate::exit::{Code, CommandResult, Exit, bad_connection};
 use crate::output::print_line;
 
 /// Timeout of each request that cleans up.
@@ -81,7 +81,7 @@ async fn compact(client: &Client, revision: i64) -> CommandResult {
 async fn defragment(client: &Client) -> CommandResult {
     for endpoint in &client.config().endpoints {
         print_line(&format!("Defragmenting {endpoint:?}"))?;
-        let one = Client::new(client.config().at(endpoint)).await?;
+        let one = Client::connect(client.config().at(endpoint)).await.map_err(bad_connection)?;
         one.until(Instant::now() + CLEANUP_TIMEOUT).defragment(pb::DefragmentRequest {}).await?;
         print_line(&format!("Defragmented {endpoint:?}"))?;
     }

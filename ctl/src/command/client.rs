@@ -10,7 +10,7 @@ use super::top::live::ask_members;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 
 const FOR: Flag<Duration> = Flag::duration("for", "10m0s", "how long the client is blocked, at most a week");
 
@@ -67,7 +67,7 @@ async fn send(parsed: &ParsedArgs, request: DisconnectRequest) -> CommandResult 
     };
     let printer = parsed.printer()?;
     let timeouts = Timeouts::of(parsed);
-    let client = Client::new(globals::config(parsed).await?).await?;
+    let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
     let overview = Observer::new(client.clone(), timeouts).locate().await?;
 
     let members = ask_members(&client, &overview, timeouts.call, |mut service| {

@@ -25,7 +25,7 @@ use self::problem::Problem;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 
 const WATCH: Flag<u64> =
     Flag::uint("watch", "0", "refresh at this interval, in seconds, until interrupted").if_bare("2");
@@ -56,7 +56,8 @@ async fn cluster(parsed: &ParsedArgs) -> CommandResult {
     }
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
-    let mut observer = Observer::new(Client::new(config).await?, Timeouts::of(parsed));
+    let client = Client::connect(config).await.map_err(bad_connection)?;
+    let mut observer = Observer::new(client, Timeouts::of(parsed));
     observer.hashed_bytes_max = hashes::BYTES_MAX;
     let interval = Duration::from_secs(parsed.get(WATCH));
     if !interval.is_zero() {

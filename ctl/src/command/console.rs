@@ -6,7 +6,7 @@ use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::console::Console;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::{print_error_line, print_line};
 use crate::signals::Signals;
 
@@ -31,7 +31,7 @@ async fn console(parsed: &ParsedArgs) -> CommandResult {
     }
     let port =
         u16::try_from(parsed.get(PORT)).map_err(|_| Exit::arguments("--port: the highest port is 65535"))?;
-    let client = Client::new(globals::config(parsed).await?).await?;
+    let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
     let mut signals = Signals::new().map_err(Exit::error)?;
     let url = Console::new(client, Timeouts::of(parsed), parsed.get(WRITE)).serve(port).await?;
     print_error_line("Open this address in a browser, and keep it secret. Ctrl-C ends the console.");

@@ -9,7 +9,7 @@ use super::endpoint::{CLUSTER, endpoints};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::{print_error_line, print_line};
 
 pub static SPEC: Spec =
@@ -30,7 +30,7 @@ async fn defrag(parsed: &ParsedArgs) -> CommandResult {
     parsed.printer()?;
     let mut failed = false;
     for endpoint in endpoints(parsed, &config).await? {
-        let client = Client::new(config.at(&endpoint)).await?;
+        let client = Client::connect(config.at(&endpoint)).await.map_err(bad_connection)?;
         let began = Instant::now();
         let client = client.until(began + parsed.get(globals::COMMAND_TIMEOUT));
         let response = client.defragment(pb::DefragmentRequest {}).await;

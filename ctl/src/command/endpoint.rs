@@ -11,7 +11,7 @@ use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::diagnosis;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::{Health, Located, print_error_line};
 
 pub static SPEC: Spec = Spec::holder(
@@ -60,7 +60,7 @@ pub async fn endpoints(parsed: &ParsedArgs, config: &Config) -> Result<Vec<Strin
     if !parsed.get(CLUSTER) {
         return Ok(config.endpoints.clone());
     }
-    let client = Client::new(config.clone()).await.map_err(|exit| Exit { code: 1, ..exit })?;
+    let client = Client::connect(config.clone()).await.map_err(Exit::error)?;
     let response =
         client.until(parsed.deadline()).member_list(pb::MemberListRequest { linearizable: true }).await;
     let response = response.map_err(|error| {
@@ -92,9 +92,9 @@ async fn health(parsed: &ParsedArgs) -> CommandResult {
 async fn health_of(config: Config, endpoint: String, timeout: std::time::Duration) -> Health {
     let unhealthy =
         |took: String, error: String| Health { endpoint: endpoint.clone(), healthy: false, took, error };
-    let client = match Client::new(config).await {
+    let client = match Client::connect(config).await {
         Ok(client) => client,
-        Err(exit) => return unhealthy(String::new(), exit.text.unwrap_or_default()),
+        Err(error) => return unhealthy(String::new(), error.to_string()),
     };
     let began = Instant::now();
     let client = client.until(began + timeout);
@@ -130,7 +130,7 @@ async fn status(parsed: &ParsedArgs) -> CommandResult {
     let mut all = Vec::new();
     let mut failed = false;
     for endpoint in endpoints(parsed, &config).await? {
-        let client = Client::new(config.at(&endpoint)).await?;
+        let client = Client::connect(config.at(&endpoint)).await.map_err(bad_connection)?;
         let client = client.until(Instant::now() + parsed.get(globals::COMMAND_TIMEOUT));
         match client.status(pb::StatusRequest {}).await {
             Ok(response) => all.push(Located { endpoint, response }),
@@ -154,7 +154,7 @@ async fn hash_kv(parsed: &ParsedArgs) -> CommandResult {
     let mut all = Vec::new();
     let mut last_error = None;
     for endpoint in endpoints(parsed, &config).await? {
-        let client = Client::new(config.at(&endpoint)).await?;
+        let client = Client::connect(config.at(&endpoint)).await.map_err(bad_connection)?;
         let client = client.until(Instant::now() + parsed.get(globals::COMMAND_TIMEOUT));
         match client.hash_kv(pb::HashKvRequest { revision }).await {
             Ok(response) => all.push(Located { endpoint, response }),

@@ -18,7 +18,7 @@ use pb::request_op::Request as Op;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_line;
 
 /// Number of keys in one response.
@@ -102,7 +102,7 @@ async fn make_mirror(parsed: &ParsedArgs) -> CommandResult {
     let [destination] = words.as_slice() else {
         return Err(Exit::arguments("make-mirror takes one destination argument"));
     };
-    let to = Client::new(destination_config(parsed, destination)?).await?;
+    let to = Client::connect(destination_config(parsed, destination)?).await.map_err(bad_connection)?;
     let (from, _) = parsed.connect_to_stay().await?;
     let no_prefix = parsed.get(NO_DEST_PREFIX);
     let dest_prefix = text(parsed, DEST_PREFIX);

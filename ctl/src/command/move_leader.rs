@@ -7,7 +7,7 @@ use super::member_arg::MemberArg;
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::LeaderMoved;
 
 pub static SPEC: Spec =
@@ -31,7 +31,8 @@ async fn move_leader(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     for endpoint in &config.endpoints {
-        let client = Client::new(config.at(endpoint)).await?.until(parsed.deadline());
+        let client = Client::connect(config.at(endpoint)).await.map_err(bad_connection)?;
+        let client = client.until(parsed.deadline());
         let status = client.status(pb::StatusRequest {}).await?;
         let member = status.header.map_or(0, |header| header.member_id);
         if member == status.leader {

@@ -25,7 +25,7 @@ use super::refresh;
 use crate::cli::globals::{self, Timeouts};
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 
 const LIMIT: Flag<u64> = Flag::uint("limit", "10", "maximum number of prefixes, and of clients, to show");
 const WATCH: Flag<u64> =
@@ -90,7 +90,7 @@ async fn top(parsed: &ParsedArgs) -> CommandResult {
     let config = globals::config(parsed).await?;
     let printer = parsed.printer()?;
     let timeouts = Timeouts::of(parsed);
-    let client = Client::new(config).await?;
+    let client = Client::connect(config).await.map_err(bad_connection)?;
     let mut observer = Observer::new(client.clone(), timeouts);
     let count_max = usize::try_from(parsed.get(LIMIT)).unwrap_or(usize::MAX);
     let interval = Duration::from_secs(parsed.get(WATCH));

@@ -52,15 +52,17 @@ pub struct Connector {
 impl Connector {
     /// Uses TLS if the endpoint requires it, or if it leaves the choice to the flags and they enable it.
     pub fn new(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Result<Connector, String> {
+        Ok(Connector::to(endpoint, configured))
+    }
+
+    /// Like `new`, which never fails, without the `Result` of its public signature.
+    pub(crate) fn to(endpoint: Endpoint, configured: Option<Arc<tls::Config>>) -> Connector {
         let tls = match endpoint.security {
             Security::Plain => None,
             Security::AsConfigured => configured,
-            Security::Tls => Some(match configured {
-                Some(config) => config,
-                None => Arc::new(tls::Config::system_roots()?),
-            }),
+            Security::Tls => Some(configured.unwrap_or_else(|| Arc::new(tls::Config::of_system()))),
         };
-        Ok(Connector { endpoint: Arc::new(endpoint), tls, handshake: Arc::default(), reconnects: true })
+        Connector { endpoint: Arc::new(endpoint), tls, handshake: Arc::default(), reconnects: true }
     }
 
     /// The URI that requests to this endpoint begin with.

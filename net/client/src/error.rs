@@ -1,4 +1,4 @@
-//! Errors of calls, in the words of etcd's client.
+//! Errors of calls and of the creation of a client, in the words of etcd's client.
 //!
 //! Source: etcd 3.7.4 client/v3/client.go (ContextError), api/v3rpc/rpctypes (Error).
 
@@ -7,6 +7,7 @@ use std::fmt;
 use holdfast_core::status::Status as Refusal;
 use tonic::{Code, Status};
 
+/// Why a call has failed.
 #[derive(Clone, Debug)]
 pub enum CallError {
     /// The server has responded with an error.
@@ -102,10 +103,21 @@ impl fmt::Display for CallError {
 
 impl std::error::Error for CallError {}
 
-impl From<CallError> for crate::exit::Exit {
-    fn from(error: CallError) -> crate::exit::Exit {
-        crate::exit::Exit::error(error)
-    }
+/// Why a client cannot be created.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConnectError {
+    /// The configuration allows longer requests than responses.
+    #[error(
+        "gRPC message recv limit ({receive_bytes_max} bytes) must be greater than send limit ({send_bytes_max} bytes)"
+    )]
+    SendLimitTooHigh { send_bytes_max: usize, receive_bytes_max: usize },
+    /// The list of endpoints is empty.
+    #[error("etcdclient: no available endpoints")]
+    NoEndpoints,
+    /// The password is wrong, or no endpoint can be reached to check it.
+    #[error(transparent)]
+    Login(CallError),
 }
 
 #[doc(hidden)]

@@ -1,8 +1,13 @@
-//! Exit codes and error messages, as in etcdctl.
+//! The definitions of the types in `holdfast_ctl::exit`, which is the path to use.
+//!
+//! The client itself does not use them. They are in this crate because programs for earlier commits call `Client::new`,
+//! which returns an `Exit`, and Rust allows a method only in the crate of its type.
 //!
 //! Source: etcd 3.7.4 pkg/cobrautl/error.go.
 
 use std::fmt;
+
+use crate::CallError;
 
 /// Exit codes. 0 is success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +47,12 @@ impl Exit {
     /// An error whose text has been printed already.
     pub fn silent(code: u8) -> Exit {
         Exit { code, text: None }
+    }
+}
+
+impl From<CallError> for Exit {
+    fn from(error: CallError) -> Exit {
+        Exit::error(error)
     }
 }
 

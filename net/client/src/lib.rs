@@ -7,6 +7,7 @@ pub mod discovery;
 mod earlier_names;
 pub mod endpoint;
 pub mod error;
+#[doc(hidden)]
 pub mod exit;
 pub mod keys;
 pub mod lease;
@@ -34,12 +35,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 pub use self::endpoint::Endpoint;
-pub use self::error::CallError;
+pub use self::error::{CallError, ConnectError};
 use self::pool::Pool;
 #[doc(hidden)]
 pub use self::protection::ChannelError;
 use self::unary::{decode, send};
-use crate::exit::{Code, Exit};
 
 /// Maximum length of a sent message, unless `--max-request-bytes` is set.
 const SEND_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -129,40 +129,33 @@ struct Caller {
 
 impl Client {
     /// Starts to connect to all endpoints. This waits for a connection only if there is a password to check.
-    ///
-    /// Errors: there are no endpoints, TLS cannot be configured, the password is wrong, or no endpoint can be reached
-    /// to check it.
-    pub async fn new(config: Config) -> Result<Client, Exit> {
+    pub async fn connect(config: Config) -> Result<Client, ConnectError> {
         Client::open(config, true).await
     }
 
-    /// Like `new`, but a connection that has ended is not replaced. So an endpoint is always the same process.
+    /// Like `connect`, but a connection that has ended is not replaced. So an endpoint is always the same process.
     #[doc(hidden)]
-    pub async fn without_reconnection(config: Config) -> Result<Client, Exit> {
+    pub async fn without_reconnection(config: Config) -> Result<Client, ConnectError> {
         Client::open(config, false).await
     }
 
-    async fn open(config: Config, reconnects: bool) -> Result<Client, Exit> {
-        if config.receive_bytes_max > 0 && config.send_bytes_max > config.receive_bytes_max {
-            return Err(Exit::new(
-                Code::BadConnection,
-                format!(
-                    "gRPC message recv limit ({} bytes) must be greater than send limit ({} bytes)",
-                    config.receive_bytes_max, config.send_bytes_max
-                ),
-            ));
+    async fn open(config: Config, reconnects: bool) -> Result<Client, ConnectError> {
+        let Config { send_bytes_max, receive_bytes_max, .. } = config;
+        if receive_bytes_max > 0 && send_bytes_max > receive_bytes_max {
+            return Err(ConnectError::SendLimitTooHigh { send_bytes_max, receive_bytes_max });
         }
+
         let config = Arc::new(config);
-        let pool = Pool::open(Arc::clone(&config), reconnects)
-            .map_err(|text| Exit::new(Code::BadConnection, text))?;
+        let pool = Pool::open(Arc::clone(&config), reconnects)?;
         let caller =
             Caller { identity: config.identity.clone(), token: Mutex::default(), requires_leader: false };
         let client = Client { config, pool: Arc::new(pool), caller: Arc::new(caller), deadline: None };
+
         let bounded = match client.config.dial_timeout {
             Duration::ZERO => client.clone(),
             dial_timeout => client.clone().until(Instant::now() + dial_timeout),
         };
-        bounded.authenticate().await.map_err(|error| Exit::new(Code::BadConnection, error))?;
+        bounded.authenticate().await.map_err(ConnectError::Login)?;
         Ok(client)
     }
 
@@ -317,9 +310,9 @@ impl Client {
         self.set_endpoints(&endpoints)
     }
 
-    /// Replaces the endpoints of this client and its clones. Errors: none of them is usable.
+    /// Replaces the endpoints of this client and its clones. Errors: the list is empty.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), CallError> {
-        self.pool.set_endpoints(endpoints).map_err(CallError::Own)
+        self.pool.replace_endpoints(endpoints).map_err(|error| CallError::Own(error.to_string()))
     }
 
     /// The endpoints that are in use.

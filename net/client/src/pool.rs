@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use super::connect::Connector;
 use super::error::innermost;
-use super::{CallError, Config, Endpoint, KEEPALIVE_TIMEOUT};
+use super::{CallError, Config, ConnectError, Endpoint, KEEPALIVE_TIMEOUT};
 use crate::log;
 
 /// Limits of the pauses between two attempts to connect.
@@ -87,12 +87,8 @@ pub struct Pool {
 impl Pool {
     /// Starts to connect to all endpoints.
     ///
-    /// Errors: there are no endpoints, or one requires TLS and the trusted authorities cannot be read.
-    pub fn new(config: Arc<Config>) -> Result<Pool, String> {
-        Pool::open(config, true)
-    }
-
-    pub(crate) fn open(config: Arc<Config>, reconnects: bool) -> Result<Pool, String> {
+    /// Errors: there are no endpoints.
+    pub(crate) fn open(config: Arc<Config>, reconnects: bool) -> Result<Pool, ConnectError> {
         let now = Instant::now();
         let after = |timeout: Duration| (!timeout.is_zero()).then(|| now + timeout);
         let pool = Pool {
@@ -105,7 +101,8 @@ impl Pool {
             reconnects,
             config,
         };
-        pool.set_endpoints(&pool.config.endpoints)?;
+
+        pool.replace_endpoints(&pool.config.endpoints)?;
         // Clients that start at the same time should not all begin with the same member.
         pool.next.store(rand::random_range(0..pool.endpoint_count()), Ordering::Relaxed);
         Ok(pool)
@@ -113,34 +110,36 @@ impl Pool {
 
     /// Replaces the endpoints. Connections to endpoints that are not in the new list close when their calls have ended.
     ///
-    /// Errors: there are no endpoints, or one requires TLS and the trusted authorities cannot be read. The old
-    /// endpoints are kept then.
-    pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), String> {
+    /// Errors: the list is empty. The old endpoints are kept then.
+    pub(crate) fn replace_endpoints(&self, endpoints: &[String]) -> Result<(), ConnectError> {
         if endpoints.is_empty() {
-            return Err("etcdclient: no available endpoints".to_owned());
+            return Err(ConnectError::NoEndpoints);
         }
+
         let known = self.members().clone();
         let mut members = Vec::new();
         for endpoint in endpoints {
             members.push(match known.iter().find(|member| member.endpoint == *endpoint) {
                 Some(member) => Arc::clone(member),
-                None => Arc::new(self.connect(endpoint)?),
+                None => Arc::new(self.connect(endpoint)),
             });
         }
+
         *self.members.write().unwrap_or_else(PoisonError::into_inner) = members;
         self.changed.send_replace(());
         Ok(())
     }
 
-    fn connect(&self, endpoint: &str) -> Result<Member, String> {
-        let mut connector = Connector::new(Endpoint::parse(endpoint), self.config.tls.clone())?;
+    fn connect(&self, endpoint: &str) -> Member {
+        let mut connector = Connector::to(Endpoint::parse(endpoint), self.config.tls.clone());
         connector.reconnects = self.reconnects;
+
         let (sender, link) = watch::channel(Link::Trying(None));
         let lost = Arc::new(Notify::new());
         let reporter =
             LinkReporter { link: sender, lost: Arc::clone(&lost), changed: Arc::clone(&self.changed) };
         let task = tokio::spawn(reporter.stay_connected(connector, Arc::clone(&self.config)));
-        Ok(Member { endpoint: endpoint.to_owned(), link, lost, task })
+        Member { endpoint: endpoint.to_owned(), link, lost, task }
     }
 
     fn members(&self) -> RwLockReadGuard<'_, Vec<Arc<Member>>> {

@@ -75,9 +75,9 @@ impl Client {
     #[doc(hidden)]
     pub async fn channel_to(&self, endpoint: &str) -> Result<Channel, ChannelError> {
         self.config.check_protection(endpoint)?;
-        let unreachable = |why| ChannelError::Unreachable { why };
-        let connector = Connector::new(Endpoint::parse(endpoint), self.tls()).map_err(unreachable)?;
-        connector.channel().await.map_err(unreachable)
+
+        let connector = Connector::to(Endpoint::parse(endpoint), self.tls());
+        connector.channel().await.map_err(|why| ChannelError::Unreachable { why })
     }
 }
 

@@ -64,9 +64,9 @@ impl Config {
     }
 
     /// The settings for an endpoint that requires TLS, if no flag configures it.
-    pub fn system_roots() -> Result<Config, String> {
+    pub(crate) fn of_system() -> Config {
         let flags = Flags { insecure_transport: false, ..Flags::default() };
-        Ok(Config::new(&flags)?.expect("TLS was asked for"))
+        Config::new(&flags).expect("the flags name no file").expect("TLS was asked for")
     }
 
     /// Returns these settings for a connection over HTTP/1.1.

@@ -8,7 +8,7 @@ use super::{AUTO_COMPACT, AUTO_DEFRAG, LOAD, check_no_keys, compact, defragment,
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_line;
 use crate::terminal;
 
@@ -51,7 +51,7 @@ async fn datascale(parsed: &ParsedArgs) -> CommandResult {
     parsed.printer()?;
     let mut clients = Vec::new();
     for _ in 0..size.clients {
-        clients.push(Client::new(config.clone()).await?);
+        clients.push(Client::connect(config.clone()).await.map_err(bad_connection)?);
     }
     check_no_keys(&clients[0], &prefix, "").await?;
     let before = memory(&config, "before").await?;

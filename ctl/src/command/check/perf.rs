@@ -11,7 +11,7 @@ use super::{AUTO_COMPACT, AUTO_DEFRAG, LOAD, check_no_keys, compact, defragment,
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Spec};
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_line;
 use crate::signals::Signals;
 use crate::terminal;
@@ -59,7 +59,7 @@ async fn perf(parsed: &ParsedArgs) -> CommandResult {
     parsed.printer()?;
     let mut clients = Vec::new();
     for _ in 0..size.clients {
-        clients.push(Client::new(config.clone()).await?);
+        clients.push(Client::connect(config.clone()).await.map_err(bad_connection)?);
     }
     let mut signals = Signals::new().map_err(Exit::error)?;
     check_no_keys(&clients[0], &prefix, "'").await?;

@@ -202,7 +202,7 @@ async fn probe_as_user(client: &Client, endpoint: &str, is_given: bool, within: 
         return (client.clone(), found);
     }
     // The password goes only to endpoints that the user has named.
-    if is_given && let Ok(Ok(own)) = timeout(within, Client::new(client.config().at(endpoint))).await {
+    if is_given && let Ok(Ok(own)) = timeout(within, Client::connect(client.config().at(endpoint))).await {
         let found = probe(&own, endpoint.to_owned(), within).await;
         return (own, found);
     }

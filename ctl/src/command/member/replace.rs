@@ -109,14 +109,16 @@ async fn replace(parsed: &ParsedArgs) -> CommandResult {
 
     let members = steps.members().await?;
     let mut record = steps.plan(word, overview.cluster_id, &members).await?;
-    if successor(&record, &members).is_none_or(is_unstarted) {
+    let needs_start = successor(&record, &members).is_none_or(is_unstarted);
+    if needs_start {
         if successor(&record, &members).is_none() {
             check_cluster(&overview, record.old_id)?;
         }
         steps.exchange(&mut record, &members).await?;
     }
 
-    print(format!("Waiting for {word}. Start it with its usual settings.\n").as_bytes())?;
+    let advice = if needs_start { "Start it" } else { "If it is not running, start it" };
+    print(format!("Waiting for {word}. {advice} with its usual settings.\n").as_bytes())?;
     let new_id = steps.promote(&record, Instant::now() + parsed.get(WAIT)).await?;
     fs::remove_file(steps.dir.join(replacement::FILE)).map_err(|error| steps.unusable(error))?;
     print(format!("Member {:x} replaced by {new_id:x}\n", record.old_id).as_bytes())

@@ -34,8 +34,7 @@ pub struct Received {
 impl Download {
     /// `config`: with a single endpoint.
     pub async fn connect(config: Config, deadline: Option<Instant>) -> Result<Download, Exit> {
-        let client = Client::new(config).await;
-        let client = client.map_err(|exit| Exit { code: Code::Interrupted as u8, ..exit })?;
+        let client = Client::connect(config).await.map_err(|error| Exit::new(Code::Interrupted, error))?;
         let client = match deadline {
             Some(deadline) => client.until(deadline),
             None => client,

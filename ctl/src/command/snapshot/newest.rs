@@ -9,7 +9,7 @@ use holdfast_api::server_info::NOT_SERVING;
 use holdfast_client::{Client, Config};
 use holdfast_etcd_files::backup::Snapshot;
 
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, bad_connection};
 use crate::output::print_error_line;
 use crate::probe::{Probe, probe};
 
@@ -17,7 +17,7 @@ use crate::probe::{Probe, probe};
 ///
 /// Errors: none responds, they are of different clusters, or the file has newer data.
 pub async fn find(config: &Config, within: Duration, path: &Path) -> Result<String, Exit> {
-    let client = Client::new(config.clone()).await?;
+    let client = Client::connect(config.clone()).await.map_err(bad_connection)?;
     let probes =
         join_all(config.endpoints.iter().map(|endpoint| probe(&client, endpoint.clone(), within))).await;
     let mut cluster_id = None;

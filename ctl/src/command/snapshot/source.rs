@@ -24,7 +24,7 @@ use super::{interrupted, not_written};
 use crate::cli::globals;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::diagnosis;
-use crate::exit::Exit;
+use crate::exit::{Exit, bad_connection};
 
 /// How long a member may take to send a snapshot, unless `--command-timeout` is set.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -77,7 +77,7 @@ impl Source {
             connect_timeout: Duration::ZERO,
             ..config.at(&config.endpoints[endpoint_index])
         };
-        let client = Client::without_reconnection(config).await?;
+        let client = Client::without_reconnection(config).await.map_err(bad_connection)?;
         client.get(b"\0").await?;
         let call_timeout = parsed.get(globals::COMMAND_TIMEOUT);
         let download_timeout =

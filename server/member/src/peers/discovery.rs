@@ -115,9 +115,8 @@ struct Registry {
 impl Registry {
     async fn open(settings: &ClusterSettings, service: &Service) -> Result<Registry, Refusal> {
         let client = client_config(service)?;
-        let client_error =
-            |exit: holdfast_client::exit::Exit| Refusal::InvalidClient(exit.text.unwrap_or_default());
-        let client = Client::new(client).await.map_err(client_error)?;
+        let client =
+            Client::connect(client).await.map_err(|error| Refusal::InvalidClient(error.to_string()))?;
         // As in etcd, additional slashes in the token are ignored.
         let token: Vec<&str> = service.token.split('/').filter(|part| !part.is_empty()).collect();
         let cluster_key = format!("{REGISTRY}/{}", token.join("/"));

@@ -9,7 +9,7 @@ use holdfast_api::tls::{Acceptor, PortRole, Settings};
 use holdfast_client::{Client, Config, discovery};
 use holdfast_ctl::cli::parsed_args::ParsedArgs;
 use holdfast_ctl::cli::spec::{Flag, Spec};
-use holdfast_ctl::exit::{CommandResult, Exit};
+use holdfast_ctl::exit::{CommandResult, Exit, bad_connection};
 use holdfast_member::config::Url;
 use holdfast_member::config::{LogLevel, LogSettings, PING_INTERVAL_MIN};
 use holdfast_member::host::supervisor::{Signals, notify_ready};
@@ -88,7 +88,7 @@ async fn start(parsed: &ParsedArgs) -> CommandResult {
         Signals::catch().map_err(|error| Exit::error(format!("cannot catch signals: {error}")))?;
     info!(address, "listening for gRPC proxy client requests");
 
-    let client = Client::new(cluster(parsed).await?).await?;
+    let client = Client::connect(cluster(parsed).await?).await.map_err(bad_connection)?;
     let metrics = ProxyMetrics::new();
     let own_config = own_client_config(parsed, server_settings.as_ref())?;
     let plain = PlainEndpoints { client: client.clone(), metrics: metrics.clone(), own_config }.serve();

@@ -8,9 +8,8 @@ use std::time::Duration;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::page::page;
 use holdfast_client::watch::Watcher;
-use holdfast_client::{CallError, Client, Config};
+use holdfast_client::{CallError, Client, Config, ConnectError};
 use holdfast_core::status::Status as Refusal;
-use holdfast_ctl::exit::Exit;
 use holdfast_member::http::ports::response;
 use holdfast_member::http::{HttpResponse, SCRAPE, TEXT, health_body};
 use holdfast_net::listen::PlainHttp;
@@ -73,7 +72,7 @@ impl PlainEndpoints {
     /// Performs a read and creates a watch through this proxy, like a client.
     async fn check_proxy(&self) -> Result<(), Unhealthy> {
         let Some(own_config) = &self.own_config else { return Err(Unhealthy::NoConnection) };
-        let client = Client::new(own_config.clone()).await.map_err(Unhealthy::Client)?;
+        let client = Client::connect(own_config.clone()).await.map_err(Unhealthy::Client)?;
         check(&client).await?;
         let create = pb::WatchCreateRequest { key: "a".into(), start_revision: 1, ..Default::default() };
         let mut watcher = Watcher::new(&client, create);
@@ -90,8 +89,8 @@ impl PlainEndpoints {
 enum Unhealthy {
     #[error("no connection to proxy")]
     NoConnection,
-    #[error("{}", .0.text.as_deref().unwrap_or_default())]
-    Client(Exit),
+    #[error(transparent)]
+    Client(ConnectError),
     #[error("GET ERROR:{0}")]
     Read(CallError),
     #[error("WATCH ERROR:{0}")]

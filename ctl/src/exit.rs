@@ -1,0 +1,82 @@
+//! Exit codes and error messages, as in etcdctl, and the codes for the errors of the client.
+//!
+//! A call that fails ends a command with the code 1: `?` converts a `CallError`. A `ConnectError` has no such
+//! conversion, because its code depends on the command.
+//!
+//! Source: etcd 3.7.4 pkg/cobrautl/error.go.
+
+use holdfast_client::ConnectError;
+#[doc(inline)]
+pub use holdfast_client::exit::{Code, CommandResult, Exit};
+
+/// The error with which most commands end if their client cannot be created.
+pub fn bad_connection(error: ConnectError) -> Exit {
+    Exit::new(Code::BadConnection, error)
+}
+
+#[doc(hidden)]
+pub use CommandResult as Outcome;
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::{CallError, Client, Config};
+    use holdfast_core::status::Status as Refusal;
+    use tonic::Status;
+
+    use super::*;
+
+    fn exit(code: u8, text: &str) -> Exit {
+        Exit { code, text: Some(text.to_owned()) }
+    }
+
+    /// Configurations that are refused without any connection, each with its text.
+    fn invalid_configs() -> [(Config, &'static str); 2] {
+        let without_endpoints = Config::new(Vec::new());
+        let with_limits = Config { send_bytes_max: 9, receive_bytes_max: 8, ..without_endpoints.clone() };
+        [
+            (without_endpoints, "etcdclient: no available endpoints"),
+            (with_limits, "gRPC message recv limit (8 bytes) must be greater than send limit (9 bytes)"),
+        ]
+    }
+
+    #[tokio::test]
+    async fn invalid_config_has_code_2() {
+        for (config, text) in invalid_configs() {
+            assert_eq!(Client::connect(config).await.err().map(bad_connection), Some(exit(2, text)));
+        }
+    }
+
+    #[tokio::test]
+    async fn constructor_of_earlier_programs_returns_code_2() {
+        for (config, text) in invalid_configs() {
+            assert_eq!(Client::new(config).await.err(), Some(exit(2, text)));
+        }
+    }
+
+    #[test]
+    fn failed_login_has_code_2_and_the_text_of_its_cause() {
+        let wrong_password = CallError::from(Status::invalid_argument(Refusal::AuthFailed.text()));
+        for (cause, text) in [
+            (wrong_password, "etcdserver: authentication failed, invalid user ID or password"),
+            (CallError::TimedOut, "context deadline exceeded"),
+        ] {
+            assert_eq!(bad_connection(ConnectError::Login(cause)), exit(2, text));
+        }
+    }
+
+    #[test]
+    fn failed_call_has_code_1() {
+        let broken =
+            CallError::Connection { endpoint: "a:1".to_owned(), why: "reset".to_owned(), unsent: false };
+        for (error, text) in [
+            (Status::unavailable(Refusal::NoLeader.text()).into(), "etcdserver: no leader"),
+            (Status::unavailable("gone").into(), "rpc error: code = Unavailable desc = gone"),
+            (broken, "rpc error: code = Unavailable desc = connection error: a:1: reset"),
+            (CallError::TimedOut, "context deadline exceeded"),
+            (CallError::Canceled, "context canceled"),
+            (CallError::Own("lost".to_owned()), "lost"),
+        ] {
+            assert_eq!(Exit::from(error), exit(1, text));
+        }
+    }
+}
