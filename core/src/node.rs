@@ -139,8 +139,8 @@ impl Node {
         self.requests.drop_abandoned(turn);
         self.load_snapshot(turn);
         if !turn.is_halted {
-            // 3. If the leader is lost, take turns to replace it. If this member leads, log the new commands.
-            self.fill_vacancy(turn);
+            // 3. If the leader is lost, campaign when that is due. If this member leads, log the new commands.
+            self.advance_election(turn);
             self.log_proposals(turn);
             // 4. Apply committed entries, and respond to their callers.
             self.apply_entries(turn);
@@ -273,7 +273,7 @@ impl Node {
         if turn.is_halted {
             return;
         }
-        self.fill_vacancy(turn);
+        self.advance_election(turn);
         self.log_proposals(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);

@@ -480,7 +480,7 @@ impl Consensus {
         self.raw.mut_store().conf = conf;
         self.conf_committed = self.committed();
         if change.change_type == ConfChangeType::RemoveNode && change.node_id == self.raw.raft.leader_id {
-            self.open_vacancy();
+            self.begin_election();
         }
         self.redraw_election_timeout();
     }

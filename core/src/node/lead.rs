@@ -48,12 +48,14 @@ impl Leadership {
 
 impl Node {
     /// Follows the messages of a turn, since they may be older than the evidence that the leader has ended.
-    pub(super) fn fill_vacancy(&mut self, turn: &Turn<'_>) {
+    pub(super) fn advance_election(&mut self, turn: &Turn<'_>) {
         self.consensus.require_pre_vote(self.etcd_move.needs_pre_vote(&self.view()));
-        self.outputs.extend(self.consensus.fill_vacancy(turn.now).map(|(leader, evidence)| match evidence {
-            Evidence::ClosedPort => FurtherOutput::LeaderEnded(leader),
-            Evidence::NoAnswer => FurtherOutput::LeaderDisconnected(leader),
-        }));
+        self.outputs.extend(self.consensus.advance_election(turn.now).map(
+            |(leader, evidence)| match evidence {
+                Evidence::ClosedPort => FurtherOutput::LeaderEnded(leader),
+                Evidence::NoAnswer => FurtherOutput::LeaderDisconnected(leader),
+            },
+        ));
     }
 
     /// Notices a change of leader.
