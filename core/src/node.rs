@@ -123,6 +123,7 @@ impl Node {
         turn.sizes = self.sizes;
         self.work = TurnWork::default();
         self.divide_memory(now);
+        self.requests.proposals.follow_shortened_log(self.consensus.last_index());
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());
         // 2. Act on what other members know of this one, install a snapshot that has been read, and pass each input to

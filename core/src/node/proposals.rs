@@ -46,6 +46,8 @@ pub(super) struct Proposals {
     /// previous change and the entries of earlier terms.
     forwarded_change: Option<(Term, Bytes)>,
     backlog: Backlog,
+    /// No `Offer::DueBy` has a higher index.
+    due_by_max: LogIndex,
     /// The proposals in flight up to this counter are repeated at the takeover.
     awaits_takeover: u64,
     /// Those up to this counter are never repeated.
@@ -112,6 +114,7 @@ impl Proposals {
             refused: BTreeSet::new(),
             forwarded_change: None,
             backlog: Backlog::default(),
+            due_by_max: LogIndex(0),
             awaits_takeover: 0,
             unrepeatable: 0,
             imitates_etcd: false,
@@ -282,6 +285,7 @@ impl Proposals {
             };
             if matches!(queued.offer, Some(Offer::ForwardedAt(at)) if now.since_ns(at) >= patience_ns) {
                 queued.offer = Some(Offer::DueBy(view.consensus.last_index()));
+                self.due_by_max = self.due_by_max.max(view.consensus.last_index());
             }
         }
 
@@ -296,6 +300,21 @@ impl Proposals {
         let given_up = self.take_callers(|queued| is_lost(queued) && is_unsafe(queued));
         self.repeat_if(is_lost);
         given_up
+    }
+
+    /// A new leader or its snapshot can shorten this member's log. An idle cluster would then never reach the indexes
+    /// by which proposals are due, so they are lowered to the end of the log.
+    pub fn follow_shortened_log(&mut self, last_index: LogIndex) {
+        if self.due_by_max <= last_index {
+            return;
+        }
+
+        self.due_by_max = last_index;
+        for queued in self.in_flight.values_mut() {
+            if let Some(Offer::DueBy(index)) = &mut queued.offer {
+                *index = last_index.min(*index);
+            }
+        }
     }
 
     /// Removes the proposals that count as applied although this member has seen no result, and returns their callers.
@@ -437,6 +456,7 @@ impl Proposals {
         }
 
         let offer = result.is_err().then(|| Offer::DueBy(consensus.last_index()));
+        self.due_by_max = self.due_by_max.max(consensus.last_index());
         self.in_flight.insert(queued.counter, Queued { offer, ..queued });
         None
     }
@@ -507,6 +527,7 @@ impl Proposals {
             member: _,
             epoch: _,
             counter: _,
+            due_by_max: _,
             awaits_takeover: _,
             unrepeatable: _,
             imitates_etcd: _,
