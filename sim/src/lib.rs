@@ -10,7 +10,7 @@
 #[cfg(not(madsim))]
 pub mod bad_member;
 pub mod blackbox;
-pub mod check;
+pub mod checks;
 mod counters;
 pub mod describe;
 pub mod disk;

@@ -7,7 +7,7 @@ use holdfast_core::base::{LogIndex, Term};
 use holdfast_core::raft::Committed;
 use holdfast_core::state::{STATE_VERSION, State};
 
-use crate::check::Violation;
+use crate::checks::Violation;
 use crate::history::History;
 use crate::oracle::model::ModelCommand;
 use crate::rng::Rng;

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 use std::time::Instant;
 
-use crate::check::{self, Checked, Violation};
+use crate::checks::history::Checked;
+use crate::checks::{self, Violation};
 use crate::coverage::Coverage;
 use crate::exceptions::Excuses;
 use crate::marks::{Mark, Marks};
@@ -161,7 +162,7 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
     let (checked, replayed) = match output.plan.profile {
         // The responses of the member with other data are wrong.
         Profile::Divergence => Default::default(),
-        _ => (check::check(&output.history)?, replay::check_digests(&output.history, seed)?),
+        _ => (checks::history::check(&output.history)?, replay::check_digests(&output.history, seed)?),
     };
     let mut marks = output.marks.clone();
     let coverage = Coverage::of(&output.history);

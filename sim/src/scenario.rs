@@ -22,7 +22,7 @@ use holdfast_scenarios::format::{FLAG, ID, List, OneOf, Plain, TEXT, quoted};
 use holdfast_scenarios::table::{FileError, Item, Read, Table};
 use holdfast_scenarios::{Joining, Known, take_version};
 
-use crate::check;
+use crate::checks;
 use crate::marks::Mark;
 use crate::plan::{MemberMachine, MembershipPlan, Plan, Profile};
 use incident::{IncidentTable, Variation};
@@ -118,7 +118,7 @@ impl Metadata {
                 return Err(FileError::new(place, "every check is always on, so `all` must be true"));
             }
             f.field("hits", List(MARK), &mut self.hits)?;
-            f.option("failed_check", OneOf(&check::NAMES.map(|name| (name, name))), &mut self.failed_check)?;
+            f.option("failed_check", OneOf(&checks::NAMES.map(|name| (name, name))), &mut self.failed_check)?;
             f.field("detects", List(MUTANT), &mut self.detects)
         })
     }

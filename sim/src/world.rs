@@ -10,12 +10,11 @@
 //! power loss of all members; and final reads of all data on every member.
 
 pub mod boot;
-pub mod checks;
-mod clients;
+pub(crate) mod clients;
 mod crashes;
 pub mod disasters;
 mod disk_queues;
-mod environment;
+pub(crate) mod environment;
 mod event;
 mod evidence;
 pub mod faults;
@@ -23,7 +22,7 @@ pub mod forks;
 mod from_etcd;
 pub mod holders;
 mod introductions;
-mod machines;
+pub(crate) mod machines;
 mod majority;
 mod messages;
 mod network;
@@ -41,7 +40,8 @@ mod wipes;
 use holdfast_incident::Incident;
 use holdfast_scenarios::{FlushFault, Occurrence};
 
-use crate::check::Violation;
+use crate::checks::Violation;
+use crate::checks::cluster::Checks;
 use crate::exceptions::Excuses;
 use crate::history::{History, Moment};
 use crate::marks::Marks;
@@ -49,7 +49,6 @@ use crate::plan::{MemberMachine, Plan};
 use crate::record::Record;
 use crate::script::{Expectations, Script, Stage};
 use crate::trace::Trace;
-use checks::Checks;
 use clients::Clients;
 use clients::greedy::schedule_greed;
 pub use environment::counts::Counts;

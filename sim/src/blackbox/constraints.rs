@@ -13,8 +13,8 @@ use super::history::{Call, ClientHistory, StreamMessage, Time};
 use super::response::is_wrong_refusal;
 use super::watch::{self, ObservedWatch};
 use super::{CheckCounts, Conflict};
-use crate::check::matching::{goes_through_log, is_overload};
-use crate::check::order::is_local;
+use crate::checks::history::matching::{goes_through_log, is_overload};
+use crate::checks::history::order::is_local;
 use crate::oracle::model::{is_read_only, needs_space};
 use crate::oracle::refuse::static_refusal;
 

@@ -4,7 +4,7 @@ use holdfast_core::boundary::{StreamOp, WatchResponse};
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 
-use crate::check::hashes::Formulas;
+use crate::checks::history::hashes::Formulas;
 use crate::history::{self, History, Moment};
 
 /// When a client saw or did something. An event is before another if its `order` is smaller. Events with equal `order`

@@ -16,15 +16,15 @@ use holdfast_core::wal::Identity;
 use holdfast_core::wal::seal::Tail;
 
 use super::World;
-use super::checks::downgrades::OLDER;
-use super::checks::recovery::check_skipped;
-use super::checks::to_etcd::check_conversion;
 use super::environment::Phase;
 use super::faults::accidents::copy_disk;
 use super::faults::damage::{damage_at_rest, schedule_flip};
 use super::machines::machine::Machine;
 use super::machines::process::{Process, ProcessClock};
 use super::machines::storage::{DiskQueueKind, Done, Storage};
+use crate::checks::cluster::downgrades::OLDER;
+use crate::checks::cluster::recovery::check_skipped;
+use crate::checks::cluster::to_etcd::check_conversion;
 use crate::disk::SimDisk;
 use crate::exceptions::Exception;
 use crate::history::ProcessRun;

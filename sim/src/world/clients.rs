@@ -18,12 +18,12 @@ use holdfast_core::request::{
 use holdfast_scenarios::{Action, MemberRef, StepRequest, StepUser};
 
 use super::boot::ids;
-use super::checks::Checks;
 use super::environment::{Environment, Phase};
 use super::event::Event;
 use super::machines::Machines;
 use super::recorded_plan::login_name;
 use super::recovery::SETTLE_NS;
+use crate::checks::cluster::Checks;
 use crate::history::Op;
 use crate::marks::Mark;
 use crate::plan::{MS, Plan, Routing};

@@ -5,11 +5,11 @@ use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_scenarios::{Action, CrashTrigger, Down, MemberGroup, MemberRef};
 
 use super::World;
-use super::checks::members::is_quorum;
 use super::environment::Phase;
 use super::event::Event;
 use super::faults::pick_member;
 use super::wipes::reports_data_loss;
+use crate::checks::cluster::members::is_quorum;
 use crate::marks::Mark;
 use crate::record::Class;
 use crate::rng::derive;

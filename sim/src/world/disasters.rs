@@ -13,9 +13,9 @@ use holdfast_scenarios::{Action, MemberRef};
 
 use super::World;
 use super::boot::config;
-use super::checks::commands::change;
 use super::environment::Phase;
 use super::event::Event;
+use crate::checks::cluster::commands::change;
 use crate::marks::Mark;
 use crate::record::Class;
 
@@ -144,7 +144,7 @@ pub fn restored(state: &State, members: Vec<Member>) -> State {
 }
 
 /// Finishes a restore with the history of `state`, which is read in chunks as a client does.
-pub(super) fn with_history(mut restore: Restore, state: &State) -> State {
+pub(crate) fn with_history(mut restore: Restore, state: &State) -> State {
     for record in whole_history(&state.kv, &Backup::of(state)).flatten() {
         restore.record(record).expect("the state is valid");
     }

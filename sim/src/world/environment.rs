@@ -12,7 +12,7 @@ use super::boot::TTL_MIN_S;
 use super::event::Event;
 use super::recorded_plan::{PerformedAction, PerformedActions};
 use super::recovery::{expiry_slack_ns, progress_ns, progress_slack_ns, token_slack_ns};
-use crate::check::Violation;
+use crate::checks::Violation;
 use crate::exceptions::Excuses;
 use crate::history::{History, Moment, RunBounds};
 use crate::marks::Marks;

@@ -12,11 +12,11 @@ pub mod planted;
 
 use std::collections::BTreeMap;
 
-use super::checks::Checks;
 use super::environment::Environment;
 use super::event::Event;
 use super::machines::Machines;
 use super::strikes::Job;
+use crate::checks::cluster::Checks;
 use crate::plan::Plan;
 use partitions::Cut;
 use planted::FaultInjector;

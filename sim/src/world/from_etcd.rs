@@ -20,10 +20,10 @@ use holdfast_core::wal::{Entry, HardState, Identity, Layout, Resume};
 
 use super::World;
 use super::boot::recover_disk;
-use super::checks::takeover::check_passed;
 use super::disasters::with_history;
 use super::machines::machine::Directory;
 use super::network::MessageInFlight;
+use crate::checks::cluster::takeover::check_passed;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::marks::Mark;
 use crate::record::Class;

@@ -10,7 +10,7 @@ use holdfast_scenarios::is_unknown;
 
 use super::World;
 use super::event::Event;
-use crate::check::matching::is_overload;
+use crate::checks::history::matching::is_overload;
 use crate::exceptions::Exception;
 use crate::marks::Mark;
 use crate::record::Class;

@@ -8,12 +8,12 @@ use holdfast_incident::Incident;
 use holdfast_scenarios::Action;
 
 use super::World;
-use super::checks::liveness::LEADER_TIMEOUTS_MAX;
 use super::clients::leaks;
 use super::clients::streams::Slot;
 use super::environment::Phase;
 use super::event::Event;
 use super::majority::HealedMajority;
+use crate::checks::cluster::liveness::LEADER_TIMEOUTS_MAX;
 use crate::disk::DiskFaults;
 use crate::plan::{MS, Plan, SECOND};
 use crate::record::Class;

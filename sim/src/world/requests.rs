@@ -8,13 +8,13 @@ use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 
 use super::World;
-use super::checks::mark_auth_result;
 use super::clients::deadlines::schedule_deadline;
 use super::clients::{Client, think};
 use super::environment::{Phase, op_of};
 use super::event::Event;
-use crate::check::auth;
-use crate::check::matching::goes_through_log;
+use crate::checks::cluster::mark_auth_result;
+use crate::checks::history::auth;
+use crate::checks::history::matching::goes_through_log;
 use crate::history::{Op, RecordedResponse};
 use crate::marks::Mark;
 use crate::plan::Routing;

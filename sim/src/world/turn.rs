@@ -4,13 +4,13 @@ use holdfast_core::boundary::{CheckpointStep, Effect, Note};
 use holdfast_scenarios::CrashTrigger;
 
 use super::World;
-use super::checks::damage::check_scrub;
-use super::checks::past::check_past;
 use super::clients::Client;
 use super::environment::Phase;
 use super::faults::planted::complete_too_early;
 use super::machines::storage::{DiskQueueKind, LogWork};
-use crate::check::matching::goes_through_log;
+use crate::checks::cluster::damage::check_scrub;
+use crate::checks::cluster::past::check_past;
+use crate::checks::history::matching::goes_through_log;
 use crate::describe;
 use crate::exceptions::Exception;
 use crate::history::Op;

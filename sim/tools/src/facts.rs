@@ -11,11 +11,11 @@ use holdfast_core::seen::HistoryId;
 use holdfast_core::wal::EntryKind;
 use holdfast_incident::words::printable;
 use holdfast_scenarios::{Action as Step, MemberRef};
+use holdfast_sim::checks::cluster::commands::model_command;
 use holdfast_sim::describe;
 use holdfast_sim::plan::MS;
 use holdfast_sim::record::views::{EntryView, MemberViews, ONGOING, Role, StatusView};
 use holdfast_sim::world::RunOutput;
-use holdfast_sim::world::checks::commands::model_command;
 use holdfast_sim::world::holders::HolderRecord;
 use serde_json::{Value, json};
 

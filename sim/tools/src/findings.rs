@@ -10,7 +10,7 @@ use holdfast_core::base::{KeyRange, LeaseId};
 use holdfast_core::status::Status;
 use holdfast_core::{Request, Response};
 use holdfast_scenarios::{Action, REQUEST_TIMEOUT_NS};
-use holdfast_sim::check::{AppliedLog, Checked, matching};
+use holdfast_sim::checks::history::{AppliedLog, Checked, matching};
 use holdfast_sim::history::{History, Leadership, Op};
 use holdfast_sim::oracle::model::{ModelCommand, is_read_only};
 use holdfast_sim::plan::SECOND;

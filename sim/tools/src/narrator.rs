@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::boundary::StreamOp;
 use holdfast_scenarios::{Action, is_unknown};
-use holdfast_sim::check::matching::goes_through_log;
+use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::describe;
 use holdfast_sim::history::{History, Moment, Op, StreamMessage};
 use holdfast_sim::oracle::model::ModelCommand;

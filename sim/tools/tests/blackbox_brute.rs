@@ -20,8 +20,8 @@ use holdfast_core::status::Status;
 use holdfast_report::Group::Ring1;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
-use holdfast_sim::check;
-use holdfast_sim::check::matching::goes_through_log;
+use holdfast_sim::checks;
+use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::history::{
     History, LogEntry, Moment, Op, ProcessRun, RecordedResponse, RunBounds, Stream, StreamMessage,
 };
@@ -441,7 +441,7 @@ fn lose_an_acknowledged_write(history: &mut History, rng: &mut Rng) -> bool {
             if range.revision == 0 && got.header.revision > 1)
     };
     let Some(op) = pick_op(history, rng, is_all) else { return false };
-    let applied_log = check::AppliedLog::of(history);
+    let applied_log = checks::history::AppliedLog::of(history);
     let Request::Range(request) = history.ops[op].request.clone() else { unreachable!("chosen as a range") };
     let revision =
         history.ops[op].response.as_ref().and_then(RecordedResponse::revision).expect("a range has one");
@@ -482,7 +482,7 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
         Verdict::Undecided { why } => panic!("history {n} {name}: {why}"),
     };
     assert_eq!(is_ok, brute, "history {n} {name}: {verdict:?}\n{clients:?}");
-    (brute, check::check(history).is_ok())
+    (brute, checks::history::check(history).is_ok())
 }
 
 #[test]
@@ -491,7 +491,7 @@ fn brute_force_black_box_and_log_agree() {
     let base = holdfast_sim::seeds::base();
     for n in 0..Ring1.sample_or_full(HISTORIES / 10, HISTORIES) {
         let valid = TinyDatabase::new(derive(base, n)).run();
-        assert_eq!(check::check(&valid).map(|_| ()), Ok(()), "history {n}");
+        assert_eq!(checks::history::check(&valid).map(|_| ()), Ok(()), "history {n}");
         assert_eq!(run_checks("as it is", n, &valid), (true, true), "history {n}");
         for (name, corrupt) in CORRUPTIONS {
             let mut corrupted = valid.clone();

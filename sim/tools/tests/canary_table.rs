@@ -63,7 +63,7 @@ const TABLE: [(&str, Canary); 56] = [
     ("leftover", Canary::Example),
     (
         "log_matching",
-        Canary::Unit("world/checks/member_log.rs", "logs_that_diverge_and_converge_do_not_match"),
+        Canary::Unit("checks/cluster/member_log.rs", "logs_that_diverge_and_converge_do_not_match"),
     ),
     ("members", Canary::Example),
     ("memory", Canary::Fault(PlantedFault::IgnoredCredit)),
@@ -84,7 +84,7 @@ const TABLE: [(&str, Canary); 56] = [
     ("send", Canary::Fault(PlantedFault::WrongReceiver)),
     (
         "stalled_leader",
-        Canary::Unit("world/checks/stalls.rs", "a_leader_may_wait_for_its_disk_for_two_election_timeouts"),
+        Canary::Unit("checks/cluster/stalls.rs", "a_leader_may_wait_for_its_disk_for_two_election_timeouts"),
     ),
     ("state_hash", Canary::Example),
     ("state_machine", Canary::Fault(PlantedFault::DivergentEntry)),
@@ -125,7 +125,7 @@ fn every_check_has_a_canary() {
     let mut listed: BTreeSet<String> = TABLE.iter().map(|(name, _)| (*name).to_owned()).collect();
     listed.extend(CHECKS.map(str::to_owned));
     assert_eq!(names, listed);
-    assert_eq!(holdfast_sim::check::NAMES.to_vec(), TABLE.map(|(name, _)| name).to_vec());
+    assert_eq!(holdfast_sim::checks::NAMES.to_vec(), TABLE.map(|(name, _)| name).to_vec());
     let mut examples: Vec<_> = Example::all().iter().map(|example| example.refused_by).collect();
     examples.extend(WorldExample::all().iter().map(|example| example.refused_by));
     for name in CHECKS {

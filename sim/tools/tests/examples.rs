@@ -21,7 +21,7 @@ mod writes;
 use cluster::ModelCluster;
 use holdfast_sim::blackbox::history::ClientHistory;
 use holdfast_sim::blackbox::{self, Verdict};
-use holdfast_sim::check;
+use holdfast_sim::checks;
 use holdfast_sim::history::History;
 
 /// A client of `cluster` sends a request, and receives the correct response with a change of these fields.
@@ -126,7 +126,7 @@ impl Example {
     pub fn violation(&self) -> Option<(&'static str, String)> {
         let run_check = || match self.checker {
             Checker::Log => {
-                check::check(&self.history).err().map(|violation| (violation.check, violation.what))
+                checks::history::check(&self.history).err().map(|violation| (violation.check, violation.what))
             }
             Checker::Clients => match blackbox::check(&ClientHistory::from(&self.history)) {
                 Verdict::Ok(_) => None,

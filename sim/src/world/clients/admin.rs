@@ -8,10 +8,10 @@ use holdfast_core::request::{Member, Request, Response};
 use holdfast_core::status::Status;
 
 use super::Clients;
+use crate::checks::cluster::Checks;
 use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
-use crate::world::checks::Checks;
 use crate::world::environment::Environment;
 use crate::world::event::Event;
 use crate::world::machines::Machines;

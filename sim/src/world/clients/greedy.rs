@@ -5,10 +5,10 @@ use holdfast_core::request::Request;
 
 use super::Clients;
 use super::streams::accepts_streams;
+use crate::checks::cluster::Checks;
 use crate::plan::{Greed, GreedPlan, SECOND};
 use crate::rng::Rng;
 use crate::workload::greedy;
-use crate::world::checks::Checks;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;

@@ -8,9 +8,9 @@ use holdfast_core::state::State;
 use holdfast_core::status::Status;
 
 use super::Clients;
+use crate::checks::cluster::Checks;
 use crate::marks::Mark;
 use crate::plan::LeakPlan;
-use crate::world::checks::Checks;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;

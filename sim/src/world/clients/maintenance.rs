@@ -6,9 +6,9 @@ use holdfast_core::state::DOWNGRADES_SINCE;
 use holdfast_core::status::Status;
 
 use super::Clients;
+use crate::checks::cluster::Checks;
 use crate::marks::Mark;
 use crate::rng::Rng;
-use crate::world::checks::Checks;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 

@@ -6,12 +6,12 @@ use holdfast_core::request::Credentials;
 use holdfast_scenarios::{Action, MemberRef};
 
 use super::{Clients, RECONNECT_NS};
+use crate::checks::cluster::Checks;
 use crate::history::{Lull, Stream, StreamMessage};
 use crate::marks::Mark;
 use crate::plan::{PlantedFault, Routing, SECOND};
 use crate::rng::Rng;
 use crate::workload::{AuthWorkload, Workload};
-use crate::world::checks::Checks;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;

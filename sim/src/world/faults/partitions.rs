@@ -3,10 +3,10 @@
 use holdfast_scenarios::{Action, MemberGroup, MemberRef};
 
 use super::{Faults, pick_member};
+use crate::checks::cluster::Checks;
 use crate::marks::Mark;
 use crate::plan::Shape;
 use crate::record::SpanKind;
-use crate::world::checks::Checks;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;

@@ -4,9 +4,9 @@
 use holdfast_scenarios::{Action, MemberGroup};
 
 use super::pick_member;
+use crate::checks::cluster::Checks;
 use crate::marks::Mark;
 use crate::record::SpanKind;
-use crate::world::checks::Checks;
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 use crate::world::machines::Machines;

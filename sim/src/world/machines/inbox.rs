@@ -6,9 +6,9 @@ use holdfast_core::work::BYTES_PER_UNIT;
 
 use super::Machines;
 use super::machine::Machine;
+use crate::checks::cluster::load::{message_bytes, request_bytes};
 use crate::describe;
 use crate::plan::PlantedFault;
-use crate::world::checks::load::{message_bytes, request_bytes};
 use crate::world::environment::{Environment, Phase};
 use crate::world::event::Event;
 

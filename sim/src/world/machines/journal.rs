@@ -9,9 +9,9 @@ use holdfast_scenarios::{Action, MemberRef};
 
 use super::Machines;
 use super::machine::Machine;
+use crate::checks::cluster::past::check_recalled;
 use crate::marks::Mark;
 use crate::plan::MS;
-use crate::world::checks::past::check_recalled;
 use crate::world::environment::{Environment, Phase};
 
 /// The wall clock time at the beginning of a run.

@@ -8,7 +8,7 @@ use holdfast_core::base::LeaseId;
 use holdfast_incident::page::lanes::{Bar, Lane, Picture, Tone};
 use holdfast_incident::words::printable;
 use holdfast_scenarios::{MemberRef, RequestOutcome};
-use holdfast_sim::check::AppliedLog;
+use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::describe;
 use holdfast_sim::plan::{MS, SECOND};
 use holdfast_sim::record::views::{MemberViews, ONGOING, Role};

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use holdfast_core::Request;
-use holdfast_sim::check::AppliedLog;
+use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::oracle::model::ModelCommand;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::RunOutput;

@@ -10,8 +10,8 @@ use holdfast_sim::blackbox::brief::Formatting;
 use holdfast_sim::blackbox::history::{Call, ClientHistory, StreamMessage, Time};
 use holdfast_sim::blackbox::response::{command_of, fits, is_wrong_refusal, shows};
 use holdfast_sim::blackbox::watch::{self, ObservedWatch};
-use holdfast_sim::check::matching::{goes_through_log, is_overload};
-use holdfast_sim::check::order::is_local;
+use holdfast_sim::checks::history::matching::{goes_through_log, is_overload};
+use holdfast_sim::checks::history::order::is_local;
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 use holdfast_sim::oracle::refuse::static_refusal;
 

@@ -1,4 +1,4 @@
-//! What a cluster without faults owes to its clients: `check/calm.rs`, `check/lease_elections.rs`.
+//! What a cluster without faults owes to its clients: `checks/history/calm.rs`, `checks/history/lease_elections.rs`.
 
 use holdfast_core::base::{LeaseId, LogIndex};
 use holdfast_core::command::LeaseCheckpoint;

@@ -13,8 +13,8 @@ use holdfast_core::request::{
     AuthRequest, Credentials, Header, LeaseGrantRequest, Request, Response, Secret, StatusResponse,
 };
 use holdfast_core::status::Status;
-use holdfast_sim::check::auth::refusal_at;
-use holdfast_sim::check::matching::goes_through_log;
+use holdfast_sim::checks::history::auth::refusal_at;
+use holdfast_sim::checks::history::matching::goes_through_log;
 use holdfast_sim::history::{
     Digest, History, Leadership, LogEntry, Moment, Op, ProcessRun, RecordedResponse, RunBounds, Stream,
     StreamMessage,

@@ -1,4 +1,4 @@
-//! The time at which leases end, and their remaining TTLs: `check/lease.rs`.
+//! The time at which leases end, and their remaining TTLs: `checks/history/lease.rs`.
 
 use holdfast_core::base::{LeaseId, LogIndex, MemberId};
 use holdfast_core::command::LeaseCheckpoint;

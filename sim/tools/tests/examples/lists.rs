@@ -1,4 +1,4 @@
-//! Backups, and the keys and TTLs of leases: `check/order.rs`.
+//! Backups, and the keys and TTLs of leases: `checks/history/order.rs`.
 
 use holdfast_core::auth::AuthBackup;
 use holdfast_core::backup::Backup;

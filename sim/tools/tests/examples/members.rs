@@ -1,4 +1,4 @@
-//! Membership changes and leadership transfers: `check/members.rs`.
+//! Membership changes and leadership transfers: `checks/history/members.rs`.
 
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{Request, Response};

@@ -1,4 +1,4 @@
-//! Real time, and the contents of reads: `check/order.rs`.
+//! Real time, and the contents of reads: `checks/history/order.rs`.
 
 use holdfast_core::base::MemberId;
 use holdfast_core::request::{LeaseGrantRequest, RangeRequest, Request, RequestOp, Response};

@@ -1,4 +1,4 @@
-//! How long simple tokens last: `check/tokens.rs`.
+//! How long simple tokens last: `checks/history/tokens.rs`.
 
 use holdfast_core::request::Credentials;
 use holdfast_core::status::Status;

@@ -1,4 +1,4 @@
-//! Users and permissions: `check/auth.rs`, and their part of `check/order.rs`.
+//! Users and permissions: `checks/history/auth.rs`, and their part of `checks/history/order.rs`.
 
 use holdfast_core::request::{AuthRequest, Credentials, Request, Secret};
 use holdfast_core::status::Status;

@@ -1,4 +1,4 @@
-//! Progress notifications, compactions, and the ends of streams: `check/watch.rs`.
+//! Progress notifications, compactions, and the ends of streams: `checks/history/watch.rs`.
 
 use holdfast_core::base::{MemberId, WatchId};
 use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};

@@ -1,4 +1,4 @@
-//! Watch streams, compared with the log: `check/watch.rs`.
+//! Watch streams, compared with the log: `checks/history/watch.rs`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Writes and their log entries: `check/matching.rs`, `check/entry_matcher.rs`, `check.rs`.
+//! Writes and their log entries: `checks/history/matching.rs`, `checks/history/entry_matcher.rs`, `checks/history.rs`.
 
 use holdfast_core::base::{LeaseId, MemberId};
 use holdfast_core::request::{Credentials, PutRequest, Request, RequestOp, Response, Secret};

@@ -5,10 +5,10 @@ use holdfast_core::boundary::Note;
 use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
+use holdfast_sim::checks::cluster::members::MemberConfig;
 use holdfast_sim::history::RecordedResponse;
 use holdfast_sim::oracle::members::{Change, MemberTable};
 use holdfast_sim::world::World;
-use holdfast_sim::world::checks::members::MemberConfig;
 
 use super::{WorldExample, last_index, refused, valid};
 

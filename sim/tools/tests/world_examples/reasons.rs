@@ -11,10 +11,10 @@ use holdfast_core::request::{DowngradeAction, Header, PutRequest, RangeResponse,
 use holdfast_core::status::Status;
 use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
-use holdfast_sim::check::AppliedLog;
+use holdfast_sim::checks::cluster::damage::check_scrub;
+use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
-use holdfast_sim::world::checks::damage::check_scrub;
 use holdfast_sim::world::faults::damage::damage_file;
 
 use super::{WorldExample, refused, valid};

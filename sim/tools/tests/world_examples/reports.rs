@@ -4,11 +4,11 @@ use holdfast_core::base::{Instant, MemberId};
 use holdfast_core::boundary::{Effect, Effects, FurtherOutput, IntegrityCheck, Note};
 use holdfast_core::request::Alarm;
 use holdfast_incident::event::{Entry, Event};
-use holdfast_sim::check;
+use holdfast_sim::checks;
+use holdfast_sim::checks::cluster::timeline::Witness;
 use holdfast_sim::history::{History, Reported};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::world::World;
-use holdfast_sim::world::checks::timeline::Witness;
 
 use super::{WorldExample, refused, valid};
 
@@ -102,7 +102,7 @@ fn reports_that_differ_from_the_model_are_detected() {
     let ends_lease = |history: &History| history.reports.values().any(|reported| reported.ended.is_some());
     let history_of = |seed| World::new(Plan::draw_sized(seed, Profile::NoFaults, 1), false).run().history;
     let history = (0..50).map(history_of).find(ends_lease).expect("most runs end a lease");
-    assert!(check::check(&history).is_ok());
+    assert!(checks::history::check(&history).is_ok());
     let changes: [fn(&mut Reported); 7] = [
         |reported| reported.entry.header.user.push('x'),
         |reported| reported.entry.was_auth_enabled ^= true,
@@ -115,9 +115,9 @@ fn reports_that_differ_from_the_model_are_detected() {
     for change in changes {
         let mut changed = history.clone();
         changed.reports.values_mut().for_each(change);
-        assert_eq!(check::check(&changed).expect_err("a report is wrong").check, "report");
+        assert_eq!(checks::history::check(&changed).expect_err("a report is wrong").check, "report");
     }
     let mut changed = history;
     changed.figures.values_mut().for_each(|figures| figures.keys += 1);
-    assert_eq!(check::check(&changed).expect_err("the figures are wrong").check, "report");
+    assert_eq!(checks::history::check(&changed).expect_err("the figures are wrong").check, "report");
 }

@@ -10,10 +10,10 @@ use holdfast_core::node::AutoCompaction;
 use holdfast_core::peer::{PeerMessage, Proposal};
 use holdfast_core::request::{PutRequest, Request, Response};
 use holdfast_core::status::Status;
-use holdfast_sim::check::AppliedLog;
+use holdfast_sim::checks::cluster::past::check_past;
+use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
-use holdfast_sim::world::checks::past::check_past;
 
 use super::{WorldExample, pair, refused, valid};
 

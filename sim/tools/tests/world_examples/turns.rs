@@ -5,10 +5,10 @@ use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
 use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::request::{Credentials, LeaseGrantRequest, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::checks::cluster::leftovers::LEFTOVER_NS_MAX;
+use holdfast_sim::checks::cluster::waits::REPEAT_TICKS_MAX;
 use holdfast_sim::plan::{MS, SECOND};
 use holdfast_sim::world::World;
-use holdfast_sim::world::checks::leftovers::LEFTOVER_NS_MAX;
-use holdfast_sim::world::checks::waits::REPEAT_TICKS_MAX;
 
 use super::{WorldExample, pair, refused, valid};
 
