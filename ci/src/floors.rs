@@ -30,7 +30,7 @@ const CORE: Floors = &[
     &["conf", "peer", "permit", "txn"],
     &["entry_report", "etcd_peer", "snapshot"],
     &["backup", "boundary"],
-    &["apply", "past", "read"],
+    &["apply", "options", "past", "read"],
     &["admit", "recover", "watch"],
     &["node"],
     &["to_etcd"],

@@ -23,8 +23,9 @@
 //!   impossible, for instance because a flush failed, the program stops the node.
 //!
 //! Programs may match every variant of [`Input`] and [`Effect`], so these never gain one. The interface grows by
-//! [`FurtherInput`] and [`FurtherOutput`] instead, which a program may ignore. The seed, the times and the two kinds of
-//! inputs determine everything that a node does, so a program that records them can replay its run.
+//! [`FurtherInput`] and [`FurtherOutput`] instead, which a program needs only for the [`Options`](crate::Options) that
+//! it turns on. The options, the seed, the times and the inputs determine everything that a node does, so a program
+//! that records them can replay its run.
 
 use std::sync::Arc;
 
@@ -129,8 +130,12 @@ pub enum Effect {
     Halt { why: String },
 }
 
-/// An optional input, which the program passes between two turns with [`Node::pass`](crate::Node::pass). None of them
-/// changes the replicated state.
+/// An optional input, which the program passes between two turns with [`Node::pass`](crate::Node::pass). It can change
+/// the replicated state only through the log, by making the node propose entries.
+///
+/// Most variants report an event. Those from `MemoryLimit` on each set one of the [`Options`](crate::Options), and are
+/// valid only once, before the first turn. A program that calls [`Node::open_with`](crate::Node::open_with) does not
+/// need them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FurtherInput {
@@ -138,41 +143,21 @@ pub enum FurtherInput {
     /// [`Scrub`](crate::checkpoint::Scrub) finds such files. The input must keep its order with the completions of
     /// [`CheckpointStep::End`].
     DamagedCheckpoint(LogIndex),
-    /// Before the first turn: the size of the database that an earlier run reported. It is ignored if there was another
-    /// run in between, because that one may have defragmented.
-    PastSize(PastSize),
-    /// Once, before the first turn: the budget in bytes for large responses, see [`FurtherOutput::ResponseHeld`].
-    /// Requests without memory wait. If their queue does not move for as long as a request may take, they are refused.
-    ResponseBudget(u64),
-    /// Before the first turn: the budget in bytes for the watch events whose credit has not been returned. When half of
-    /// it is used, a stream receives the next events only after it has returned all credit. A revision with many events
-    /// waits until it fits, or until no other one exceeds the budget.
-    EventBudget(u64),
-    /// Before the first turn: the memory in bytes that the process may have. The node refuses the writes, watchers and
-    /// responses that would not fit, see [`memory`](crate::memory).
-    MemoryLimit(u64),
-    /// The memory outside of the node has changed.
-    ProgramMemory(ProgramMemory),
-    /// Before the first turn: the node compacts when its data nears the quota or the memory limit, and disarms its
-    /// NOSPACE alarm when it has room. Unlike the other inputs, this one makes it propose entries.
-    FreeSpace {
-        /// History of this age is always kept.
-        retention_ns: u64,
-    },
-    /// Before the first turn: the program responds to [`FurtherOutput::ReadCheckpoint`]. The node then does not hold
-    /// two states when it receives a snapshot.
-    ReadsCheckpoints,
+    /// The log up to this frame is damaged, and later frames go to other files. The next turns write a checkpoint and
+    /// reclaim it. [`LogScrub`](crate::wal::scrub::LogScrub) finds such damage.
+    DamagedLog(Lsn),
     /// The bytes that [`FurtherOutput::ReadCheckpoint`] has requested, or why they cannot be read.
     CheckpointRead(Result<Bytes, String>),
-    /// Before the first turn: asks for [`FurtherOutput::LeaseEnded`].
-    ReportEndedLeases,
-    /// Before the first turn: asks for `FurtherOutput::EntryApplied`.
-    #[doc(hidden)]
-    ReportAppliedEntries,
+    /// The memory outside of the node has changed.
+    ProgramMemory(ProgramMemory),
+    /// Replaces the [`quotas`](crate::quotas) for prefixes. The next turns count the groups, and until then the earlier
+    /// rules apply. A turn should follow.
+    PrefixQuotas(Arc<QuotaRules>),
     /// The program has compared this member with those of its cluster that still run etcd. `None`: they are equal.
     ComparedWithEtcd(Option<EtcdDifference>),
-    /// Before the first turn, and when the round trip changes: voters take turns to replace a lost leader, instead of
-    /// waiting for random timeouts. It needs pre-votes. [`Effects::wake_at`] may then be in the future.
+
+    /// The round trip has changed. Before the first turn, this also sets
+    /// [`orders_elections`](crate::Options::orders_elections).
     OrderedElections {
         /// The longest round trip to another member, or 0 if none is known.
         round_trip_ns: u64,
@@ -180,34 +165,47 @@ pub enum FurtherInput {
     /// The connections with this member have closed, and it refuses new ones. If it leads after the inputs of the next
     /// turn, an ordered election begins at once. This is a hint, on which no guarantee depends.
     PeerEnded(MemberId),
-    /// Once, before the first turn: the contents of the [`ledger`](crate::ledger), if that file exists. The program
-    /// then performs [`FurtherOutput::StoreLedger`], and exchanges [`introduction`](crate::introduction)s. Without
-    /// this input, the node trusts that no member has forgotten anything.
-    Ledger(Option<Bytes>),
+    /// The connections with this member have closed, and it has not answered a new one within a few round trips. The
+    /// node acts as on [`PeerEnded`](FurtherInput::PeerEnded), although only the network may have failed.
+    PeerDisconnected(MemberId),
+
     /// Completes [`FurtherOutput::StoreLedger`]. A turn should follow.
     LedgerStored,
     /// Another member, whose identity the connection has verified, has introduced itself. A turn should follow.
     Introduced(Box<Introduction>),
+    /// A member of this cluster has expected another one at this address, and has introduced itself to that one. A turn
+    /// should follow.
+    MistakenForAnother(Box<Introduction>),
     /// An operator has given up what the [`Doubt`](crate::ledger::Doubt) with this id protects.
     LossAccepted(u64),
-    /// The log up to this frame is damaged, and later frames go to other files. The next turns write a checkpoint and
-    /// reclaim it. [`LogScrub`](crate::wal::scrub::LogScrub) finds such damage.
-    DamagedLog(Lsn),
-    /// Once, after [`Ledger`](FurtherInput::Ledger): the time within which running members connect to one that has
-    /// started. If its data has no other voter, the member waits this long before it leads.
+
+    /// Sets [`memory_limit_bytes`](crate::Options::memory_limit_bytes).
+    MemoryLimit(u64),
+    /// Sets [`response_budget_bytes`](crate::Options::response_budget_bytes).
+    ResponseBudget(u64),
+    /// Sets [`event_budget_bytes`](crate::Options::event_budget_bytes).
+    EventBudget(u64),
+    /// Sets [`free_space_retention_ns`](crate::Options::free_space_retention_ns).
+    FreeSpace {
+        /// History of this age is always kept.
+        retention_ns: u64,
+    },
+    /// Sets [`reads_checkpoints`](crate::Options::reads_checkpoints).
+    ReadsCheckpoints,
+    /// Sets [`past_size`](crate::Options::past_size).
+    PastSize(PastSize),
+    /// Sets [`keeps_ledger`](crate::Options::keeps_ledger) and [`ledger`](crate::Options::ledger).
+    Ledger(Option<Bytes>),
+    /// After [`Ledger`](FurtherInput::Ledger): sets [`objection_wait_ns`](crate::Options::objection_wait_ns).
     AwaitObjections {
         /// It is rounded up to whole ticks.
         wait_ns: u64,
     },
-    /// A member of this cluster has expected another one at this address, and has introduced itself to that one. A turn
-    /// should follow.
-    MistakenForAnother(Box<Introduction>),
-    /// Replaces the [`quotas`](crate::quotas) for prefixes. The next turns count the groups, and until then the earlier
-    /// rules apply. A turn should follow.
-    PrefixQuotas(Arc<QuotaRules>),
-    /// The connections with this member have closed, and it has not answered a new one within a few round trips. The
-    /// node acts as on [`PeerEnded`](FurtherInput::PeerEnded), although only the network may have failed.
-    PeerDisconnected(MemberId),
+    /// Sets [`reports_ended_leases`](crate::Options::reports_ended_leases).
+    ReportEndedLeases,
+    /// Sets `Options::reports_applied_entries`.
+    #[doc(hidden)]
+    ReportAppliedEntries,
 }
 
 /// How a member differs from those that run etcd. It still stores entries and votes, but does not try to lead.
@@ -221,11 +219,11 @@ pub enum EtcdDifference {
 }
 
 /// An optional result of a turn, which the program takes with [`Node::next_output`](crate::Node::next_output) before
-/// the next turn. A program receives only those that it has asked for with a [`FurtherInput`].
+/// the next turn. A program receives only those that it has asked for with its [`Options`](crate::Options).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FurtherOutput {
-    /// This turn's reply to the waiter counts against [`FurtherInput::ResponseBudget`], until the program passes
+    /// This turn's reply to the waiter counts against the budget for responses, until the program passes
     /// [`Input::Abandon`] for it.
     ResponseHeld(WaiterId),
     /// This reply has been held for [`UNREAD_NS`], and other requests wait for memory. Unless its client is still
@@ -243,7 +241,7 @@ pub enum FurtherOutput {
         /// The number of bytes.
         len: u64,
     },
-    /// After [`FurtherInput::FreeSpace`], the node proposes a compaction.
+    /// The node proposes a compaction, because its data nears the quota or the memory limit.
     #[non_exhaustive]
     FreeingSpace {
         /// The new compact revision.
@@ -283,7 +281,7 @@ pub enum FurtherOutput {
     QuotaExceeded(WaiterId, Box<GroupUse>),
     /// The node has given up this leader because of [`FurtherInput::PeerDisconnected`].
     LeaderDisconnected(MemberId),
-    /// With [`FurtherInput::OrderedElections`]: this leader hands over, because its disk has been much slower than
+    /// With ordered elections: this leader hands over, because its disk has been much slower than
     /// those of a majority for seconds.
     #[non_exhaustive]
     SlowDisk {

@@ -3,7 +3,7 @@
 //! Raft assumes that a member keeps its disk. An introduction lets both sides check that: it has the history and the
 //! runs of its sender, and what the sender remembers of the receiver.
 //!
-//! A program that has passed [`FurtherInput::Ledger`](crate::FurtherInput::Ledger) does this for each connection:
+//! A program that has set [`keeps_ledger`](crate::Options::keeps_ledger) does this for each connection:
 //!
 //! 1. When it is open, both sides send [`Node::introduction`](crate::Node::introduction).
 //! 2. Each side calls [`Node::judge`](crate::Node::judge), and then passes

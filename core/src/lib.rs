@@ -4,24 +4,27 @@
 //! runs it on real disks and networks, the simulator on simulated ones.
 //!
 //! A program opens a [`Node`], passes it each [`Input`], and performs each [`Effect`] that it returns. [`boundary`]
-//! describes the whole interface. To keep data, the program plans its writes with [`wal`] and [`checkpoint`], and reads
-//! them after a restart with [`recover`].
+//! describes the whole interface, and [`Options`] its optional parts. To keep data, the program plans its writes with
+//! [`wal`] and [`checkpoint`], and reads them after a restart with [`recover`].
+//!
+//! To run a whole member in your process, with its disk and its ports, use `holdfast_server::embed` instead.
 //!
 //! # Example
 //!
-//! A cluster of one member stores a key. This program has no disk, so it reports each append as durable at once.
+//! A cluster of one member stores a key. This program has no disk, so it reports each write as durable at once.
 //!
 //! ```
 //! use holdfast_core::request::PutRequest;
 //! use holdfast_core::{Boot, Bootstrap, Config, Credentials, Effect, Effects, Input, Instant, Node};
-//! use holdfast_core::{Request, Response, Start, WaiterId};
+//! use holdfast_core::{FurtherInput, FurtherOutput, Options, Request, Response, Start, WaiterId};
 //!
 //! let members = vec![("n1".into(), vec!["http://localhost:2380".into()])];
 //! let bootstrap = Bootstrap { name: "n1".into(), members, token: "example".into() };
 //! let config = Config::new(&bootstrap).expect("n1 is one of the members");
 //! let heartbeat_ns = config.heartbeat_ns;
 //! let mut now = Instant(0);
-//! let mut node = Node::open(config, Boot::Fresh(Start::New(bootstrap)), 7, now)?;
+//! let boot = Boot::Fresh(Start::New(bootstrap));
+//! let mut node = Node::open_with(config, &Options::default(), boot, 7, now)?;
 //!
 //! let put = PutRequest { key: "greeting".into(), value: "hello".into(), ..PutRequest::default() };
 //! let request = Request::Put(put);
@@ -40,6 +43,11 @@
 //!             _ => {}
 //!         }
 //!     }
+//!     while let Some(output) = node.next_output() {
+//!         if let FurtherOutput::StoreLedger(_) = output {
+//!             node.pass(FurtherInput::LedgerStored);
+//!         }
+//!     }
 //! }
 //!
 //! let Some(Ok(Response::Put(response))) = reply else { panic!("the put has failed: {reply:?}") };
@@ -49,6 +57,10 @@
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, clippy::print_stderr, clippy::print_stdout, clippy::unwrap_used)]
+#![cfg_attr(
+    internals,
+    allow(missing_docs, reason = "only the items for other programs need a description each")
+)]
 
 #[doc(inline)]
 pub use admit::AdmitConfig;
@@ -59,6 +71,7 @@ pub use check::RequestLimits;
 #[doc(inline)]
 pub use members::Bootstrap;
 pub use node::{Boot, Config, Node, Start};
+pub use options::Options;
 pub use request::{Credentials, Request, Response};
 pub use status::Status;
 
@@ -79,62 +92,62 @@ pub mod status;
 pub mod wal;
 
 // Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need
-// them.
-#[doc(hidden)]
+// them. `cargo doc-internals` documents them.
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod admit;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod apply;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod auth;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod backup;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod check;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod codec;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod command;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod conf;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod entry_report;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod etcd_peer;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod holdings;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod lease;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod members;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod mvcc;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod past;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod permit;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod raft;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod range;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod read;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod seen;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod sizes;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod snapshot;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod state;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod to_etcd;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod txn;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod url;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod watch;
-#[doc(hidden)]
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod work;
 
 mod byte_queue;
@@ -145,3 +158,4 @@ mod keyset;
 mod kv_fixture;
 #[cfg(test)]
 mod memory_disk;
+mod options;

@@ -453,7 +453,7 @@ impl Node {
     }
 
     /// Whether `state` lacks its keys and leases, because those of a snapshot are being read from the disk. This
-    /// happens only after [`FurtherInput::ReadsCheckpoints`](crate::FurtherInput::ReadsCheckpoints).
+    /// happens only with [`reads_checkpoints`](crate::Options::reads_checkpoints).
     pub fn is_loading(&self) -> bool {
         self.checkpoint.is_loading()
     }

@@ -296,7 +296,8 @@ impl Run {
     pub fn opened(opening: &crate::recording::Opening) -> Run {
         let founds_cluster = opening.bootstrap.is_some();
         let is_forced = opening.forces_new_cluster && !founds_cluster;
-        Run { is_forced, founds_cluster: Some(founds_cluster), ..Run::of(&opening.config) }
+        let orders_elections = opening.options.orders_elections;
+        Run { is_forced, orders_elections, founds_cluster: Some(founds_cluster), ..Run::of(&opening.config) }
     }
 }
 

@@ -29,7 +29,7 @@ const SILENT_TICKS_MIN: i64 = 5;
 /// The context of a request for votes that a leader has asked for. Source: raft-rs 0.7.0 raft.rs (CAMPAIGN_TRANSFER).
 const TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// The observer of one run of a node. The program passes `FurtherInput::ReportEndedLeases` to that node.
+/// The observer of one run of a node. That node needs `Options::reports_ended_leases`.
 #[derive(Debug)]
 pub struct Observer {
     heartbeat_ms: i64,

@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_core::base::Instant;
 use holdfast_core::codec::Encoder;
 use holdfast_core::recover::Listed;
-use holdfast_core::{Boot, Bootstrap, Config, Effect, FurtherInput, Input, Limits, Node, Start};
+use holdfast_core::{Boot, Bootstrap, Config, Effect, FurtherInput, Input, Limits, Node, Options, Start};
 
 use codec::Codec;
 pub use replay::{Ending, Replay, ReplayError};
@@ -45,6 +45,8 @@ pub struct Opening {
     pub bootstrap: Option<Bootstrap>,
     pub forces_new_cluster: bool,
     pub seed: u64,
+    /// A recording stores them as its first further inputs, so they are minimal in an opening that was read from one.
+    pub options: Options,
 }
 
 impl Opening {
@@ -60,7 +62,15 @@ impl Opening {
             Start::Join => None,
         };
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Opening { version, config, recovery_limits, bootstrap, forces_new_cluster, seed }
+        Opening {
+            version,
+            config,
+            recovery_limits,
+            bootstrap,
+            forces_new_cluster,
+            seed,
+            options: Options::minimal(),
+        }
     }
 
     /// Opens the node, at the time 0, with what recovery has found. The server and a replay both do it in this way.
@@ -74,7 +84,7 @@ impl Opening {
             Some(found) => Boot::Existing(Box::new(found), start),
             None => Boot::Fresh(start),
         };
-        Node::open(self.config.clone(), boot, self.seed, Instant(0))
+        Node::open_with(self.config.clone(), &self.options, boot, self.seed, Instant(0))
     }
 }
 

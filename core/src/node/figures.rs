@@ -178,7 +178,7 @@ impl Node {
         }
     }
 
-    /// The memory of large responses. It is counted only after `FurtherInput::ResponseBudget`.
+    /// The memory of large responses. It is counted only with `Options::response_budget_bytes`.
     pub fn response_memory(&self) -> MemoryUse {
         self.requests.reads.jobs.memory_use()
     }

@@ -21,6 +21,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::command::{Action, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::Bootstrap;
+use crate::options::Options;
 use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
 use crate::recover::Found;
 use crate::seen::HistoryId;
@@ -200,6 +201,23 @@ impl std::error::Error for BootError {}
 impl Node {
     /// Opens a member. `seed` determines all its random choices.
     /// Errors: the data on the disk is damaged or belongs to another cluster, or the member was removed.
+    pub fn open_with(
+        config: Config,
+        options: &Options,
+        boot: Boot,
+        seed: u64,
+        now: Instant,
+    ) -> Result<Node, BootError> {
+        let mut node = Node::open(config, boot, seed, now)?;
+
+        if options.omits_cautious_start {
+            node.omit_cautious_start();
+        }
+        options.inputs().for_each(|input| node.pass(input));
+        Ok(node)
+    }
+
+    /// Like [`open_with`](Node::open_with), with [`Options::minimal`].
     pub fn open(config: Config, boot: Boot, seed: u64, now: Instant) -> Result<Node, BootError> {
         let id = config.identity.member_id;
         let was_restarted = !matches!(boot, Boot::Fresh(_));

@@ -229,9 +229,8 @@ impl Node {
         }
     }
 
-    /// Makes this node wait only if it has evidence of a loss, for scenarios. Call it before the ledger is passed.
-    #[doc(hidden)]
-    pub fn omit_cautious_start(&mut self) {
+    /// Sets `Options::omits_cautious_start`, before the ledger is passed.
+    pub(super) fn omit_cautious_start(&mut self) {
         self.trust.is_impatient = true;
     }
 

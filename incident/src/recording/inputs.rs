@@ -28,7 +28,6 @@ codec! {
     struct ClusterId { 0 } struct MemberId { 0 } struct LeaseId { 0 } struct LogIndex { 0 } struct Lsn { 0 }
     struct StreamId { 0 } struct WaiterId { 0 } struct WatchId { 0 } struct Secret { 0 }
 
-    struct Opening { version, config, recovery_limits, bootstrap, forces_new_cluster, seed }
     struct Listed { path, len }
     struct Bootstrap { token, members, name }
     struct Config {
@@ -133,6 +132,31 @@ impl Codec for PeerMessage {
 
     fn get(d: &mut Decoder) -> Result<PeerMessage, DecodeError> {
         PeerMessage::decode(d.bytes()?)
+    }
+}
+
+impl Codec for Opening {
+    fn put(&self, e: &mut Encoder<'_>) {
+        let Opening { version, config, recovery_limits, bootstrap, forces_new_cluster, seed, options: _ } =
+            self;
+        version.put(e);
+        config.put(e);
+        recovery_limits.put(e);
+        bootstrap.put(e);
+        forces_new_cluster.put(e);
+        seed.put(e);
+    }
+
+    fn get(d: &mut Decoder) -> Result<Opening, DecodeError> {
+        Ok(Opening {
+            version: Codec::get(d)?,
+            config: Codec::get(d)?,
+            recovery_limits: Codec::get(d)?,
+            bootstrap: Codec::get(d)?,
+            forces_new_cluster: Codec::get(d)?,
+            seed: Codec::get(d)?,
+            options: holdfast_core::Options::minimal(),
+        })
     }
 }
 

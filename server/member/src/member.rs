@@ -13,6 +13,7 @@ mod exit_reason;
 mod lease_owners;
 mod memory;
 mod observed_node;
+pub(crate) mod options;
 pub mod passwords;
 mod quotas;
 mod recording;

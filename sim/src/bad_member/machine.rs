@@ -9,8 +9,8 @@ use holdfast_core::recover::{self, Found};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Identity, Layout, LayoutConfig, Watermark, watermark};
 use holdfast_core::{
-    Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Start,
-    ledger,
+    Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Options,
+    Start, ledger,
 };
 
 use crate::disk::{DiskFaults, SimDisk};
@@ -117,12 +117,14 @@ impl Machine {
         };
 
         let config = Config { identity, ..self.config.clone() };
-        let mut node = Node::open(config, boot, seed, now).map_err(|error| error.to_string())?;
+        let mut options = Options::default();
+        options.ledger = self.disk.read(ledger::FILE).map(Bytes::from);
+        options.objection_wait_ns = OBJECTION_NS;
+        options.reads_checkpoints = false;
+
+        let node = Node::open_with(config, &options, boot, seed, now).map_err(|error| error.to_string())?;
         node.check_owner().map_err(|loss| loss.to_string())?;
         node.check_forced_start(running).map_err(|refusal| refusal.to_string())?;
-        node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
-        node.pass(FurtherInput::Ledger(self.disk.read(ledger::FILE).map(Bytes::from)));
-        node.pass(FurtherInput::AwaitObjections { wait_ns: OBJECTION_NS });
 
         perform(&mut self.disk, layout.clean_up());
         self.process = Some(Process {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use holdfast_core::Options;
 use holdfast_core::admit::AdmitConfig;
 use holdfast_core::base::{Instant, LogIndex, MemberId};
-use holdfast_core::boundary::{FurtherInput, Input};
+use holdfast_core::boundary::Input;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::members::Bootstrap;
@@ -244,22 +245,17 @@ impl World {
         let seed = derive(derive(self.env.plan.seed, m as u64), self.machines[m].run_count);
         self.machines[m].run_count += 1;
         let clock_offset_ns = Rng::named(seed, "clock").below(CLOCK_OFFSET_NS_MAX);
-        let mut node = match Node::open(config.clone(), boot, seed, Instant(clock_offset_ns)) {
-            Ok(node) => node,
-            Err(BootError::Removed { .. }) if self.checks.configs.is_removed(self.machines[m].id) => {
-                self.env.marks.hit(Mark::RemovedMemberRefused);
-                return self.switch_off(m, "because it was removed");
-            }
-            Err(error) => return self.refuse(m, error.to_string()),
-        };
+        let mut node =
+            match Node::open_with(config.clone(), &self.options(m), boot, seed, Instant(clock_offset_ns)) {
+                Ok(node) => node,
+                Err(BootError::Removed { .. }) if self.checks.configs.is_removed(self.machines[m].id) => {
+                    self.env.marks.hit(Mark::RemovedMemberRefused);
+                    return self.switch_off(m, "because it was removed");
+                }
+                Err(error) => return self.refuse(m, error.to_string()),
+            };
         if is_forced {
             self.checks.observe_forced_start(&mut self.env, m, node.gauges().committed);
-        }
-        self.limit_memory(m, &mut node);
-        self.order_elections(m, &mut node);
-        self.pass_ledger(m, &mut node);
-        if let Some(past_size) = self.machines[m].directory.past_size {
-            node.pass(FurtherInput::PastSize(past_size));
         }
         if self.env.plan.member(m).runs_etcd {
             node.imitate_etcd();
@@ -353,23 +349,29 @@ impl World {
         if is_older { OLDER } else { ClusterVersion::OURS }
     }
 
-    /// Gives a new node the budgets of its member, if it has any.
-    fn limit_memory(&self, m: usize, node: &mut Node) {
-        let member = self.env.plan.member(m);
-        if let Some(limit_bytes) = member.memory_limit_bytes {
-            node.pass(FurtherInput::MemoryLimit(limit_bytes));
-        }
-        if let Some(retention_ns) = member.free_space_ns {
-            node.pass(FurtherInput::FreeSpace { retention_ns });
-        }
-        if member.reads_checkpoints {
-            node.pass(FurtherInput::ReadsCheckpoints);
-        }
-        if let Some(budget_bytes) = self.env.plan.member(m).client_memory_bytes {
-            node.pass(FurtherInput::ResponseBudget(budget_bytes));
-        }
-        if let Some(budget_bytes) = self.env.plan.member(m).event_budget_bytes() {
-            node.pass(FurtherInput::EventBudget(budget_bytes));
-        }
+    /// The options of the next process of a member. The plan varies most of the server's defaults.
+    fn options(&self, m: usize) -> Options {
+        let plan = &self.env.plan;
+        let member = plan.member(m);
+        let directory = &self.machines[m].directory;
+        let round_trips_ns = (0..plan.members.len()).map(|other| self.network.round_trip_ns(m, other));
+        let mut options = Options::default();
+
+        options.memory_limit_bytes = member.memory_limit_bytes;
+        options.response_budget_bytes = member.client_memory_bytes;
+        options.event_budget_bytes = member.event_budget_bytes();
+        options.free_space_retention_ns = member.free_space_ns;
+        options.reads_checkpoints = member.reads_checkpoints;
+        options.past_size = directory.past_size;
+
+        options.orders_elections = plan.orders_elections(m);
+        options.round_trip_ns = round_trips_ns.max().unwrap_or(0);
+
+        options.keeps_ledger = !member.runs_etcd;
+        options.ledger = directory.ledger.clone();
+        options.omits_cautious_start = !plan.settings.cautious_starts;
+        // The worlds of `bad_member` have the members that could object.
+        options.objection_wait_ns = 0;
+        options
     }
 }

@@ -1,6 +1,6 @@
 //! Evidence that a process has ended: true or false, prompt or late, and at all members or only at some.
 
-use holdfast_core::{FurtherInput, Node};
+use holdfast_core::FurtherInput;
 
 use super::World;
 use super::event::Event;
@@ -8,15 +8,6 @@ use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 
 impl World {
-    pub(super) fn order_elections(&self, m: usize, node: &mut Node) {
-        let plan = &self.env.plan;
-        if plan.orders_elections(m) {
-            let round_trip_ns =
-                (0..plan.members.len()).map(|other| self.network.round_trip_ns(m, other)).max();
-            node.pass(FurtherInput::OrderedElections { round_trip_ns: round_trip_ns.unwrap_or(0) });
-        }
-    }
-
     /// The kernel closes the connections of a process, and refuses the next two attempts of each member.
     pub(super) fn spread_evidence(&mut self, ended: usize) {
         if !self.env.plan.settings.orders_elections {

@@ -3,7 +3,7 @@
 //! The network has no connections, so two processes exchange introductions when a message passes between them.
 
 use bytes::Bytes;
-use holdfast_core::{FurtherInput, Node};
+use holdfast_core::FurtherInput;
 
 use super::World;
 use super::event::Event;
@@ -18,15 +18,6 @@ const REPEAT_TICKS: u64 = 10;
 const LEDGER_NS_MAX: u64 = 20 * MS;
 
 impl World {
-    pub(super) fn pass_ledger(&self, m: usize, node: &mut Node) {
-        if !self.env.plan.settings.cautious_starts {
-            node.omit_cautious_start();
-        }
-        if !self.env.plan.member(m).runs_etcd {
-            node.pass(FurtherInput::Ledger(self.machines[m].directory.ledger.clone()));
-        }
-    }
-
     pub(super) fn store_ledger(&mut self, m: usize, contents: Bytes) {
         let process = self.machines[m].process.as_mut().expect("it is running");
         process.storage.ledger = Some(contents);

@@ -71,7 +71,7 @@ impl World {
     fn take_turn(&mut self, m: usize) {
         // 1. The node takes its inputs.
         if !self.checks.runs[m].has_taken_turn {
-            self.machines[m].begin_reports(&self.env, m);
+            self.machines[m].begin_sampled_timeline(&self.env, m);
         }
         if let (Some(process), Some(quota_bytes)) =
             (&mut self.machines[m].process, self.env.plan.member(m).prefix_quota_bytes)

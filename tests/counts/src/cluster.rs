@@ -5,7 +5,7 @@ use holdfast_core::boundary::{Effect, Effects, FurtherInput, Input, StreamOp};
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::{Instant, WaiterId};
+use holdfast_core::{Instant, Options, WaiterId};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -126,16 +126,15 @@ impl Cluster {
 
 impl Member {
     fn open(name: &str, seed: u64) -> Member {
+        let mut options = Options::default();
+        options.memory_limit_bytes = Some(MEMORY_BYTES);
+        // These members have neither files nor connections.
+        options.keeps_ledger = false;
+        options.reads_checkpoints = false;
+
         let boot = Boot::Fresh(Start::New(bootstrap(name)));
-        let mut node = Node::open(config(name), boot, seed, Instant(0)).expect("the start is valid");
-
-        node.pass(FurtherInput::MemoryLimit(MEMORY_BYTES));
-        node.pass(FurtherInput::ResponseBudget(MEMORY_BYTES));
-        node.pass(FurtherInput::EventBudget(MEMORY_BYTES));
-        node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
-        node.pass(FurtherInput::ReportAppliedEntries);
-        node.pass(FurtherInput::ReportEndedLeases);
-
+        let node =
+            Node::open_with(config(name), &options, boot, seed, Instant(0)).expect("the start is valid");
         Member { node, inputs: Vec::new(), effects: Effects::default() }
     }
 

@@ -28,23 +28,14 @@ pub(crate) struct LedgerWriter<D> {
 }
 
 impl<D: Disk> LedgerWriter<D> {
-    /// Reads the ledger. Also returns the queue for its next contents.
-    pub fn open(
+    /// `stored`: the result of `read_ledger`. Also returns the queue for the next contents.
+    pub fn new(
         disk: D,
+        stored: Option<Bytes>,
         inputs: mpsc::UnboundedSender<FurtherInput>,
     ) -> (Self, mpsc::UnboundedSender<Bytes>) {
-        let stored = match ledger::read(|offset, len| disk.read(ledger::FILE, offset, len)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            // A file that cannot be read counts as damaged.
-            read => Some(read.unwrap_or_default()),
-        };
         let (sender, queue) = mpsc::unbounded_channel();
         (LedgerWriter { disk, queue, inputs, stored }, sender)
-    }
-
-    /// What the node needs before its first turn.
-    pub fn first_inputs(&self) -> impl Iterator<Item = FurtherInput> {
-        std::iter::once(FurtherInput::Ledger(self.stored.clone())).chain(self.read_consent())
     }
 
     /// Runs until the core loop ends.
@@ -72,7 +63,8 @@ impl<D: Disk> LedgerWriter<D> {
             .is_some_and(|ledger| ledger.doubt().is_some())
     }
 
-    fn read_consent(&self) -> Option<FurtherInput> {
+    /// The loss that an operator has accepted, if the ledger has a doubt.
+    pub fn read_consent(&self) -> Option<FurtherInput> {
         let bytes = self.disk.read(CONSENT_FILE, 0, size_of::<u64>() as u64).ok()?;
         Some(FurtherInput::LossAccepted(u64::from_le_bytes(*bytes.first_chunk()?)))
             .filter(|_| self.has_doubt())
@@ -100,5 +92,13 @@ impl<D: Disk> LedgerWriter<D> {
             self.disk.perform(&op).await?;
         }
         Ok(())
+    }
+}
+
+/// The contents of the ledger, if there is one. A file that cannot be read counts as damaged.
+pub fn read_ledger(disk: &impl Disk) -> Option<Bytes> {
+    match ledger::read(|offset, len| disk.read(ledger::FILE, offset, len)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        read => Some(read.unwrap_or_default()),
     }
 }

@@ -9,6 +9,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use holdfast_core::Options;
 use holdfast_core::boundary::Limits;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint::{self, Checkpoints};
@@ -111,7 +112,7 @@ impl StartError {
 
 /// A member that is ready for its first turn.
 pub struct Opened {
-    /// It has not received any input yet.
+    /// It has received nothing but the options in `opening`.
     pub node: Node,
     pub opening: Opening,
     pub identity: Identity,
@@ -151,11 +152,24 @@ impl Stored {
 
 /// Reads the member directory, and opens the node if the directory has data. Nothing is changed, and neither the peer
 /// port nor the journal of the host is used. `past_size`: what the last run that served clients has recorded.
+///
+/// The node has [`Options::minimal`]. `start_from` adds those of a member.
 pub fn read<D: Disk, C>(
     config: &ServerConfig,
     host: &Host<D, C>,
     limits: &Limits,
     past_size: Option<PastSize>,
+) -> Result<Stored, StartError> {
+    read_with(config, host, limits, past_size, Options::minimal())
+}
+
+/// Like `read`, with these options for the node.
+pub(crate) fn read_with<D: Disk, C>(
+    config: &ServerConfig,
+    host: &Host<D, C>,
+    limits: &Limits,
+    past_size: Option<PastSize>,
+    options: Options,
 ) -> Result<Stored, StartError> {
     let disk = &host.disk;
     let listing = disk.list().map_err(StartError::List)?;
@@ -173,7 +187,7 @@ pub fn read<D: Disk, C>(
         warn!("discovery token is ignored since cluster already initialized; valid logs are found");
     }
     let restart = FirstStart::joining(found.identity, Vec::new());
-    Ok(Stored::Member(Box::new(open_node(config, host, limits, recovered, restart)?)))
+    Ok(Stored::Member(Box::new(open_node(config, host, limits, recovered, restart, options)?)))
 }
 
 /// The contents of the watermark, if there is one. A file that cannot be read counts as damaged.
@@ -196,6 +210,18 @@ pub async fn open<D: Disk, C>(
     limits: Limits,
     stored: Stored,
     transport: &PeerTransport,
+) -> Result<Opened, StartError> {
+    open_with(config, host, limits, stored, transport, Options::minimal).await
+}
+
+/// Like `open`. `options` is called if the node is not open yet.
+pub(super) async fn open_with<D: Disk, C>(
+    config: &ServerConfig,
+    host: &Host<D, C>,
+    limits: Limits,
+    stored: Stored,
+    transport: &PeerTransport,
+    options: impl FnOnce() -> Options,
 ) -> Result<Opened, StartError> {
     let recovered = match stored {
         Stored::Member(opened) => {
@@ -229,7 +255,7 @@ pub async fn open<D: Disk, C>(
             "starting local member"
         ),
     }
-    open_node(config, host, &limits, recovered, first)
+    open_node(config, host, &limits, recovered, first, options())
 }
 
 fn open_node<D, C>(
@@ -238,10 +264,14 @@ fn open_node<D, C>(
     limits: &Limits,
     Recovered { found, checkpoints }: Recovered,
     FirstStart { identity, start, known }: FirstStart,
+    options: Options,
 ) -> Result<Opened, StartError> {
     let layout = recover::layout(identity, host.layout, found.as_ref());
     let settings = node_config(config, limits.clone(), identity);
-    let opening = Opening::new(settings, limits.clone(), start, config.cluster.force_new_cluster, host.seed);
+    let mut opening =
+        Opening::new(settings, limits.clone(), start, config.cluster.force_new_cluster, host.seed);
+    opening.options = options;
+
     let node = opening.open(found)?;
     node.check_owner().map_err(StartError::Loss)?;
     if config.storage.bootstrap_defrag_bytes > 0 {

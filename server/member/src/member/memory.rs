@@ -24,8 +24,6 @@ use crate::disk::Disk;
 use crate::host::resident;
 use crate::metrics::Metrics;
 
-/// The history that `--auto-free-space` keeps.
-const RETENTION_NS: u64 = 60_000_000_000;
 /// The time between two updates of the account.
 const INTERVAL_NS: u64 = 50_000_000;
 /// The time between two counts of what each client holds, while clients have much of their share.
@@ -83,29 +81,18 @@ struct Census {
 }
 
 impl MemoryKeeper {
-    /// Passes the limits to a node that has not taken a turn, and to its ports.
+    /// Passes the limits to the ports. The node has them from its options.
     /// Errors: the system cannot start a thread.
     pub fn new(
         config: &ServerConfig,
-        node: &mut ObservedNode,
         core_handle: &CoreHandle,
         metrics: &Metrics,
         disk: impl Disk,
     ) -> io::Result<MemoryKeeper> {
         let settings = config.memory;
-        node.pass(FurtherInput::ResponseBudget(settings.response_bytes()));
-        node.pass(FurtherInput::EventBudget(settings.event_bytes()));
-        node.pass(FurtherInput::ReadsCheckpoints);
-        if let Some(limit_bytes) = settings.limit_bytes() {
-            node.pass(FurtherInput::MemoryLimit(limit_bytes));
-            if limit_bytes >= resident::LIMIT_BYTES_MIN {
-                core_handle
-                    .connection_memory()
-                    .limit_process(process_bytes_max(limit_bytes), resident::exceeds);
-            }
-        }
-        if settings.frees_space {
-            node.pass(FurtherInput::FreeSpace { retention_ns: RETENTION_NS });
+        if let Some(limit_bytes) = settings.limit_bytes().filter(|bytes| *bytes >= resident::LIMIT_BYTES_MIN)
+        {
+            core_handle.connection_memory().limit_process(process_bytes_max(limit_bytes), resident::exceeds);
         }
         core_handle.request_memory().limit(settings.request_bytes());
         Ok(MemoryKeeper {
@@ -119,7 +106,7 @@ impl MemoryKeeper {
             census: Census::default(),
             is_short: false,
             disconnected_at: None,
-            quotas: config.quotas.clone().map(|file| Quotas::start(file, node, core_handle)).transpose()?,
+            quotas: config.quotas.clone().map(|file| Quotas::start(file, core_handle)).transpose()?,
             restraints: Restraints::default(),
         })
     }

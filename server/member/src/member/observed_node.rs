@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::ops::Deref;
 
 use holdfast_core::base::{Instant, WaiterId};
-use holdfast_core::{Effects, FurtherInput, FurtherOutput, Input, Node};
+use holdfast_core::{Effects, FurtherInput, FurtherOutput, Input, Node, Options};
 use holdfast_net::peer::Shared;
 
 use super::recording::RecordingWriter;
@@ -20,18 +20,17 @@ pub struct ObservedNode {
 }
 
 impl ObservedNode {
-    /// `node` must not have received anything yet.
+    /// `node` must have received nothing but its `options`.
     pub fn new(
         node: Node,
+        options: &Options,
         timeline: Option<TimelineWriter>,
-        recording: Option<RecordingWriter>,
+        mut recording: Option<RecordingWriter>,
     ) -> ObservedNode {
-        let mut observed = ObservedNode { node, timeline, recording, outputs: Vec::new() };
-        observed.pass(FurtherInput::ReportAppliedEntries);
-        if observed.timeline.is_some() {
-            observed.pass(FurtherInput::ReportEndedLeases);
+        if let Some(recording) = &mut recording {
+            options.inputs().for_each(|input| recording.further_input(&input));
         }
-        observed
+        ObservedNode { node, timeline, recording, outputs: Vec::new() }
     }
 
     /// Lets the timeline record when these connections to other members are slow.

@@ -40,8 +40,7 @@ struct Contents {
 
 impl Quotas {
     /// Errors: the system cannot start a thread.
-    pub fn start(file: QuotasFile, node: &mut ObservedNode, core_handle: &CoreHandle) -> io::Result<Quotas> {
-        node.pass(FurtherInput::PrefixQuotas(Arc::clone(&file.rules)));
+    pub fn start(file: QuotasFile, core_handle: &CoreHandle) -> io::Result<Quotas> {
         let (sender, contents) =
             watch::channel(Contents { rules: Arc::clone(&file.rules), is_outdated: false });
         let member = core_handle.clone();

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::join;
 use holdfast_api::clock::WallClock;
 use holdfast_api::server_info::SLOW_FLUSH_KEY;
-use holdfast_core::boundary::{FurtherInput, Limits, OUTDATED_DATA};
+use holdfast_core::Options;
+use holdfast_core::boundary::{Limits, OUTDATED_DATA};
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::{AutoCompaction, Node};
 use holdfast_core::request;
@@ -22,7 +24,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
 use super::memory::MemoryKeeper;
-use super::recovery::{RecoveryQueues, objection_time};
+use super::options::node_options;
+use super::recovery::RecoveryQueues;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
@@ -36,7 +39,7 @@ use crate::host::worker::{self, Worker};
 use crate::http::Versions;
 use crate::http::peer_port::PeerEndpoints;
 use crate::journal::JournalWriter;
-use crate::member::boot::{Opened, StartError, Stored, open, read};
+use crate::member::boot::{Opened, StartError, Stored, open_with, read_with};
 use crate::member::clock::{HostClock, MemberClock};
 use crate::member::core_loop::{CoreLoop, CoreLoopParts, ExitReason};
 use crate::member::observed_node::ObservedNode;
@@ -124,7 +127,8 @@ pub async fn start<D: Disk, C: MemberClock>(
     limits: Limits,
     host: Host<D, C>,
 ) -> Result<Member, StartError> {
-    let stored = read(config, &host, &limits, host.journal.past_size())?;
+    let past_size = host.journal.past_size();
+    let stored = read_with(config, &host, &limits, past_size, node_options(config, &host.disk, past_size))?;
     start_from(config, limits, host, stored).await
 }
 
@@ -205,13 +209,13 @@ async fn assemble<D: Disk, C: MemberClock>(
     stored: Stored,
 ) -> Result<Assembled<D, C>, StartError> {
     let Opened { node, opening, identity, layout, checkpoints, known } =
-        open(config, &host, limits, stored, &host.peer_listener.transport()).await?;
+        open(config, &host, limits, stored).await?;
     let Host { disk, clock, peer_listener, tokens, journal, progress, .. } = host;
     let mut node = observe(config, node, &opening, &disk, &journal, clock.wall())?;
     let (core_handle, inbox) = CoreHandle::with_tokens(server_info(config, identity, clock.wall()), tokens);
     let metrics = new_metrics(config, identity, &core_handle);
-    let memory = MemoryKeeper::new(config, &mut node, &core_handle, &metrics, disk.clone())
-        .map_err(StartError::Thread)?;
+    let memory =
+        MemoryKeeper::new(config, &core_handle, &metrics, disk.clone()).map_err(StartError::Thread)?;
     let (events, event_queue) = mpsc::unbounded_channel();
     journal.recall(
         config.store.auto_compaction.map_or(Vec::new(), AutoCompaction::ages_to_recall_ns),
@@ -240,7 +244,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         events: events.clone(),
         metrics: metrics.disk.clone(),
     };
-    let (guards, recovery) = new_guards(config, &mut node, &disk, &metrics);
+    let (guards, recovery) = new_guards(opening.options.ledger, &mut node, &disk, &metrics);
     let spares = Spares { disk, requests, log: work.downgrade() };
     let (peers, links, peer_events) =
         new_peer_links(config, &node, identity, known, &metrics, peer_listener, &recovery);
@@ -269,18 +273,37 @@ async fn assemble<D: Disk, C: MemberClock>(
     Ok(Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links })
 }
 
-/// Passes the ledger to a node before its first turn. Also returns the core loop's end of the workers.
-fn new_guards<D: Disk>(
+/// Returns the node with all its options.
+async fn open<D: Disk, C>(
     config: &ServerConfig,
+    host: &Host<D, C>,
+    limits: Limits,
+    stored: Stored,
+) -> Result<Opened, StartError> {
+    let options = || node_options(config, &host.disk, host.journal.past_size());
+    let mut opened =
+        open_with(config, host, limits, stored, &host.peer_listener.transport(), options).await?;
+
+    // `boot::read` has opened this node without options, since its caller might have driven the node itself.
+    if opened.opening.options == Options::minimal() {
+        opened.opening.options = options();
+        opened.opening.options.inputs().for_each(|input| opened.node.pass(input));
+    }
+    Ok(opened)
+}
+
+/// Creates the guards of a node that has not taken a turn. Also returns the core loop's end of them.
+fn new_guards<D: Disk>(
+    stored_ledger: Option<Bytes>,
     node: &mut ObservedNode,
     disk: &D,
     metrics: &Metrics,
 ) -> (Guards<D>, RecoveryQueues) {
     let (inputs, input_queue) = mpsc::unbounded_channel();
-    let (ledger, contents) = LedgerWriter::open(disk.clone(), inputs.clone());
-    ledger.first_inputs().for_each(|input| node.pass(input));
-    let wait_ns = objection_time(config).as_nanos() as u64;
-    node.pass(FurtherInput::AwaitObjections { wait_ns });
+    let (ledger, contents) = LedgerWriter::new(disk.clone(), stored_ledger, inputs.clone());
+    if let Some(consent) = ledger.read_consent() {
+        node.pass(consent);
+    }
 
     let (requests, scrub_requests) = mpsc::unbounded_channel();
     let metrics = metrics.disk.clone();
@@ -297,7 +320,7 @@ fn new_guards<D: Disk>(
     (Guards { ledger, scrubber, scrub_requests }, queues)
 }
 
-/// Starts the timeline and the recording of a node, and passes it what it needs before its first turn.
+/// Starts the timeline and the recording of a node.
 fn observe(
     config: &ServerConfig,
     node: Node,
@@ -309,15 +332,8 @@ fn observe(
     let recording =
         config.storage.recording.as_ref().map(|settings| RecordingWriter::start(settings, opening, disk));
     let recording = recording.transpose()?;
-    let mut run = Run::opened(opening);
-    run.orders_elections = true;
-    let timeline = journal.queue().map(|queue| TimelineWriter::new(run, wall, queue));
-    let mut node = ObservedNode::new(node, timeline, recording);
-    node.pass(FurtherInput::OrderedElections { round_trip_ns: 0 });
-    if let Some(size) = journal.past_size() {
-        node.pass(FurtherInput::PastSize(size));
-    }
-    Ok(node)
+    let timeline = journal.queue().map(|queue| TimelineWriter::new(Run::opened(opening), wall, queue));
+    Ok(ObservedNode::new(node, &opening.options, timeline, recording))
 }
 
 fn server_info(config: &ServerConfig, identity: Identity, wall: WallClock) -> core_handle::ServerInfo {

@@ -26,6 +26,7 @@ use crate::journal::{self, JournalWriter};
 use crate::logs::announce::announce;
 use crate::member::boot::{self, StartError, Stored};
 use crate::member::clock::HostClock;
+use crate::member::options::node_options;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::ports::Secured;
@@ -171,7 +172,8 @@ fn read_data(
     limits: &Limits,
 ) -> Result<Option<Stored>, ServeError> {
     let storage = &config.storage;
-    match boot::read(config, host, limits, journal::read_size(&directory.member)) {
+    let past_size = journal::read_size(&directory.member);
+    match boot::read_with(config, host, limits, past_size, node_options(config, &host.disk, past_size)) {
         Ok(stored) => {
             // The threads that start next would settle in what the reading has freed.
             crate::host::memory::collect(true);

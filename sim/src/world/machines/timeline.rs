@@ -1,7 +1,7 @@
 //! The timelines of members, which the same observer writes as in the server.
 
 use holdfast_core::base::Instant;
-use holdfast_core::{Config, Effect, FurtherInput, FurtherOutput, Input, Node};
+use holdfast_core::{Config, Effect, FurtherOutput, Input, Node};
 use holdfast_incident::event::{Entry, Run};
 use holdfast_incident::{Incident, Missing, Observer};
 
@@ -95,11 +95,8 @@ impl Machine {
         self.timeline.probes.clear();
     }
 
-    /// Before the first turn of the process of member `m`: asks for everything that the server reports.
-    pub fn begin_reports(&mut self, env: &Environment, m: usize) {
-        let node = &mut self.process.as_mut().expect("it has just started").node;
-        node.pass(FurtherInput::ReportEndedLeases);
-        node.pass(FurtherInput::ReportAppliedEntries);
+    /// Before the first turn of the process of member `m`: some seeds have a timeline although none was requested.
+    pub fn begin_sampled_timeline(&mut self, env: &Environment, m: usize) {
         if !env.has_timelines && env.plan.seed.is_multiple_of(RUNS_PER_TIMELINE) {
             self.begin_timeline(env, &config(&env.plan, m, self.id));
         }

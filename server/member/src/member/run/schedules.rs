@@ -21,6 +21,7 @@ use shuttle::{Config, Runner};
 use super::tests::{config, host};
 use super::*;
 use crate::disk::test_disk::{Interrupted, TestDisk};
+use crate::member::boot::read;
 
 const SCHEDULES: usize = 50;
 const CLIENTS: usize = 3;

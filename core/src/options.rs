@@ -1,0 +1,150 @@
+//! The optional parts of a node, which a program chooses when it opens one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::boundary::{FurtherInput, PastSize};
+use crate::quotas::QuotaRules;
+
+/// What a node does beyond [`Config`](crate::Config), for [`Node::open_with`](crate::Node::open_with).
+///
+/// The default is what the server uses. Most of these parts need something from the program, which their fields
+/// describe. A program that wants none of these duties begins with [`Options::minimal`] instead.
+///
+/// ```
+/// let mut options = holdfast_core::Options::default();
+/// options.memory_limit_bytes = Some(1 << 30);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// The memory that the process may have. The node refuses the writes, watchers and responses that would not fit,
+    /// see [`memory`](crate::memory). Default: no limit, since only the program can find it out.
+    pub memory_limit_bytes: Option<u64>,
+
+    /// The memory for large responses. Requests wait for it, and are refused if their queue does not move for as long
+    /// as a request may take. Default: 512 MiB.
+    ///
+    /// After [`ResponseHeld`](crate::FurtherOutput::ResponseHeld), the program passes
+    /// [`Input::Abandon`](crate::Input::Abandon) when it has sent that response.
+    pub response_budget_bytes: Option<u64>,
+
+    /// The memory for the watch events whose credit has not been returned. When half of it is used, a stream receives
+    /// the next events only after it has returned all credit. A revision with many events waits until it fits, or until
+    /// no other one exceeds the budget. Default: 256 MiB.
+    pub event_budget_bytes: Option<u64>,
+
+    /// When the data nears the quota or the memory limit, the node compacts the history that is older than this. It
+    /// disarms its NOSPACE alarm when it has room again. Default: it does neither.
+    pub free_space_retention_ns: Option<u64>,
+
+    /// The first [`quotas`](crate::quotas) for prefixes. Default: none.
+    pub prefix_quotas: Option<Arc<QuotaRules>>,
+
+    /// The node does not hold two states when it receives a snapshot, but reads it back from its file. Default: true.
+    ///
+    /// The program responds to [`ReadCheckpoint`](crate::FurtherOutput::ReadCheckpoint).
+    pub reads_checkpoints: bool,
+
+    /// The size of the database that an earlier run has reported. It is ignored if there was another run in between,
+    /// because that one may have defragmented.
+    pub past_size: Option<PastSize>,
+
+    /// Voters replace a lost leader in a fixed order, instead of waiting for random timeouts. This needs pre-votes.
+    /// Default: true.
+    ///
+    /// The program calls `step` at [`Effects::wake_at`](crate::Effects::wake_at), which may be in the future.
+    pub orders_elections: bool,
+
+    /// For ordered elections: the longest round trip to another member, or 0 if none is known.
+    /// [`FurtherInput::OrderedElections`] changes it later.
+    pub round_trip_ns: u64,
+
+    /// The node checks whether a member has forgotten anything, instead of trusting all disks. Default: true.
+    ///
+    /// The program performs [`StoreLedger`](crate::FurtherOutput::StoreLedger), passes that file as `ledger` at the
+    /// next start, and exchanges [`introduction`](crate::introduction)s on each connection to another member.
+    pub keeps_ledger: bool,
+
+    /// With `keeps_ledger`: the contents of the [`ledger`](crate::ledger), if that file exists.
+    pub ledger: Option<Bytes>,
+
+    /// With `keeps_ledger`: the time within which running members connect to one that has started. If its data has no
+    /// other voter, the member waits this long before it leads. It is rounded up to whole ticks. Default: a second.
+    pub objection_wait_ns: u64,
+
+    /// The node returns [`LeaseEnded`](crate::FurtherOutput::LeaseEnded). Default: true.
+    pub reports_ended_leases: bool,
+
+    /// The node returns `FurtherOutput::EntryApplied`. Default: true.
+    #[doc(hidden)]
+    pub reports_applied_entries: bool,
+
+    /// For scenarios of the simulator: the node waits only if it has evidence of a loss. A recording does not contain
+    /// this option.
+    #[doc(hidden)]
+    pub omits_cautious_start: bool,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            response_budget_bytes: Some(512 << 20),
+            event_budget_bytes: Some(256 << 20),
+            reads_checkpoints: true,
+            orders_elections: true,
+            keeps_ledger: true,
+            objection_wait_ns: 1_000_000_000,
+            reports_ended_leases: true,
+            reports_applied_entries: true,
+            ..Options::minimal()
+        }
+    }
+}
+
+impl Options {
+    /// Turns every part off, as [`Node::open`](crate::Node::open) does. The program then needs only
+    /// [`Input`](crate::Input) and [`Effect`](crate::Effect).
+    pub fn minimal() -> Options {
+        Options {
+            memory_limit_bytes: None,
+            response_budget_bytes: None,
+            event_budget_bytes: None,
+            free_space_retention_ns: None,
+            prefix_quotas: None,
+            reads_checkpoints: false,
+            past_size: None,
+            orders_elections: false,
+            round_trip_ns: 0,
+            keeps_ledger: false,
+            ledger: None,
+            objection_wait_ns: 0,
+            reports_ended_leases: false,
+            reports_applied_entries: false,
+            omits_cautious_start: false,
+        }
+    }
+
+    /// The inputs that give these options to a node before its first turn. A recording stores them in this form.
+    #[doc(hidden)]
+    pub fn inputs(&self) -> impl Iterator<Item = FurtherInput> + use<> {
+        let awaits_objections = self.keeps_ledger && self.objection_wait_ns > 0;
+        let inputs = [
+            self.memory_limit_bytes.map(FurtherInput::MemoryLimit),
+            self.response_budget_bytes.map(FurtherInput::ResponseBudget),
+            self.event_budget_bytes.map(FurtherInput::EventBudget),
+            self.free_space_retention_ns.map(|retention_ns| FurtherInput::FreeSpace { retention_ns }),
+            self.prefix_quotas.clone().map(FurtherInput::PrefixQuotas),
+            self.reads_checkpoints.then_some(FurtherInput::ReadsCheckpoints),
+            self.past_size.map(FurtherInput::PastSize),
+            self.orders_elections
+                .then_some(FurtherInput::OrderedElections { round_trip_ns: self.round_trip_ns }),
+            self.keeps_ledger.then(|| FurtherInput::Ledger(self.ledger.clone())),
+            awaits_objections.then_some(FurtherInput::AwaitObjections { wait_ns: self.objection_wait_ns }),
+            self.reports_ended_leases.then_some(FurtherInput::ReportEndedLeases),
+            self.reports_applied_entries.then_some(FurtherInput::ReportAppliedEntries),
+        ];
+        inputs.into_iter().flatten()
+    }
+}
