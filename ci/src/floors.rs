@@ -45,6 +45,7 @@ const MEMBER: Floors = &[
     &["peers"],
     &["member"],
     &["check_config", "serve"],
+    &["embed"],
 ];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {

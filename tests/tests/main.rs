@@ -20,6 +20,7 @@ mod differential_http;
 mod differential_locks;
 mod differential_watch;
 mod discovery;
+mod embed;
 mod errors;
 mod failover;
 mod flags;

@@ -8,6 +8,8 @@ pub mod config;
 pub mod disk;
 #[cfg(not(madsim))]
 mod earlier_names;
+#[cfg(not(madsim))]
+pub mod embed;
 pub mod event;
 pub mod host;
 pub mod http;

@@ -1,4 +1,4 @@
-//! Runs the member of this process: opens its directory, serves its ports, and shuts it down.
+//! Runs a member on this machine: opens its directory, serves its ports, and shuts it down.
 
 mod error;
 mod fit;
@@ -6,7 +6,9 @@ mod from_etcd;
 mod majority;
 mod repair;
 mod replacement;
+mod setup;
 mod start;
+mod supervisor;
 mod traces;
 mod waiting;
 
@@ -25,22 +27,25 @@ use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::gateway::{Access, Gateway};
 use holdfast_net::journal::Journal;
 use holdfast_net::listen::{HttpRouter, Options, PlainHttp};
-use holdfast_net::tokens::SignedTokens;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::{oneshot, watch};
 use tower_layer::Layer;
 use tracing::{error, info, warn};
 
-use self::error::ServeError;
+pub(crate) use self::error::ServeError;
+use self::setup::Ports;
+pub(crate) use self::setup::Setup;
 use self::start::{Start, Started};
+use self::supervisor::Process;
+pub(crate) use self::supervisor::Supervisor;
 use self::traces::Traces;
-use crate::config::{AuthSettings, ClientSettings, ServerConfig, Url};
+use crate::config::{ClientSettings, ServerConfig};
 use crate::disk::data_dir::DataDir;
 use crate::event::Event;
 use crate::host::Progress;
 use crate::host::memory;
-use crate::host::open_files::{self, ConnectionLimits};
-use crate::host::supervisor::{self, Ending, Signals};
+use crate::host::open_files::ConnectionLimits;
+use crate::host::supervisor::{Ending, warn_of_passed_sockets};
 use crate::http::grpc_count::CountCalls;
 use crate::http::header_trace::Traced;
 use crate::http::ports::{Port, PortOptions, SocketFile, no_plain_http, plain_http, serve_all, thread_count};
@@ -49,8 +54,7 @@ use crate::logs;
 use crate::logs::announce;
 use crate::member::core_loop::ExitReason;
 use crate::member::run::Member;
-use crate::tls::jwt::Jwt;
-use crate::tls::ports::{Secured, expiry};
+use crate::tls::ports::Secured;
 
 /// Limit for the time that calls in flight have to complete after a signal. Then the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,7 +75,7 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
     }
     announce::remarks(&config.remarks);
     memory::apply_limit(&mut config.memory);
-    supervisor::warn_of_passed_sockets();
+    warn_of_passed_sockets();
     if config.machine.is_memory_locked
         && let Err(why) = memory::lock()
     {
@@ -83,7 +87,7 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
         Ok(runtime) => {
             // This thread reads the data.
             memory::pass_empty_pages(&runtime);
-            runtime.block_on(serve(&config))
+            runtime.block_on(serve_as_process(&config))
         }
         Err(error) => Err(ServeError::Runtime(error)),
     };
@@ -98,35 +102,48 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
 }
 
 /// Returns the signal that ended the member.
-async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
-    let mut signals = Signals::catch().map_err(ServeError::Signals)?;
+async fn serve_as_process(config: &ServerConfig) -> Result<Ending, ServeError> {
     let progress = Progress::default();
-    let start_limit = supervisor::extend_start(progress.clone());
-    // The files that the flags name are read before the data directory is changed. Self-signed certificates are in that
-    // directory and follow later.
-    let connection_limits = open_files::connection_limits()?;
-    let mut secured = Secured::read(&config.security, &config.listen)?;
-    let tokens = open_tokens(&config.auth)?;
-    let clients = bind_all(config, &config.listen.client_urls, "--listen-client-urls")?;
-    let http = bind_all(config, &config.listen.client_http_urls, "--listen-client-http-urls")?;
-    let mut peer_ports = bind_all(config, &config.listen.peer_urls, "--listen-peer-urls")?;
-    let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
-    let metrics = bind_all(config, &config.listen.metrics_urls, "--listen-metrics-urls")?;
-    let ports = Ports { clients, http, metrics };
+    let mut process = Process::new(&progress)?;
+    serve(config, Setup::new(config)?, progress, &mut process).await
+}
 
-    // A signal ends the process immediately until the member has started.
-    signals.exit_immediately(true);
+/// Runs a member until its supervisor stops it, or it ends by itself.
+pub(crate) async fn serve<S: Supervisor>(
+    config: &ServerConfig,
+    setup: Setup,
+    progress: Progress,
+    supervisor: &mut S,
+) -> Result<Ending, ServeError> {
+    let Setup { ports, mut peer_ports, connection_limits, mut secured, tokens } = setup;
+    let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
+
+    supervisor.on_reading();
     DataDir::finish_setting_aside(&config.storage.data_dir)?;
     from_etcd::convert(config, &progress).await?;
     let config = &*replacement::prepare(config)?;
-    let start = Start { config, ports: &ports, connection_limits: &connection_limits, tokens, progress };
-    let started = start.run(&mut secured, peer_ports).await?;
-    signals.exit_immediately(false);
-    let Some(Started { mut member, journal, directory }) = started else { return Ok(Ending::Removed) };
+    let start = Start {
+        config,
+        ports: &ports,
+        connection_limits: &connection_limits,
+        tokens,
+        progress,
+        is_whole_process: S::IS_WHOLE_PROCESS,
+    };
+    let started = tokio::select! {
+        biased;
+        ending = supervisor.next_stop() => return Ok(ending),
+        started = start.run(&mut secured, peer_ports) => started?,
+    };
+    let Some(Started { mut member, journal, directory, expiries }) = started else {
+        return Ok(Ending::Removed);
+    };
 
-    member.core_handle.report_in_status(CERTIFICATE_KEY, expiry::ends);
+    member.core_handle.report_in_status(CERTIFICATE_KEY, move || expiries.status());
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
+    supervisor.on_started(&member, directory);
+
     let traces = Traces::start(config).map_err(ServeError::Thread)?;
     let context = ServeContext {
         config,
@@ -136,31 +153,23 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
         traces,
         stop: watch::Sender::new(false),
     };
-    let serving = match context.open_ports(&mut member, &ports, &secured, &mut signals).await? {
+    let serving = match context.open_ports(&mut member, &ports, &secured, supervisor).await? {
         ControlFlow::Continue(serving) => serving,
         ControlFlow::Break(ending) => return Ok(ending),
     };
 
     log_served(&ports.clients, &ports.http);
-    logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
-    drop(start_limit);
-    supervisor::notify_ready();
-    let watchdog = tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone()));
-    let majority =
-        tokio::spawn(majority::report(member.core_handle.clone(), member.metrics.peers.active.clone()));
+    supervisor.on_ready(config, &member);
     let ending = tokio::select! {
         biased;
-        ending = signals.next() => ending,
+        ending = supervisor.next_stop() => ending,
         ended = &mut member.core.ended => return exit_result(ended),
     };
-    // A second signal ends the process without waiting for clients.
-    signals.exit_immediately(true);
-    watchdog.abort();
-    majority.abort();
-    supervisor::notify_stopping();
+
+    supervisor.on_stopping();
     info!(name = config.cluster.name, "closing etcd server");
     hand_over(&member, config.raft.election_timeout).await;
-    // While any handle of a port is open, the kernel accepts connections, which would wait until the process ends.
+    // While any handle of a port is open, the kernel accepts connections, which would wait until the member ends.
     drop(ports);
     shut_down(&mut member, &context.stop, serving).await;
     if let Some(traces) = context.traces {
@@ -168,20 +177,6 @@ async fn serve(config: &ServerConfig) -> Result<Ending, ServeError> {
     }
     info!(name = config.cluster.name, "closed etcd server");
     Ok(ending)
-}
-
-/// The ports of a member, except for those of its peers.
-struct Ports {
-    clients: Vec<Port>,
-    http: Vec<Port>,
-    metrics: Vec<Port>,
-}
-
-/// Binds the ports that a flag names.
-fn bind_all(config: &ServerConfig, urls: &[Url], flag: &'static str) -> Result<Vec<Port>, ServeError> {
-    Port::bind_all(urls, config.machine.is_port_shared).map_err(|refusal| {
-        if refusal.is_in_use() { ServeError::PortInUse { refusal, flag } } else { ServeError::Port(refusal) }
-    })
 }
 
 /// Logs what each port serves.
@@ -231,12 +226,6 @@ async fn shut_down(member: &mut Member, stop: &watch::Sender<bool>, serving: Vec
     }
 }
 
-/// Opens the provider of signed tokens, if they are enabled.
-fn open_tokens(auth: &AuthSettings) -> Result<Option<Arc<dyn SignedTokens>>, ServeError> {
-    let Some(options) = &auth.jwt else { return Ok(None) };
-    Ok(Some(Arc::new(Jwt::open(options)?)))
-}
-
 /// Converts the result of the core loop. Removal from the cluster counts as a normal end (etcd exits with 0),
 /// everything else as a failure.
 fn exit_result(ended: Result<Result<(), ExitReason>, RecvError>) -> Result<Ending, ServeError> {
@@ -274,13 +263,13 @@ struct ServeContext<'a> {
 
 impl ServeContext<'_> {
     /// Serves all ports, and waits until the member has published its name and client URLs through the log. Clients
-    /// reach its data only after that. Returns the ends of the ports' threads, or why the process ends first.
+    /// reach its data only after that. Returns the ends of the ports' threads, or why the member ends first.
     async fn open_ports(
         &self,
         member: &mut Member,
         ports: &Ports,
         secured: &Secured,
-        signals: &mut Signals,
+        supervisor: &mut impl Supervisor,
     ) -> Result<ControlFlow<Ending, Vec<oneshot::Receiver<()>>>, ServeError> {
         member.core_handle.set_starting(true);
         let mut serving = self.serve(member, &ports.metrics, Surface::Metrics, secured.metrics.clone())?;
@@ -290,7 +279,7 @@ impl ServeContext<'_> {
         while member.core_handle.is_starting() {
             tokio::select! {
                 biased;
-                ending = signals.next() => return Ok(ControlFlow::Break(ending)),
+                ending = supervisor.next_stop() => return Ok(ControlFlow::Break(ending)),
                 ended = &mut member.core.ended => return exit_result(ended).map(ControlFlow::Break),
                 // If the sender is dropped, the core loop is ending and its result contains the reason.
                 Ok(()) = &mut member.published, if !member.published.is_terminated() => {
@@ -298,7 +287,7 @@ impl ServeContext<'_> {
                     member.core_handle.set_starting(false);
                 }
                 () = member.core_handle.stopped(), if self.config.cluster.members_file.is_some() => {
-                    return self.await_removal(member, ports, secured, signals).await.map(ControlFlow::Break);
+                    return self.await_removal(member, ports, secured, supervisor).await.map(ControlFlow::Break);
                 }
                 () = waiting::until_overdue(&member.metrics, self.config.raft.election_timeout), if !are_open => {
                     if member.core_handle.is_stopped() {
@@ -325,12 +314,12 @@ impl ServeContext<'_> {
         member: &mut Member,
         ports: &Ports,
         secured: &Secured,
-        signals: &mut Signals,
+        supervisor: &mut impl Supervisor,
     ) -> Result<Ending, ServeError> {
         self.stop.send_replace(true);
         tokio::select! {
             biased;
-            ending = signals.next() => Ok(ending),
+            ending = supervisor.next_stop() => Ok(ending),
             ended = &mut member.core.ended => exit_result(ended),
             failed = repair::stand_in(NOT_ADMITTED, ports, secured, &self.connection_limits) => {
                 let Err(error) = failed;

@@ -4,6 +4,8 @@
 //! costs one wake-up per batch.
 
 use std::future::Future;
+#[cfg(not(madsim))]
+use std::{cell::RefCell, convert::Infallible, sync::mpsc};
 
 use tokio::sync::oneshot;
 
@@ -53,11 +55,31 @@ where
 {
     super::memory::pass_empty_pages(&runtime);
     let (end, ended) = oneshot::channel();
+    let token = TOKEN.with_borrow(Clone::clone);
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        TOKEN.set(token);
         // If the process is shutting down, the receiver may be gone.
         end.send(runtime.block_on(create_future())).ok();
     })?;
     Ok(Worker { ended })
+}
+
+#[cfg(not(madsim))]
+thread_local! {
+    /// Workers inherit it from the thread that starts them, and drop it when their thread ends.
+    static TOKEN: RefCell<Option<mpsc::Sender<Infallible>>> = const { RefCell::new(None) };
+}
+
+/// Calls `run`, and then waits for the end of all workers that it has started, and of theirs.
+#[cfg(not(madsim))]
+pub(crate) fn join_all_after<T>(run: impl FnOnce() -> T) -> T {
+    let (token, tokens) = mpsc::channel();
+    TOKEN.set(Some(token));
+    let result = run();
+
+    TOKEN.set(None);
+    let Err(mpsc::RecvError) = tokens.recv();
+    result
 }
 
 #[cfg(madsim)]

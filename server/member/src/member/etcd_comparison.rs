@@ -62,7 +62,14 @@ pub fn start(
         metrics: metrics.clone(),
     };
     let (serve, may_serve) = oneshot::channel();
-    worker::start_with_sockets("etcd", move || comparison.run(published, serve))?;
+    let member = core_handle.clone();
+    worker::start_with_sockets("etcd", move || async move {
+        tokio::select! {
+            biased;
+            () = member.stopped() => {}
+            () = comparison.run(published, serve) => {}
+        }
+    })?;
     Ok(may_serve)
 }
 

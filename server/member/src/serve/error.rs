@@ -1,4 +1,4 @@
-//! Why the member of this process does not start, or has ended.
+//! Why a member does not start, or has ended.
 
 use std::io;
 use std::path::PathBuf;
@@ -62,4 +62,6 @@ pub enum ServeError {
     Stopped,
     #[error("the core loop panicked; see the lines above")]
     Panicked,
+    #[error("the thread that starts and stops the member panicked")]
+    StartPanicked,
 }

@@ -30,6 +30,7 @@ use crate::member::options::node_options;
 use crate::member::run::{Host, Member, start_from};
 use crate::peers::listener::PeerListener;
 use crate::tls::ports::Secured;
+use crate::tls::ports::expiry::Expiries;
 
 /// What the start of a member needs.
 pub(super) struct Start<'a> {
@@ -38,6 +39,8 @@ pub(super) struct Start<'a> {
     pub connection_limits: &'a ConnectionLimits,
     pub tokens: Option<Arc<dyn SignedTokens>>,
     pub progress: Progress,
+    /// Whether the memory of the process is measured, as that of the member.
+    pub is_whole_process: bool,
 }
 
 /// A data directory whose contents have been accepted.
@@ -54,8 +57,9 @@ struct Accepted {
 pub(super) struct Started {
     pub member: Member,
     pub journal: Journal,
-    /// Holds the lock until the process ends.
+    /// Holds the lock.
     pub directory: DataDir,
+    pub expiries: Expiries,
 }
 
 impl Start<'_> {
@@ -76,11 +80,11 @@ impl Start<'_> {
             Err(refusal) => Err(Repair::plan(config, refusal)?),
         };
 
-        secured.add_self_signed(&config.security, &config.listen, &config.storage.data_dir)?;
+        let expiries = secured.complete(&config.security, &config.listen, &config.storage.data_dir)?;
         let peer_listener = new_peer_listener(config, peer_ports, secured);
         let reason = match accepted {
             Ok(accepted) if config.cluster.members_file.is_none() => {
-                return self.start_member(accepted, peer_listener).await;
+                return self.start_member(accepted, peer_listener, expiries).await;
             }
             Ok(_) => NOT_ADMITTED,
             Err(_) => BEING_REPLACED,
@@ -88,13 +92,15 @@ impl Start<'_> {
 
         let start = async {
             let repair = match accepted {
-                Ok(accepted) => return self.start_member(accepted, peer_listener).await,
+                Ok(accepted) => return self.start_member(accepted, peer_listener, expiries).await,
                 Err(repair) => repair,
             };
             let empty = repair.remove_member(&peer_listener).await?;
             // A directory without a log is refused before its start is watched.
-            resident::measure();
-            self.start_member(self.read(empty)?, peer_listener).await
+            if self.is_whole_process {
+                resident::measure();
+            }
+            self.start_member(self.read(empty)?, peer_listener, expiries).await
         };
         tokio::select! {
             biased;
@@ -109,7 +115,9 @@ impl Start<'_> {
     fn inspect(&self) -> Result<DataDir, ServeError> {
         let storage = &self.config.storage;
         let directory = DataDir::inspect(&storage.data_dir, storage.wal_dir.as_deref())?;
-        fit::watch_start(&self.config.memory, &directory).map_err(ServeError::Thread)?;
+        if self.is_whole_process {
+            fit::watch_start(&self.config.memory, &directory).map_err(ServeError::Thread)?;
+        }
         Ok(directory)
     }
 
@@ -136,6 +144,7 @@ impl Start<'_> {
         &self,
         mut accepted: Accepted,
         peer_listener: PeerListener,
+        expiries: Expiries,
     ) -> Result<Option<Started>, ServeError> {
         let config = self.config;
         if let Some(found) = accepted.stored.take() {
@@ -159,7 +168,7 @@ impl Start<'_> {
                 directory.set_aside()?;
                 Ok(None)
             }
-            started => Ok(Some(Started { member: started?, journal, directory })),
+            started => Ok(Some(Started { member: started?, journal, directory, expiries })),
         }
     }
 }

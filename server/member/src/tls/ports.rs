@@ -13,7 +13,7 @@ use crate::tls::self_signed::{self, GenerateError};
 
 pub mod expiry;
 
-use expiry::ExpiryWatch;
+use expiry::{Expiries, ExpiryWatch};
 
 /// TLS of each kind of port; `None` if no port of the kind uses TLS.
 #[derive(Debug)]
@@ -59,6 +59,16 @@ impl Secured {
         listen: &ListenUrls,
         data_dir: &Path,
     ) -> Result<(), TlsError> {
+        self.complete(security, listen, data_dir).map(drop)
+    }
+
+    /// Like `add_self_signed`, and returns what the checks find.
+    pub(crate) fn complete(
+        &mut self,
+        security: &Security,
+        listen: &ListenUrls,
+        data_dir: &Path,
+    ) -> Result<Expiries, TlsError> {
         let Security { client, peer, client_auto, peer_auto, self_signed_years } = security;
         let create_settings = |tls: &Settings, name: &str, urls: &[Url]| -> Result<Settings, TlsError> {
             let directory = data_dir.join("fixtures").join(name);
@@ -90,8 +100,9 @@ impl Secured {
         let mut expiry = ExpiryWatch::default();
         expiry.add("client", &client);
         expiry.add("peer", &peer);
+        let expiries = expiry.expiries.clone();
         expiry.start();
-        Ok(())
+        Ok(expiries)
     }
 
     fn set_client(&mut self, listen: &ListenUrls, tls: &Settings) -> Result<(), TlsError> {

@@ -4,7 +4,7 @@
 //! notice an expired certificate when members and clients are refused.
 
 use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_api::tls::Settings;
@@ -20,7 +20,7 @@ const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
 /// The flag of the file with trusted authorities.
 const BUNDLE: &str = "trusted-ca-file";
 
-/// Global, because a process runs one member.
+/// A metric of the process, like those of its memory. If it has several members, the label `file` tells them apart.
 static EXPIRY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "When the first of the certificates in a file of this member expires, in seconds since 1970.";
     let options = Opts::new("holdfast_certificate_expiry_timestamp_seconds", help);
@@ -32,13 +32,16 @@ pub fn metric() -> prometheus::Result<IntGaugeVec> {
     Ok(EXPIRY.clone())
 }
 
-/// The times of the metric, by the flags of the files.
-static ENDS: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+/// The times of the metric for one member, by the flags of the files. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Expiries(Arc<Mutex<BTreeMap<String, i64>>>);
 
-/// The values for `CERTIFICATE_KEY`.
-pub(crate) fn ends() -> Vec<String> {
-    let ends = ENDS.lock().expect("no holder panics");
-    ends.iter().map(|(flag, end)| format!("{end} {flag}")).collect()
+impl Expiries {
+    /// The values for `CERTIFICATE_KEY`.
+    pub fn status(&self) -> Vec<String> {
+        let ends = self.0.lock().expect("no holder panics");
+        ends.iter().map(|(flag, end)| format!("{end} {flag}")).collect()
+    }
 }
 
 /// A file with certificates, and the kind of port that uses it.
@@ -55,6 +58,7 @@ struct Source {
 #[derive(Debug, Default)]
 pub struct ExpiryWatch {
     sources: Vec<Source>,
+    pub(super) expiries: Expiries,
     /// The last warning for each file and serial number.
     warned: BTreeMap<(Source, String), Warning>,
 }
@@ -98,7 +102,7 @@ impl ExpiryWatch {
             let first_end = certificates.iter().map(end_seconds).min();
             if let Some(end) = first_end {
                 EXPIRY.with_label_values(&[source.port, &source.file]).set(end);
-                ENDS.lock().expect("no holder panics").insert(source.flag.clone(), end);
+                self.expiries.0.lock().expect("no holder panics").insert(source.flag.clone(), end);
             }
             for certificate in
                 certificates.iter().filter(|certificate| self.is_due(&source, certificate, now))
@@ -219,6 +223,6 @@ mod tests {
         watch.check(0);
         let end = end_seconds(&read(&cert_file)[0]);
         assert_eq!(EXPIRY.with_label_values(&["peer", &cert_file]).get(), end);
-        assert!(ends().iter().any(|end| end.ends_with(" --peer-cert-file")));
+        assert!(watch.expiries.status().iter().any(|end| end.ends_with(" --peer-cert-file")));
     }
 }

@@ -1,0 +1,113 @@
+//! The thread that supervises an embedded member, and the phase that it shares with the program.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+
+use super::Error;
+use crate::config::ServerConfig;
+use crate::disk::data_dir::DataDir;
+use crate::event::Event;
+use crate::host::supervisor::Ending;
+use crate::host::{Progress, worker};
+use crate::member::run::Member;
+use crate::serve::{ServeError, Setup, Supervisor, serve};
+
+#[derive(Clone, Debug, Default)]
+pub enum Phase {
+    #[default]
+    Starting,
+    Serving,
+    /// All workers have ended. `Ok`: the program has stopped the member.
+    Ended(Result<(), Error>),
+}
+
+#[derive(Debug, Default)]
+pub struct SharedPhase {
+    phase: Mutex<Phase>,
+    changed: Condvar,
+}
+
+impl SharedPhase {
+    /// Returns the phase as soon as it is the awaited one, or after the timeout.
+    pub fn wait(&self, timeout: Duration, is_awaited: impl Fn(&Phase) -> bool) -> Phase {
+        let phase = self.phase.lock().expect("no holder panics");
+        let waited = self.changed.wait_timeout_while(phase, timeout, |phase| !is_awaited(phase));
+        waited.expect("no holder panics").0.clone()
+    }
+
+    fn set(&self, phase: Phase) {
+        *self.phase.lock().expect("no holder panics") = phase;
+        self.changed.notify_all();
+    }
+}
+
+/// Runs the member until `stop` is true, or it ends by itself. Errors: the system cannot start a thread.
+pub fn start(
+    config: ServerConfig,
+    setup: Setup,
+    phase: Arc<SharedPhase>,
+    stop: watch::Receiver<bool>,
+) -> io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name("holdfast".to_owned()).spawn(move || {
+        let mut program = Program { phase, stop, events: None, directory: None };
+        let result = worker::join_all_after(|| {
+            let served = catch_unwind(AssertUnwindSafe(|| run(&config, setup, &mut program)));
+            program.stop_core_loop();
+            served.unwrap_or(Err(ServeError::StartPanicked))
+        });
+
+        program.directory = None;
+        program.phase.set(Phase::Ended(match result {
+            Ok(Ending::Terminate | Ending::Interrupt) => Ok(()),
+            Ok(Ending::Removed) => Err(Error::Removed),
+            Err(error) => Err(error.into()),
+        }));
+    })
+}
+
+fn run(config: &ServerConfig, setup: Setup, program: &mut Program) -> Result<Ending, ServeError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(ServeError::Runtime)?.block_on(serve(config, setup, Progress::default(), program))
+}
+
+/// The program that has embedded the member.
+struct Program {
+    phase: Arc<SharedPhase>,
+    stop: watch::Receiver<bool>,
+    events: Option<mpsc::UnboundedSender<Event>>,
+    directory: Option<DataDir>,
+}
+
+impl Program {
+    /// A member that ends before it has served clients, or with an error, has not shut its core loop down.
+    fn stop_core_loop(&mut self) {
+        if let Some(events) = self.events.take() {
+            // An error means that it has ended already.
+            events.send(Event::Stop).ok();
+        }
+    }
+}
+
+impl Supervisor for Program {
+    const IS_WHOLE_PROCESS: bool = false;
+
+    async fn next_stop(&mut self) -> Ending {
+        // An error means that the program has dropped its handle, which stops the member too.
+        self.stop.wait_for(|is_stopping| *is_stopping).await.ok();
+        Ending::Terminate
+    }
+
+    fn on_started(&mut self, member: &Member, directory: DataDir) {
+        self.events = Some(member.events.clone());
+        self.directory = Some(directory);
+    }
+
+    fn on_ready(&mut self, _: &ServerConfig, _: &Member) {
+        self.phase.set(Phase::Serving);
+    }
+}

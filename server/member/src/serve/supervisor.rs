@@ -1,0 +1,86 @@
+//! What a member needs from the program that runs it, and the way in which the `holdfast` program provides that.
+
+use std::sync::mpsc;
+
+use tokio::task::JoinHandle;
+
+use super::error::ServeError;
+use super::majority;
+use crate::config::ServerConfig;
+use crate::disk::data_dir::DataDir;
+use crate::host::Progress;
+use crate::host::supervisor::{self, Ending, Signals};
+use crate::logs;
+use crate::member::run::Member;
+
+/// The program that starts and stops a member. The methods with `on_` are called in this order, until the member ends.
+pub(crate) trait Supervisor {
+    /// Whether all memory of the process is the member's, and the member may end the process.
+    const IS_WHOLE_PROCESS: bool;
+
+    /// Waits until the member has to stop.
+    async fn next_stop(&mut self) -> Ending;
+
+    /// The member reads its data. That may take minutes, in which it does not call `next_stop`.
+    fn on_reading(&mut self) {}
+
+    /// The workers of the member run. `directory` has the lock that they need until they have ended.
+    fn on_started(&mut self, member: &Member, directory: DataDir);
+
+    /// The member serves clients.
+    fn on_ready(&mut self, config: &ServerConfig, member: &Member);
+
+    /// The member shuts down, because `next_stop` has returned.
+    fn on_stopping(&mut self) {}
+}
+
+/// A process that is one member. Signals stop it, and it reports to the service manager.
+pub(super) struct Process {
+    signals: Signals,
+    /// Extends the time limit of the start until it is dropped.
+    start_limit: Option<mpsc::Sender<()>>,
+    reports: Vec<JoinHandle<()>>,
+    directory: Option<DataDir>,
+}
+
+impl Process {
+    pub fn new(progress: &Progress) -> Result<Process, ServeError> {
+        let signals = Signals::catch().map_err(ServeError::Signals)?;
+        let start_limit = supervisor::extend_start(progress.clone());
+        Ok(Process { signals, start_limit, reports: Vec::new(), directory: None })
+    }
+}
+
+impl Supervisor for Process {
+    const IS_WHOLE_PROCESS: bool = true;
+
+    async fn next_stop(&mut self) -> Ending {
+        self.signals.next().await
+    }
+
+    fn on_reading(&mut self) {
+        self.signals.exit_immediately(true);
+    }
+
+    fn on_started(&mut self, _: &Member, directory: DataDir) {
+        self.signals.exit_immediately(false);
+        self.directory = Some(directory);
+    }
+
+    fn on_ready(&mut self, config: &ServerConfig, member: &Member) {
+        logs::welcome::show(&config.cluster.advertise_client_urls, &config.storage.data_dir);
+        self.start_limit = None;
+        supervisor::notify_ready();
+
+        let active_peers = member.metrics.peers.active.clone();
+        self.reports.push(tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone())));
+        self.reports.push(tokio::spawn(majority::report(member.core_handle.clone(), active_peers)));
+    }
+
+    fn on_stopping(&mut self) {
+        // A second signal ends the process without waiting for clients.
+        self.signals.exit_immediately(true);
+        self.reports.iter().for_each(JoinHandle::abort);
+        supervisor::notify_stopping();
+    }
+}

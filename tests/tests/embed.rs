@@ -1,0 +1,206 @@
+//! Members that run inside the process of the test.
+
+mod example;
+
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_server::embed::{Error, Member};
+use holdfast_tests::client::Client;
+use holdfast_tests::cluster::{STEADY, status};
+use holdfast_tests::process::free_port;
+use holdfast_tests::wait::{WITHIN, until};
+
+fn free_url() -> String {
+    format!("http://127.0.0.1:{}", free_port())
+}
+
+fn flags(data_dir: &Path, client_url: &str, peer_url: &str) -> Vec<String> {
+    vec![
+        "--name=m0".to_owned(),
+        format!("--data-dir={}", data_dir.display()),
+        format!("--listen-client-urls={client_url}"),
+        format!("--advertise-client-urls={client_url}"),
+        format!("--listen-peer-urls={peer_url}"),
+        format!("--initial-advertise-peer-urls={peer_url}"),
+    ]
+}
+
+fn start_ready(flags: &[String]) -> Member {
+    let member = Member::start(flags).expect("the flags are valid");
+    member.wait_until_ready(WITHIN).expect("it starts");
+    member
+}
+
+/// The flags of each member of a new cluster.
+fn cluster_flags(directory: &Path, size: usize) -> Vec<Vec<String>> {
+    let peer_urls: Vec<String> = (0..size).map(|_| free_url()).collect();
+    let members: Vec<String> = peer_urls.iter().enumerate().map(|(m, url)| format!("m{m}={url}")).collect();
+
+    let flags_of = |m: usize| {
+        let mut flags = flags(&directory.join(format!("m{m}")), &free_url(), &peer_urls[m]);
+        flags.extend([format!("--name=m{m}"), format!("--initial-cluster={}", members.join(","))]);
+        flags.extend(STEADY.iter().map(ToString::to_string));
+        flags
+    };
+    (0..size).map(flags_of).collect()
+}
+
+fn start_cluster(directory: &Path) -> Vec<Member> {
+    let start = |flags| Member::start(flags).expect("the flags are valid");
+    let members: Vec<Member> = cluster_flags(directory, 3).into_iter().map(start).collect();
+    for member in &members {
+        member.wait_until_ready(WITHIN).expect("the cluster elects a leader");
+    }
+    members
+}
+
+#[test]
+fn example_of_the_manual_runs() {
+    let (_, code) = include_str!("embed/example.rs").split_once("\n\n").expect("it begins with a comment");
+    assert!(include_str!("../../docs/use/library.md").contains(code), "the page shows another example");
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    example::run_member(&directory.path().display().to_string()).expect("it starts and stops");
+}
+
+#[tokio::test]
+async fn stopped_member_starts_again_at_once_with_its_ports_and_data() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = free_url();
+    let flags = flags(directory.path(), &url, &free_url());
+
+    for run in 0..5 {
+        let member = start_ready(&flags);
+        let revision = Client::new(&url).put("key", "value").await.expect("it serves");
+        assert_eq!(revision, 2 + run);
+        if run % 2 == 0 {
+            member.stop().expect("it has not failed");
+        }
+    }
+}
+
+#[tokio::test]
+async fn chosen_port_is_in_the_list_of_members() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let member = start_ready(&flags(directory.path(), "http://127.0.0.1:0", &free_url()));
+
+    let mut client = Client::new(&member.client_urls()[0]);
+    let listed = client.cluster.member_list(pb::MemberListRequest::default()).await.expect("it serves");
+    assert_eq!(listed.into_inner().members[0].client_ur_ls, member.client_urls());
+}
+
+#[tokio::test]
+async fn leader_hands_over_when_it_is_stopped() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut members = start_cluster(directory.path());
+    let mut leader = None;
+    for (m, member) in members.iter().enumerate() {
+        let status = status(&member.client_urls()[0]).await.expect("it serves");
+        if status.header.is_some_and(|header| header.member_id == status.leader) {
+            leader = Some(m);
+        }
+    }
+
+    members.remove(leader.expect("a member leads")).stop().expect("it has not failed");
+    Client::new(&members[0].client_urls()[0]).put("key", "value").await.expect("the others continue");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_member_ends_without_ending_the_process() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut members = start_cluster(directory.path());
+    let removed = members.pop().expect("there are three");
+    let status = status(&removed.client_urls()[0]).await.expect("it serves");
+    let id = status.header.expect("every response has a header").member_id;
+    assert!(removed.wait_until_ended(Duration::ZERO).is_none());
+
+    let mut client = Client::new(&members[0].client_urls()[0]);
+    until("the member is removed", async || {
+        let result = client.cluster.member_remove(pb::MemberRemoveRequest { id }).await;
+        // As in etcd, the members must have been connected for five seconds.
+        result.map_err(|error| assert_eq!(error.message(), "etcdserver: unhealthy cluster")).is_ok()
+    })
+    .await;
+
+    assert!(matches!(removed.wait_until_ended(WITHIN), Some(Error::Removed)));
+    assert!(matches!(removed.stop(), Err(Error::Removed)));
+}
+
+#[test]
+fn member_without_a_majority_is_not_ready_and_can_be_stopped() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let flags = cluster_flags(directory.path(), 3).remove(0);
+
+    for _ in 0..2 {
+        let member = Member::start(&flags).expect("its ports are free");
+        assert!(matches!(member.wait_until_ready(Duration::from_millis(500)), Err(Error::NotReady(_))));
+        member.stop().expect("it has not failed");
+    }
+}
+
+#[test]
+fn port_or_directory_of_another_member_is_refused() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = free_url();
+    let _first = start_ready(&flags(directory.path(), &url, &free_url()));
+
+    let error = Member::start(flags(directory.path(), &url, &free_url())).expect_err("the port is in use");
+    assert!(error.to_string().contains("address already in use"), "{error}");
+
+    let second =
+        Member::start(flags(directory.path(), &free_url(), &free_url())).expect("its ports are free");
+    let error = second.wait_until_ready(WITHIN).expect_err("the directory is locked");
+    assert!(matches!(error, Error::Failed(_)), "{error}");
+}
+
+#[test]
+fn wrong_flags_and_those_for_the_whole_process_are_refused() {
+    for (flag, part) in [
+        ("--no-such-flag", "flag provided but not defined"),
+        ("--version", "start no member"),
+        ("--memory-mlock", "--memory-mlock"),
+        ("--log-level=debug", "tracing"),
+    ] {
+        let Err(Error::Flags(problems)) = Member::start([flag]) else { panic!("{flag} is not refused") };
+        assert!(problems[0].contains(part), "{flag}: {problems:?}");
+    }
+}
+
+/// Other tests catch signals and open sockets, so this one runs itself again in a process of its own.
+#[cfg(target_os = "linux")]
+#[test]
+fn member_leaves_signals_alone_and_no_socket_behind() {
+    const IS_ALONE: &str = "HOLDFAST_TEST_IS_ALONE";
+    const NAME: &str = "embed::member_leaves_signals_alone_and_no_socket_behind";
+
+    if std::env::var_os(IS_ALONE).is_none() {
+        let mut command = std::process::Command::new(std::env::current_exe().expect("it has a path"));
+        let output = command.args(["--exact", NAME]).env(IS_ALONE, "1").output().expect("it starts");
+        let text = String::from_utf8_lossy(&output.stdout);
+        return assert!(text.contains("test result: ok. 1 passed"), "{text}");
+    }
+
+    let caught_signals = || {
+        let status = std::fs::read_to_string("/proc/self/status").expect("Linux has it");
+        status.lines().find(|line| line.starts_with("SigCgt:")).expect("it has this line").to_owned()
+    };
+    let sockets = || {
+        let files = std::fs::read_dir("/proc/self/fd").expect("Linux has it").flatten();
+        let targets = files.filter_map(|file| std::fs::read_link(file.path()).ok());
+        targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
+    };
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let flags = flags(directory.path(), "http://127.0.0.1:0", "http://127.0.0.1:0");
+    let signals_before = caught_signals();
+
+    let member = start_ready(&flags);
+    assert_eq!(caught_signals(), signals_before);
+    member.stop().expect("it has not failed");
+
+    // The first runtime of tokio creates a pair of sockets for the whole process.
+    let sockets_after_first_run = sockets();
+    start_ready(&flags).stop().expect("it has not failed");
+    assert_eq!(sockets(), sockets_after_first_run);
+}
