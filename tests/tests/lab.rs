@@ -515,8 +515,8 @@ async fn test_in_rust_starts_a_cluster_in_its_own_process() {
     let lab = holdfast_server::lab::start(1).await.expect("ports are free");
     let config = Config::new(lab.endpoints().to_vec());
     let config = Config { dial_timeout: EVENT_TIMEOUT, connect_timeout: EVENT_TIMEOUT, ..config };
-    let client = holdfast_ctl::client::Client::new(config).await;
-    let client = client.unwrap_or_else(|exit| panic!("{exit:?}"));
+    let client = holdfast_ctl::client::Client::connect(config).await;
+    let client = client.unwrap_or_else(|error| panic!("{error}"));
     let lock = lock::Lock::acquire(&client, b"name/").await.expect("the lock is free");
     assert!(lock.put("data", "in time".to_owned()).await.expect("the cluster responds"));
     assert_eq!(lab.run("advance 1h").await.as_deref(), Ok("1h0m0s has passed"));

@@ -91,7 +91,7 @@ async fn lease_is_renewed_elsewhere_if_its_member_stops_responding() {
     let leader = cluster.leader().await;
     let silent = &cluster.members[(leader + 1) % 3];
     let client =
-        holdfast_ctl::client::Client::new(Config::new(vec![silent.endpoint()])).await.expect("it runs");
+        holdfast_ctl::client::Client::connect(Config::new(vec![silent.endpoint()])).await.expect("it runs");
 
     let lease = client.lease_grant(pb::LeaseGrantRequest { ttl: 9, id: 0 }).await.expect("a majority runs");
     let (mut renewals, _task) = client.keep_alive(lease.id);

@@ -45,8 +45,7 @@ async fn changed_since(client: &Client, revision: i64) {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints = std::env::var("ETCDCTL_ENDPOINTS")?;
-    let client = Client::new(Config::new(endpoints.split(',').map(str::to_owned).collect())).await;
-    let client = client.map_err(|exit| exit.text.unwrap_or_default())?;
+    let client = Client::connect(Config::new(endpoints.split(',').map(str::to_owned).collect())).await?;
     write(&client, [("host", "one"), ("port", "1")]).await?;
     let (settings, revision) = read(&client).await?;
     println!("read: {settings}");

@@ -40,8 +40,7 @@ async fn leader(client: &Client) -> Result<String, CallError> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints = std::env::var("ETCDCTL_ENDPOINTS")?;
-    let client = Client::new(Config::new(endpoints.split(',').map(str::to_owned).collect())).await;
-    let client = client.map_err(|exit| exit.text.unwrap_or_default())?;
+    let client = Client::connect(Config::new(endpoints.split(',').map(str::to_owned).collect())).await?;
     let first = Leadership::campaign(client.clone(), "first").await?;
     println!("elected: {}", leader(&client).await?);
     let second = tokio::spawn(Leadership::campaign(client.clone(), "second"));

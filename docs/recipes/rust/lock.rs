@@ -57,8 +57,7 @@ async fn count(client: Client) -> Result<(), CallError> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints = std::env::var("ETCDCTL_ENDPOINTS")?;
-    let client = Client::new(Config::new(endpoints.split(',').map(str::to_owned).collect())).await;
-    let client = client.map_err(|exit| exit.text.unwrap_or_default())?;
+    let client = Client::connect(Config::new(endpoints.split(',').map(str::to_owned).collect())).await?;
     let counting: Vec<_> = (0..5).map(|_| tokio::spawn(count(client.clone()))).collect();
     for counted in counting {
         counted.await??;

@@ -33,8 +33,7 @@ async fn list(client: &Client) -> Result<(String, i64), CallError> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints = std::env::var("ETCDCTL_ENDPOINTS")?;
-    let client = Client::new(Config::new(endpoints.split(',').map(str::to_owned).collect())).await;
-    let client = client.map_err(|exit| exit.text.unwrap_or_default())?;
+    let client = Client::connect(Config::new(endpoints.split(',').map(str::to_owned).collect())).await?;
     let first = register(&client, "a", "10.0.0.1:80").await?;
     let second = register(&client, "b", "10.0.0.2:80").await?;
     let (registered, revision) = list(&client).await?;

@@ -35,7 +35,7 @@ async fn register(client: &mut Client, key: &str, ttl: i64) -> i64 {
 async fn keep_alive(lab: &Lab, lease: i64) -> mpsc::Receiver<pb::LeaseKeepAliveResponse> {
     let config = Config::new(lab.endpoints.clone());
     let config = Config { dial_timeout: EVENT_TIMEOUT, connect_timeout: EVENT_TIMEOUT, ..config };
-    holdfast_ctl::client::Client::new(config).await.expect("the lab runs").keep_alive(lease).0
+    holdfast_ctl::client::Client::connect(config).await.expect("the lab runs").keep_alive(lease).0
 }
 
 #[tokio::test(flavor = "multi_thread")]
