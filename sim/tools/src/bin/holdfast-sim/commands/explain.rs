@@ -49,8 +49,8 @@ impl Explain {
         };
         let path = self.output.clone();
         let path = path.unwrap_or_else(|| PathBuf::from(format!("target/sim/{seed:016x}/explain.html")));
+        let is_picture = path.extension().is_some_and(|kind| kind == "svg");
         let written = subject.page(Window { from: self.from, to: self.to }).and_then(|page| {
-            let is_picture = path.extension().is_some_and(|kind| kind == "svg");
             write(&path, if is_picture { &page.picture } else { &page.html })
                 .map_err(|error| format!("{}: {error}", path.display()))?;
             Ok(page)
@@ -63,7 +63,7 @@ impl Explain {
                     Some(failure) => println!("{failure}"),
                     None => println!("all checks passed"),
                 }
-                let kib = page.html.len().div_ceil(1024);
+                let kib = if is_picture { page.picture.len() } else { page.html.len() }.div_ceil(1024);
                 println!(" page     {} ({} of {} events, {kib} KiB)", path.display(), page.events, page.of);
             }
         }
