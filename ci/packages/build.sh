@@ -47,6 +47,8 @@ stage() {
     help2man --no-info --name 'simulate clusters and replay incidents' "$emulator $tree/bin/holdfast-sim" \
         > "$share/man/man1/holdfast-sim.1"
     cp LICENSE docs/install/* "$share/doc/holdfast"
+    # Log lines and help texts refer to these pages.
+    find README.md docs \( -name '*.md' -o -path 'docs/img/*' \) -exec cp --parents -t "$share/doc/holdfast" {} +
     cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
 
