@@ -30,7 +30,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::cli::globals::Timeouts;
-use crate::exit::Exit;
+use crate::exit::{Exit, bad_connection};
 
 /// Number of requests that one question has in flight.
 const REQUESTS_AT_ONCE: usize = 8;
@@ -64,7 +64,7 @@ impl Console {
         control_url: String,
         may_write: bool,
     ) -> Result<Console, Exit> {
-        let client = Client::new(Config::new(endpoints)).await?;
+        let client = Client::connect(Config::new(endpoints)).await.map_err(bad_connection)?;
         Ok(Console { lab: Some(control_url), ..Console::new(client, LAB_TIMEOUTS, may_write) })
     }
 
