@@ -46,6 +46,7 @@ use crate::event;
 
 /// The file in the member directory with the size of the database, and the epoch of the last run that has served
 /// clients.
+#[cfg(not(madsim))]
 pub(crate) const SIZE_FILE: &str = "db-size";
 
 /// The name of the journal's directory in the member directory.
