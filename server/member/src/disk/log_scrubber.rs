@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::Disk;
-use super::scrubber::{CHUNK_BYTES, CHUNK_PAUSE, FIRST_PAUSE, PASS_PAUSE};
+use super::scrubber::{CHUNK_BYTES, CHUNK_PAUSE, ChunkReader, FIRST_PAUSE, PASS_PAUSE};
 use crate::metrics::DiskMetrics;
 
 /// A request to the log writer, which owns the layout.
@@ -61,10 +61,17 @@ impl<D: Disk> LogScrubber<D> {
         let mut pass = self.ask(ScrubRequest::Begin).await?;
         while !pass.is_finished() {
             sleep(CHUNK_PAUSE).await;
-            let step = pass.step(CHUNK_BYTES, |path, offset, len| self.disk.read_uncached(path, offset, len));
+            let mut reader = ChunkReader::default();
+            let step = pass.step(CHUNK_BYTES, |path, offset, len| reader.read(&self.disk, path, offset, len));
             let Err(damaged) = step else { continue };
 
             let error = damaged.to_string();
+            if reader.lacks_files {
+                tracing::warn!(error, "cannot open the log to check it; will retry");
+                sleep(FIRST_PAUSE).await;
+                pass = self.ask(ScrubRequest::Begin).await?;
+                continue;
+            }
             if let Some(through) = self.ask(|reply| ScrubRequest::GiveUp(damaged, reply)).await? {
                 tracing::error!(error, "the log is damaged and will be repaired from memory; check the disk");
                 self.metrics.damaged_logs.inc();

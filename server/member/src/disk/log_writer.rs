@@ -9,7 +9,6 @@ use futures_util::future::join;
 use holdfast_core::base::Lsn;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::wal::Layout;
-use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -17,7 +16,7 @@ use super::Disk;
 use super::log_scrubber::ScrubRequest;
 use super::watermark_writer::Watermarks;
 use crate::event::{DiskFailure, Event};
-use crate::host::system::is_disk_full;
+use crate::host::system::{is_disk_full, is_out_of_files};
 use crate::logs::event_log;
 use crate::metrics::DiskMetrics;
 
@@ -117,7 +116,7 @@ impl<D: Disk> LogWriter<D> {
         removals: &Removals,
     ) -> Result<(), DiskFailure> {
         let ops = self.layout.clean_up();
-        perform(&mut self.disk, ops, FullDiskAction::Fail).await?;
+        perform(&mut self.disk, ops, FullDiskAction::Fail, &self.events).await?;
         // If there is no space for the boot record, the member stops. Later appends wait for space.
         let mut on_full_disk = FullDiskAction::Fail;
         while let Some(work) = self.next_work(&mut scrubber).await {
@@ -159,16 +158,16 @@ impl<D: Disk> LogWriter<D> {
         for op in self.layout.append(frames, through) {
             match &op {
                 DiskOp::Create { .. } => {
-                    perform_one(&mut self.disk, &op, on_full_disk).await?;
+                    perform_one(&mut self.disk, &op, on_full_disk, &self.events).await?;
                     // The time to create a new segment does not count as flush time.
                     began = Instant::now();
                 }
                 DiskOp::Write { bytes, .. } => {
-                    perform_one(&mut self.disk, &op, on_full_disk).await?;
+                    perform_one(&mut self.disk, &op, on_full_disk, &self.events).await?;
                     self.metrics.wal_write_bytes.add(i64::try_from(bytes.len()).unwrap_or(i64::MAX));
                     self.metrics.wal_write_seconds.observe(began.elapsed().as_secs_f64());
                 }
-                op => perform_one(&mut self.disk, op, on_full_disk).await?,
+                op => perform_one(&mut self.disk, op, on_full_disk, &self.events).await?,
             }
         }
         let took = began.elapsed();
@@ -200,7 +199,7 @@ impl<D: Disk> SegmentRemover<D> {
     pub async fn run(mut self) {
         while let Some(ops) = self.requests.recv().await {
             // After a failure, the next removal would leave a gap in the log.
-            if let Err(why) = perform(&mut self.disk, ops, FullDiskAction::Wait).await {
+            if let Err(why) = perform(&mut self.disk, ops, FullDiskAction::Wait, &self.events).await {
                 self.events.send(Event::DiskFailed(why)).ok();
                 break;
             }
@@ -213,16 +212,17 @@ async fn perform(
     disk: &mut impl Disk,
     ops: Vec<DiskOp>,
     on_full_disk: FullDiskAction,
+    core_loop: &mpsc::UnboundedSender<Event>,
 ) -> Result<(), DiskFailure> {
     for op in ops {
-        perform_one(disk, &op, on_full_disk).await?;
+        perform_one(disk, &op, on_full_disk, core_loop).await?;
     }
     Ok(())
 }
 
 /// Performs an operation, and waits while the disk is full. No write is acknowledged meanwhile. When an operator
 /// has freed space, the member continues without a restart. File systems that copy on write, such as btrfs, need
-/// space even to overwrite a block or to rename a file.
+/// space even to overwrite a block or to rename a file. The wait ends with the core loop.
 ///
 /// A flush is never repeated: after a failure its pages count as clean. A `Write` is repeated with its own flush,
 /// and makes them dirty again.
@@ -230,15 +230,18 @@ async fn perform_one(
     disk: &mut impl Disk,
     op: &DiskOp,
     on_full_disk: FullDiskAction,
+    core_loop: &mpsc::UnboundedSender<Event>,
 ) -> Result<(), DiskFailure> {
     let may_wait = on_full_disk == FullDiskAction::Wait && !matches!(op, DiskOp::Sync { .. });
     loop {
         match disk.perform(op).await {
-            Err(error) if is_disk_full(&error) && may_wait => {
+            Err(error) if is_disk_full(&error) && may_wait && !core_loop.is_closed() => {
                 event_log::disk_full(&describe(op), &error);
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
-            Err(error) if is_out_of_files(&error) => wait_for_files(op, &error).await,
+            Err(error) if is_out_of_files(&error) && !core_loop.is_closed() => {
+                wait_for_files(op, &error).await
+            }
             result => {
                 return result.map_err(|error| DiskFailure::Write { operation: describe(op), error });
             }
@@ -246,12 +249,7 @@ async fn perform_one(
     }
 }
 
-/// Whether the process or the system has reached its limit of open files. Operations open their files first, so that a
-/// failed one has changed nothing and can be repeated.
-fn is_out_of_files(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
-}
-
+/// Operations open their files first, so that a failed one has changed nothing and can be repeated.
 async fn wait_for_files(op: &DiskOp, error: &io::Error) {
     event_log::out_of_files(&describe(op), error);
     tokio::time::sleep(RETRY_INTERVAL).await;

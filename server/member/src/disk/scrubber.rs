@@ -3,10 +3,12 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use holdfast_core::checkpoint::{Checkpoints, DamagedCheckpoint, Scrub};
 use tokio::time::Instant;
 
 use super::Disk;
+use crate::host::system::is_out_of_files;
 
 /// Time from the start of the member to the first pass, and from the end of a pass to the next one.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -47,10 +49,31 @@ impl Scrubber {
                 return None;
             }
         };
-        let result = pass.step(CHUNK_BYTES, |path, offset, len| disk.read_uncached(path, offset, len));
+
+        let mut reader = ChunkReader::default();
+        let result = pass.step(CHUNK_BYTES, |path, offset, len| reader.read(disk, path, offset, len));
+        if reader.lacks_files {
+            tracing::warn!("cannot open a snapshot to check it, because too many files are open; will retry");
+            self.due = Instant::now() + FIRST_PAUSE;
+            return None;
+        }
+
         self.due = Instant::now() + if pass.is_finished() { PASS_PAUSE } else { CHUNK_PAUSE };
         self.pass = Some(pass).filter(|pass| !pass.is_finished());
         result.err()
+    }
+}
+
+/// Reads a chunk for a pass. A pass takes any error for damage, but a lack of open files says nothing about it.
+#[derive(Default)]
+pub struct ChunkReader {
+    /// Whether a read has failed because too many files are open.
+    pub lacks_files: bool,
+}
+
+impl ChunkReader {
+    pub fn read(&mut self, disk: &impl Disk, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
+        disk.read_uncached(path, offset, len).inspect_err(|error| self.lacks_files = is_out_of_files(error))
     }
 }
 

@@ -83,6 +83,10 @@ impl Disk for TestDisk {
 
     fn read(&self, path: &str, offset: u64, len: u64) -> io::Result<Bytes> {
         let contents = self.contents();
+        if let Some(("Read", error)) = contents.failing {
+            return Err(error.into());
+        }
+
         let file = contents.files.get(path).ok_or(ErrorKind::NotFound)?;
         Ok(Bytes::copy_from_slice(&file[offset as usize..(offset + len) as usize]))
     }

@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Disk;
 use super::checkpoint_writer::CheckpointWriter;
+use super::log_scrubber::{LogScrubber, ScrubRequest};
 use super::log_writer::{LogWork, LogWriter, create_spares};
 use super::scrubber::{FIRST_PAUSE, PASS_PAUSE};
 use super::test_disk::TestDisk;
@@ -197,6 +198,48 @@ async fn every_write_waits_for_space_on_a_full_disk() {
         while log.persisted().await < through {}
         assert_eq!(log.entries_on_disk(), 11, "{failing}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writer_that_waits_for_space_or_files_ends_with_the_core_loop() {
+    for error in [Errno::NOSPC, Errno::MFILE] {
+        let (mut log, writer, _) = Log::with_workers(|disk| disk);
+        let writer = tokio::spawn(writer);
+        log.append();
+        log.persisted().await;
+
+        log.disk.fail(Some(("Write", error)));
+        log.append();
+        assert!(timeout(Duration::from_secs(30), log.persisted()).await.is_err(), "{error}");
+
+        drop(log);
+        timeout(Duration::from_secs(30), writer).await.expect("it ends").expect("it does not panic");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_that_cannot_be_opened_is_not_damaged() {
+    let (mut log, writer, _) = Log::with_workers(|disk| disk);
+    tokio::spawn(writer);
+    log.append();
+    log.persisted().await;
+    let mut layout = recover::layout(IDENTITY, LAYOUT, log.found().as_ref());
+
+    let (requests, mut request_queue) = mpsc::unbounded_channel::<ScrubRequest>();
+    let (inputs, mut findings) = mpsc::unbounded_channel();
+    let disk = log.disk.clone();
+    let metrics = log.metrics.disk.clone();
+    tokio::spawn(LogScrubber { disk, requests, inputs, has_found_damage: Default::default(), metrics }.run());
+    tokio::spawn(async move {
+        while let Some(request) = request_queue.recv().await {
+            request.respond(&mut layout);
+        }
+    });
+
+    log.disk.fail(Some(("Read", Errno::MFILE)));
+    assert!(timeout(10 * FIRST_PAUSE, findings.recv()).await.is_err());
+    log.disk.fail(Some(("Read", Errno::IO)));
+    assert!(timeout(10 * FIRST_PAUSE, findings.recv()).await.is_ok(), "it has tried again");
 }
 
 #[tokio::test(start_paused = true)]

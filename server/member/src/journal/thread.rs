@@ -23,8 +23,11 @@ const QUEUE_MAX: usize = 1024;
 
 const WORK_PER_SIZE_CHECK: u64 = 1000;
 
-/// Pause before a retry when the disk is full.
-const FULL_DISK_PAUSE: Duration = Duration::from_secs(10);
+/// Pause before a retry when the disk is full, or too many files are open.
+const PAUSE_SECONDS: u32 = 10;
+
+/// The database is not opened with less free space, because sled damages it if its first writes fail.
+const FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// Opens or creates the journal in a member directory. `slow`: requests that take longer are recorded.
 /// Errors: the system cannot start a thread.
@@ -46,6 +49,7 @@ async fn run(
     let clocks = MachineClocks::new();
     let mut bytes_max = renewal::GROWTH_BYTES_MAX;
     let open = || {
+        check_free_space(path.parent().expect("it is in the member directory"))?;
         renewal::finish(&path)?;
         Store::open(&path, clocks.read())
     };
@@ -71,14 +75,40 @@ async fn run(
             StoreError::FullDisk => {
                 warn!(path = %path.display(), "the disk has no space for the journal; it continues when there is \
                     space");
-                // Queries fail while there is no database.
-                let refuse = async {
-                    while requests.recv().await.is_some() {}
-                    std::future::pending::<()>().await;
-                };
-                tokio::time::timeout(FULL_DISK_PAUSE, refuse).await.ok();
+                pause(&entry_queue, &mut requests).await;
+            }
+            StoreError::OutOfFiles => {
+                warn!(path = %path.display(), "too many files are open for the journal; it continues later");
+                pause(&entry_queue, &mut requests).await;
             }
         }
+    }
+}
+
+fn check_free_space(directory: &Path) -> io::Result<()> {
+    // Some file systems report no sizes.
+    let Some(space) = rustix::fs::statvfs(directory).ok().filter(|space| space.f_blocks > 0) else {
+        return Ok(());
+    };
+    let free_blocks = if rustix::process::geteuid().is_root() { space.f_bfree } else { space.f_bavail };
+
+    if free_blocks.saturating_mul(space.f_frsize) < FREE_BYTES_MIN {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
+}
+
+/// Waits without a database, unless the core loop ends. Queries fail meanwhile.
+async fn pause(entry_queue: &mpsc::Receiver<JournalEntry>, requests: &mut mpsc::Receiver<JournalRequest>) {
+    for _ in 0..PAUSE_SECONDS {
+        if entry_queue.is_closed() {
+            return;
+        }
+        let refuse = async {
+            while requests.recv().await.is_some() {}
+            std::future::pending::<()>().await;
+        };
+        tokio::time::timeout(Duration::from_secs(1), refuse).await.ok();
     }
 }
 
@@ -115,6 +145,8 @@ async fn serve(
 enum StoreError {
     /// The disk is full. The contents are kept, and writing continues when there is space.
     FullDisk,
+    /// Too many files are open. The contents are kept.
+    OutOfFiles,
     /// The journal is damaged, and is deleted and created again. No acknowledged data depends on it.
     Damage(String),
 }
@@ -172,6 +204,8 @@ fn recreate(path: &Path, error: &str) {
 fn catch_errors<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, StoreError> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(Err(sled::Error::Io(error))) if is_disk_full(&error) => Err(StoreError::FullDisk),
+        // When sled passes an error between its threads, it keeps only the text.
+        Ok(Err(error)) if error.to_string().contains("Too many open files") => Err(StoreError::OutOfFiles),
         Ok(done) => done.map_err(|error| StoreError::Damage(error.to_string())),
         Err(_) => Err(StoreError::Damage("the database of the journal panicked".to_owned())),
     }
@@ -218,6 +252,13 @@ mod tests {
         let failed = |kind: io::ErrorKind| catch_errors::<()>(|| Err(sled::Error::Io(kind.into())));
         assert_eq!(failed(io::ErrorKind::StorageFull), Err(StoreError::FullDisk));
         assert!(matches!(failed(io::ErrorKind::InvalidData), Err(StoreError::Damage(_))));
+    }
+
+    #[test]
+    fn lack_of_files_is_not_treated_as_damage() {
+        let error = sled::Error::Io(rustix::io::Errno::MFILE.into());
+        assert_eq!(catch_errors::<()>(|| Err(error.clone())), Err(StoreError::OutOfFiles));
+        assert_eq!(catch_errors::<()>(|| Err(error)), Err(StoreError::OutOfFiles));
     }
 
     #[tokio::test]
