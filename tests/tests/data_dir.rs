@@ -309,7 +309,7 @@ fn earlier_copy_that_is_copied_back_starts_or_names_the_remedy() {
     machine.sh("cp -r backup/. data");
     machine.assert_refused(
         &mut server,
-        &["put back the files", "for an earlier copy or lost files, see docs/operate/troubleshooting.md"],
+        &["put them back", "keep what is left, and see docs/operate/troubleshooting.md"],
     );
     machine.sh("rm -r data; cp -r backup data");
     assert_eq!(value(&mut server), "1");

@@ -5,6 +5,8 @@
 
 #[cfg(not(madsim))]
 pub const COMPARISON_WITH_ETCD: &str = "docs/operate/migration.md#the-comparison";
+#[cfg(not(madsim))]
+pub const COPIED_FILES: &str = "docs/reference/configuration.md#the-data-directory";
 pub const DAMAGED_FILES: &str = "docs/operate/troubleshooting.md#files-are-damaged-or-lost";
 pub const DATA_DIFFERS: &str = "docs/operate/troubleshooting.md#data-differs-between-members";
 #[cfg(not(madsim))]

@@ -71,8 +71,7 @@ impl StartError {
     pub fn explain(&self, dir: &Path, log: &Path) -> String {
         let member = dir.join("member");
         let put_back = format!(
-            "put back the files that this member has left in {} and {}, and keep the rest; for an earlier copy or \
-             lost files, see",
+            "if files were moved from {} or {}, put them back; otherwise keep what is left, and see",
             member.display(),
             log.display()
         );

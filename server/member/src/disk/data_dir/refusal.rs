@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::logs::manual::{MISSING_DIRECTORY, MOVE_FROM_ETCD};
+use crate::logs::manual::{COPIED_FILES, MISSING_DIRECTORY, MOVE_FROM_ETCD};
 
 /// Why a data directory cannot be used. Each text is one line for the operator.
 #[derive(Debug, Error)]
@@ -41,7 +41,8 @@ pub enum Refusal {
     MissingData { dir: PathBuf, log: PathBuf },
     #[error(
         "{dir} is a copy of {original}, and would write to its log in {log}; copy that directory too, and set \
-         --wal-dir to the copy; if {dir} replaces the original, remove the link {original}/member/wal",
+         --wal-dir to the copy; if {dir} replaces the original, remove the link {original}/member/wal; see \
+         {COPIED_FILES}",
         dir = dir.display(), original = original.display(), log = log.display()
     )]
     Copy { dir: PathBuf, original: PathBuf, log: PathBuf },
