@@ -30,9 +30,9 @@ pub struct Options {
     /// [`Input::Abandon`](crate::Input::Abandon) when it has sent that response.
     pub response_budget_bytes: Option<u64>,
 
-    /// The memory for the watch events whose credit has not been returned. When half of it is used, a stream receives
-    /// the next events only after it has returned all credit. A revision with many events waits until it fits, or until
-    /// no other one exceeds the budget. Default: 256 MiB.
+    /// The memory for the watch events whose [credit](crate::boundary::StreamOp::Credit) has not been returned. When
+    /// half of it is used, a stream receives the next events only after it has returned all credit. A revision with
+    /// many events waits until it fits, or until no other one exceeds the budget. Default: 256 MiB.
     pub event_budget_bytes: Option<u64>,
 
     /// When the data nears the quota or the memory limit, the node compacts the history that is older than this. It
@@ -47,8 +47,9 @@ pub struct Options {
     /// The program responds to [`ReadCheckpoint`](crate::FurtherOutput::ReadCheckpoint).
     pub reads_checkpoints: bool,
 
-    /// The size of the database that an earlier run has reported. It is ignored if there was another run in between,
-    /// because that one may have defragmented.
+    /// The size of the database that [`Node::gauges`](crate::Node::gauges) had at the end of the previous run. It is
+    /// ignored if there was another run in between, because that one may have defragmented. Without it, the size is
+    /// that of the existing data.
     pub past_size: Option<PastSize>,
 
     /// Voters replace a lost leader in a fixed order, instead of waiting for random timeouts. This needs pre-votes.

@@ -168,18 +168,64 @@ fn wrong_flags_and_those_for_the_whole_process_are_refused() {
     }
 }
 
-/// Other tests catch signals and open sockets, so this one runs itself again in a process of its own.
+/// Whether the test with this name is the only one in its process. If not, this runs it again in a process of its own.
+fn is_alone(name: &str) -> bool {
+    const IS_ALONE: &str = "HOLDFAST_TEST_IS_ALONE";
+    if std::env::var_os(IS_ALONE).is_some() {
+        return true;
+    }
+
+    let mut command = std::process::Command::new(std::env::current_exe().expect("it has a path"));
+    let output =
+        command.args(["--exact", &format!("embed::{name}")]).env(IS_ALONE, "1").output().expect("it starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("test result: ok. 1 passed"), "{text}");
+    false
+}
+
+#[tokio::test]
+async fn data_stays_in_its_directory_when_the_working_directory_changes() {
+    if !is_alone("data_stays_in_its_directory_when_the_working_directory_changes") {
+        return;
+    }
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let url = free_url();
+    let flags = flags(Path::new("data"), &url, &free_url());
+    std::env::set_current_dir(first.path()).expect("it exists");
+    let member = start_ready(&flags);
+
+    // These values need a second segment of the log.
+    std::env::set_current_dir(second.path()).expect("it exists");
+    let mut revision = 0;
+    for _ in 0..7 {
+        revision = Client::new(&url).put("key", vec![0; 1 << 20]).await.expect("it serves");
+    }
+    member.stop().expect("it has not failed");
+
+    std::env::set_current_dir(first.path()).expect("it exists");
+    let _member = start_ready(&flags);
+    let found = Client::new(&url).get("key", 0).await.expect("it serves");
+    assert_eq!(found.map(|(_, mod_revision)| mod_revision), Some(revision));
+}
+
+/// Whether the thread with this name blocks SIGPIPE.
+#[cfg(target_os = "linux")]
+fn blocks_sigpipe(name: &str) -> bool {
+    const SIGPIPE_BIT: u64 = 1 << 12;
+
+    let threads = std::fs::read_dir("/proc/self/task").expect("Linux has it").flatten();
+    let mut statuses =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+    let status = statuses.find(|status| status.starts_with(&format!("Name:\t{name}\n"))).expect("it runs");
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t")).expect("it has this line");
+    u64::from_str_radix(mask, 16).expect("it is hexadecimal") & SIGPIPE_BIT != 0
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn member_leaves_signals_alone_and_no_socket_behind() {
-    const IS_ALONE: &str = "HOLDFAST_TEST_IS_ALONE";
-    const NAME: &str = "embed::member_leaves_signals_alone_and_no_socket_behind";
-
-    if std::env::var_os(IS_ALONE).is_none() {
-        let mut command = std::process::Command::new(std::env::current_exe().expect("it has a path"));
-        let output = command.args(["--exact", NAME]).env(IS_ALONE, "1").output().expect("it starts");
-        let text = String::from_utf8_lossy(&output.stdout);
-        return assert!(text.contains("test result: ok. 1 passed"), "{text}");
+    if !is_alone("member_leaves_signals_alone_and_no_socket_behind") {
+        return;
     }
 
     let caught_signals = || {
@@ -197,6 +243,7 @@ fn member_leaves_signals_alone_and_no_socket_behind() {
 
     let member = start_ready(&flags);
     assert_eq!(caught_signals(), signals_before);
+    assert!(blocks_sigpipe("peers"));
     member.stop().expect("it has not failed");
 
     // The first runtime of tokio creates a pair of sockets for the whole process.

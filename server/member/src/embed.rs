@@ -17,6 +17,7 @@
 mod flags;
 mod thread;
 
+use std::fmt;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -34,6 +35,8 @@ use crate::serve::{ServeError, Setup};
 #[must_use = "the member stops when this value is dropped"]
 pub struct Member {
     client_urls: Vec<String>,
+    client_http_urls: Vec<String>,
+    metrics_urls: Vec<String>,
     phase: Arc<SharedPhase>,
     is_stopping: watch::Sender<bool>,
     /// `None`: it has been joined.
@@ -41,7 +44,7 @@ pub struct Member {
 }
 
 /// Why a member does not serve clients.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The flags are refused. Each string describes one problem.
@@ -54,11 +57,19 @@ pub enum Error {
     /// The cluster has removed the member, so it has stopped.
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    /// The member is still reading its data, or has not found a leader. It keeps trying.
+    /// The member is still starting, for instance because it reads much data, or cannot reach a majority. It keeps
+    /// trying.
     #[error(
-        "the member is not ready after {0:?}: it is reading its data, or cannot reach a majority of its cluster"
+        "the member is not ready after {0:?}; its log, the events of the crate `tracing`, says what it waits for"
     )]
     NotReady(Duration),
+}
+
+/// Prints the message too, because `unwrap` and a `main` that returns this error would otherwise hide the remedy.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl From<ServeError> for Error {
@@ -70,28 +81,44 @@ impl From<ServeError> for Error {
 impl Member {
     /// Binds the ports, and starts the member in the background. So one thread can start all members of a cluster.
     ///
-    /// `flags` are those of the `holdfast` program, and may name a `--config-file`. Errors: a flag is refused, a file
-    /// that it names cannot be used, or a port is in use. [`wait_until_ready`](Member::wait_until_ready) returns those
-    /// of the data directory.
+    /// `flags` are those of the `holdfast` program, and may name a `--config-file`. Relative paths refer to the working
+    /// directory at this call.
+    ///
+    /// Errors: a flag is refused, a certificate or a key cannot be used, or a port is in use.
+    /// [`wait_until_ready`](Member::wait_until_ready) returns those of the data directory and of the initial cluster.
     pub fn start(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<Member, Error> {
         let mut config = flags::parse(&flags.into_iter().map(Into::into).collect::<Vec<String>>())?;
         announce::remarks(&config.remarks);
         crate::host::memory::apply_limit(&mut config.memory);
 
-        let setup = Setup::new(&config)?;
+        let mut setup = Setup::new(&config)?;
+        setup.connection_limits.clients = crate::host::open_files::embedded_client_limit();
+
         let client_urls = flags::bound_urls(&setup.ports.clients);
+        let client_http_urls = flags::bound_urls(&setup.ports.http);
+        let metrics_urls = flags::bound_urls(&setup.ports.metrics);
         flags::advertise_chosen_ports(&mut config, &setup.ports.clients);
 
         let phase = Arc::new(SharedPhase::default());
         let (is_stopping, stop) = watch::channel(false);
         let thread = thread::start(config, setup, Arc::clone(&phase), stop).map_err(ServeError::Thread)?;
-        Ok(Member { client_urls, phase, is_stopping, thread: Some(thread) })
+        Ok(Member { client_urls, client_http_urls, metrics_urls, phase, is_stopping, thread: Some(thread) })
     }
 
-    /// The URLs on which the member listens for clients. In place of a port 0, they have the one that the system has
-    /// chosen.
+    /// The URLs of `--listen-client-urls`, in alphabetical order, as in etcd. In place of a port 0, they have the one
+    /// that the system has chosen.
     pub fn client_urls(&self) -> &[String] {
         &self.client_urls
+    }
+
+    /// The URLs of `--listen-client-http-urls`, with the ports that the system has chosen.
+    pub fn client_http_urls(&self) -> &[String] {
+        &self.client_http_urls
+    }
+
+    /// The URLs of `--listen-metrics-urls`, with the ports that the system has chosen.
+    pub fn metrics_urls(&self) -> &[String] {
+        &self.metrics_urls
     }
 
     /// Waits until the member has found a leader, and serves clients. Errors: it has ended, or the time has passed.

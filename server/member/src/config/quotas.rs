@@ -11,7 +11,7 @@ use super::{MemorySettings, text_file};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QuotasFile {
-    path: PathBuf,
+    pub path: PathBuf,
     /// Whether there is something for a percentage to refer to.
     has_store_quota: bool,
     /// The last valid contents.

@@ -1,7 +1,9 @@
 //! The flags of a member that shares its process with a program.
 
+use std::path::{Path, PathBuf};
+
 use super::Error;
-use crate::config::{self, LogSettings, ReadContext, ServerConfig, StartAction, Url, text_file};
+use crate::config::{self, Discovery, LogSettings, ReadContext, ServerConfig, StartAction, Url, text_file};
 use crate::http::ports::Port;
 
 /// Errors: those of the `holdfast` program, and each flag that would affect the whole process.
@@ -9,7 +11,7 @@ pub fn parse(flags: &[String]) -> Result<ServerConfig, Error> {
     let read_file = |path: &str| text_file::read(path.as_ref());
     let context =
         ReadContext { environment: &[], read_file: &read_file, default_host: &config::default_host };
-    let config = match config::parse(flags, &context) {
+    let mut config = match config::parse(flags, &context) {
         Ok(StartAction::Run(config)) => *config,
         Ok(StartAction::Print(_)) => return Err(refuse("--help and --version start no member")),
         Err(exit) => return Err(Error::Flags(exit.problems)),
@@ -22,11 +24,58 @@ pub fn parse(flags: &[String]) -> Result<ServerConfig, Error> {
     }
     if config.logs != LogSettings::default() {
         return Err(refuse(
-            "an embedded member refuses the flags for its log, such as --log-level; install a subscriber of the \
-             crate `tracing` instead",
+            "an embedded member writes no log, so --log-level, --log-format, --log-outputs and the rotation must \
+             keep their defaults; install a subscriber of the crate `tracing` instead",
         ));
     }
+
+    let directory = std::env::current_dir();
+    resolve_paths(&mut config, |path| match &directory {
+        _ if path.is_absolute() => Ok(path.to_owned()),
+        Ok(directory) => Ok(directory.join(path)),
+        Err(error) => {
+            Err(refuse(&format!("cannot resolve {} in the working directory: {error}", path.display())))
+        }
+    })?;
     Ok(config)
+}
+
+/// Makes each path absolute that the member uses after `start`. Otherwise it would write a part of its log elsewhere
+/// when the program changes its working directory.
+fn resolve_paths(
+    config: &mut ServerConfig,
+    resolve: impl Fn(&Path) -> Result<PathBuf, Error>,
+) -> Result<(), Error> {
+    let ServerConfig { storage, cluster, quotas, security, .. } = config;
+
+    let paths = [
+        Some(&mut storage.data_dir),
+        storage.wal_dir.as_mut(),
+        storage.recording.as_mut().map(|recording| &mut recording.directory),
+        cluster.members_file.as_mut(),
+        quotas.as_mut().map(|file| &mut file.path),
+    ];
+    for path in paths.into_iter().flatten() {
+        *path = resolve(path)?;
+    }
+
+    let mut files = Vec::new();
+    for tls in [&mut security.client, &mut security.peer] {
+        files.extend([
+            &mut tls.cert_file,
+            &mut tls.key_file,
+            &mut tls.client_cert_file,
+            &mut tls.client_key_file,
+        ]);
+        files.extend([&mut tls.trusted_ca_file, &mut tls.crl_file]);
+    }
+    if let Discovery::Service(service) = &mut cluster.discovery {
+        files.extend([&mut service.cert, &mut service.key, &mut service.cacert]);
+    }
+    for file in files.into_iter().filter(|file| !file.is_empty()) {
+        *file = resolve(file.as_ref())?.to_string_lossy().into_owned();
+    }
+    Ok(())
 }
 
 fn refuse(problem: &str) -> Error {

@@ -1,6 +1,7 @@
 //! The thread that supervises an embedded member, and the phase that it shares with the program.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
@@ -54,6 +55,7 @@ pub fn start(
     stop: watch::Receiver<bool>,
 ) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("holdfast".to_owned()).spawn(move || {
+        block_signals_of_writes();
         let mut program = Program { phase, stop, events: None, directory: None };
         let result = worker::join_all_after(|| {
             let served = catch_unwind(AssertUnwindSafe(|| run(&config, setup, &mut program)));
@@ -65,9 +67,27 @@ pub fn start(
         program.phase.set(Phase::Ended(match result {
             Ok(Ending::Terminate | Ending::Interrupt) => Ok(()),
             Ok(Ending::Removed) => Err(Error::Removed),
-            Err(error) => Err(error.into()),
+            Err(error) => {
+                tracing::error!(%error, "the member cannot continue");
+                Err(error.into())
+            }
         }));
     })
+}
+
+/// A write to a closed connection raises SIGPIPE in its thread, and one beyond the limit for files SIGXFSZ. Unless the
+/// program ignores them, they would end it. The threads of the member inherit the mask of this one.
+fn block_signals_of_writes() {
+    let mut signals = MaybeUninit::<libc::sigset_t>::uninit();
+
+    #[expect(unsafe_code, reason = "rustix cannot change the signal mask in a process that uses libc")]
+    // SAFETY: the first call initializes the set. None of them fails with these arguments.
+    unsafe {
+        libc::sigemptyset(signals.as_mut_ptr());
+        libc::sigaddset(signals.as_mut_ptr(), libc::SIGPIPE);
+        libc::sigaddset(signals.as_mut_ptr(), libc::SIGXFSZ);
+        libc::pthread_sigmask(libc::SIG_BLOCK, signals.as_ptr(), std::ptr::null_mut());
+    }
 }
 
 fn run(config: &ServerConfig, setup: Setup, program: &mut Program) -> Result<Ending, ServeError> {

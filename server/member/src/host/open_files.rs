@@ -1,5 +1,7 @@
 //! The limit of open files, and its division among the ports.
 
+use std::sync::OnceLock;
+
 use holdfast_net::listen::ConnectionLimit;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -52,4 +54,12 @@ pub fn connection_limits() -> Result<ConnectionLimits, TooFewFiles> {
             metrics: ConnectionLimit::new(METRICS_CONNECTIONS_MAX),
         }),
     }
+}
+
+/// The limit for the clients of all members that share their process with a program: half of its open files.
+pub(crate) fn embedded_client_limit() -> ConnectionLimit {
+    static LIMIT: OnceLock<ConnectionLimit> = OnceLock::new();
+
+    let half = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2;
+    LIMIT.get_or_init(|| ConnectionLimit::new(usize::try_from(half).unwrap_or(usize::MAX))).clone()
 }

@@ -130,7 +130,8 @@ impl Port {
         })?;
         let is_secure = url.scheme == Scheme::Unixs;
         let address = url.host.clone();
-        let file = Some(SocketFile(path));
+        // A program that embeds the member may change its working directory.
+        let file = Some(SocketFile(std::path::absolute(&path).unwrap_or(path)));
         Ok(Port { address, is_plain: !is_secure, is_secure, bound, file })
     }
 
