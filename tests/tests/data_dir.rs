@@ -176,7 +176,7 @@ fn incomplete_or_replaced_log_is_refused() {
         ("rm data/member/wal/*2.wal".to_owned(), "instead of segment 2"),
         ("rm data/member/wal/*1.wal".to_owned(), "entry 1 is needed"),
         (replace("other"), "the log belongs to member"),
-        (replace("earlier"), "lost files, see docs/operate/troubleshooting.md"),
+        (replace("earlier"), "keep what is left, and see docs/operate/troubleshooting.md"),
         (format!("{AS_EARLIER_RELEASE}; {}", replace("earlier")), "an earlier cluster with the same ids"),
         (format!("{AS_EARLIER_RELEASE}; {}", replace("older")), "the log is an older copy"),
         (replace("older"), "see docs/operate/troubleshooting.md#the-log-is-not-the-right-one"),

@@ -9,7 +9,8 @@ use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
-const CONSTANTS: [(&str, &[&str]); 11] = [
+const CONSTANTS: [(&str, &[&str]); 12] = [
+    ("Seeds have clusters on both sides of it.", &["SMALL_CLUSTER_VOTERS_MAX"]),
     (
         "It decides whether a disk is slow.",
         &["DELAY_NS_MIN", "LOSING_NS_MIN", "SCORE_MIN", "SLOWER_TIMES_MIN"],
@@ -44,8 +45,8 @@ const CONSTANTS: [(&str, &[&str]); 11] = [
             "REQUEST_TICKS_MIN",
             "RESEND_TICKS_MAX",
             "RESEND_TICKS_MIN",
+            "STAGGER_NS_MIN",
             "TTL_MAX_S",
-            "TURN_NS_MIN",
         ],
     ),
     (
