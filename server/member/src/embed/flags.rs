@@ -29,23 +29,13 @@ pub fn parse(flags: &[String]) -> Result<ServerConfig, Error> {
         ));
     }
 
-    let directory = std::env::current_dir();
-    resolve_paths(&mut config, |path| match &directory {
-        _ if path.is_absolute() => Ok(path.to_owned()),
-        Ok(directory) => Ok(directory.join(path)),
-        Err(error) => {
-            Err(refuse(&format!("cannot resolve {} in the working directory: {error}", path.display())))
-        }
-    })?;
+    resolve_paths(&mut config)?;
     Ok(config)
 }
 
 /// Makes each path absolute that the member uses after `start`. Otherwise it would write a part of its log elsewhere
 /// when the program changes its working directory.
-fn resolve_paths(
-    config: &mut ServerConfig,
-    resolve: impl Fn(&Path) -> Result<PathBuf, Error>,
-) -> Result<(), Error> {
+fn resolve_paths(config: &mut ServerConfig) -> Result<(), Error> {
     let ServerConfig { storage, cluster, quotas, security, .. } = config;
 
     let paths = [
@@ -76,6 +66,12 @@ fn resolve_paths(
         *file = resolve(file.as_ref())?.to_string_lossy().into_owned();
     }
     Ok(())
+}
+
+fn resolve(path: &Path) -> Result<PathBuf, Error> {
+    std::path::absolute(path).map_err(|error| {
+        refuse(&format!("cannot resolve {} in the working directory: {error}", path.display()))
+    })
 }
 
 fn refuse(problem: &str) -> Error {
