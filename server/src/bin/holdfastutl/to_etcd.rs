@@ -64,7 +64,7 @@ fn run(parsed: &ParsedArgs) -> CommandResult {
     let job = ToEtcd { data_dir, wal_dir, version, is_dry_run: parsed.get(DRY_RUN) };
     let dir = job.data_dir.display();
     match job.run().map_err(Exit::error)? {
-        None => print_line(&format!("{dir} has the files of etcd."))?,
+        None => print_line(&format!("{dir} already has the files of etcd, so there is nothing to convert."))?,
         Some(converted) => {
             describe(&converted, &flags)?;
             let result = if job.is_dry_run { "can be converted" } else { "is ready" };
