@@ -82,12 +82,13 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
         error!(target: logs::FATAL, "{why}");
         return ExitCode::FAILURE;
     }
+    let mut locked = None;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let served = match runtime {
         Ok(runtime) => {
             // This thread reads the data.
             memory::pass_empty_pages(&runtime);
-            runtime.block_on(serve_as_process(&config))
+            runtime.block_on(serve_as_process(&config, &mut locked))
         }
         Err(error) => Err(ServeError::Runtime(error)),
     };
@@ -102,18 +103,22 @@ pub fn run(mut config: ServerConfig) -> ExitCode {
 }
 
 /// Returns the signal that ended the member.
-async fn serve_as_process(config: &ServerConfig) -> Result<Ending, ServeError> {
+async fn serve_as_process(config: &ServerConfig, locked: &mut Option<DataDir>) -> Result<Ending, ServeError> {
     let progress = Progress::default();
     let mut process = Process::new(&progress)?;
-    serve(config, Setup::new(config)?, progress, &mut process).await
+    serve(config, Setup::new(config)?, progress, &mut process, locked).await
 }
 
 /// Runs a member until its supervisor stops it, or it ends by itself.
+///
+/// `locked` receives the data directory. Workers may still write there after this has returned, or failed, so the
+/// caller keeps it until they have ended.
 pub(crate) async fn serve<S: Supervisor>(
     config: &ServerConfig,
     setup: Setup,
     progress: Progress,
     supervisor: &mut S,
+    locked: &mut Option<DataDir>,
 ) -> Result<Ending, ServeError> {
     let Setup { ports, mut peer_ports, connection_limits, mut secured, tokens } = setup;
     let _peer_files: Vec<SocketFile> = peer_ports.iter_mut().filter_map(Port::take_file).collect();
@@ -133,7 +138,7 @@ pub(crate) async fn serve<S: Supervisor>(
     let started = tokio::select! {
         biased;
         ending = supervisor.next_stop() => return Ok(ending),
-        started = start.run(&mut secured, peer_ports) => started?,
+        started = start.run(&mut secured, peer_ports, locked) => started?,
     };
     let Some(Started { mut member, journal, directory, expiries }) = started else {
         return Ok(Ending::Removed);
@@ -142,7 +147,7 @@ pub(crate) async fn serve<S: Supervisor>(
     member.core_handle.report_in_status(CERTIFICATE_KEY, move || expiries.status());
     member.metrics.register_replacements(directory.repair_count());
     let snapshots = Snapshots::new(directory.member.clone());
-    supervisor.on_started(&member, directory);
+    supervisor.on_started(&member);
 
     let traces = Traces::start(config).map_err(ServeError::Thread)?;
     let context = ServeContext {

@@ -56,14 +56,15 @@ pub fn start(
 ) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("holdfast".to_owned()).spawn(move || {
         block_signals_of_writes();
-        let mut program = Program { phase, stop, events: None, directory: None };
+        let mut program = Program { phase, stop, events: None };
+        let mut locked = None;
         let result = worker::join_all_after(|| {
-            let served = catch_unwind(AssertUnwindSafe(|| run(&config, setup, &mut program)));
+            let served = catch_unwind(AssertUnwindSafe(|| run(&config, setup, &mut program, &mut locked)));
             program.stop_core_loop();
             served.unwrap_or(Err(ServeError::StartPanicked))
         });
 
-        program.directory = None;
+        drop(locked);
         program.phase.set(Phase::Ended(match result {
             Ok(Ending::Terminate | Ending::Interrupt) => Ok(()),
             Ok(Ending::Removed) => Err(Error::Removed),
@@ -90,9 +91,14 @@ fn block_signals_of_writes() {
     }
 }
 
-fn run(config: &ServerConfig, setup: Setup, program: &mut Program) -> Result<Ending, ServeError> {
+fn run(
+    config: &ServerConfig,
+    setup: Setup,
+    program: &mut Program,
+    locked: &mut Option<DataDir>,
+) -> Result<Ending, ServeError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(ServeError::Runtime)?.block_on(serve(config, setup, Progress::default(), program))
+    runtime.map_err(ServeError::Runtime)?.block_on(serve(config, setup, Progress::default(), program, locked))
 }
 
 /// The program that has embedded the member.
@@ -100,7 +106,6 @@ struct Program {
     phase: Arc<SharedPhase>,
     stop: watch::Receiver<bool>,
     events: Option<mpsc::UnboundedSender<Event>>,
-    directory: Option<DataDir>,
 }
 
 impl Program {
@@ -122,9 +127,8 @@ impl Supervisor for Program {
         Ending::Terminate
     }
 
-    fn on_started(&mut self, member: &Member, directory: DataDir) {
+    fn on_started(&mut self, member: &Member) {
         self.events = Some(member.events.clone());
-        self.directory = Some(directory);
     }
 
     fn on_ready(&mut self, _: &ServerConfig, _: &Member) {

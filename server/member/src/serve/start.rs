@@ -54,22 +54,24 @@ struct Accepted {
 }
 
 /// A member that runs.
-pub(super) struct Started {
+pub(super) struct Started<'d> {
+    pub directory: &'d DataDir,
     pub member: Member,
     pub journal: Journal,
-    /// Holds the lock.
-    pub directory: DataDir,
     pub expiries: Expiries,
 }
 
 impl Start<'_> {
     /// Reads the data directory and starts the member. The data is changed only after it has been accepted, or its
     /// member has been removed. `None`: the member was removed, and no other takes its place.
-    pub async fn run(
+    ///
+    /// `locked` receives the directory before the first worker starts.
+    pub async fn run<'d>(
         self,
         secured: &mut Secured,
         peer_ports: Vec<Port>,
-    ) -> Result<Option<Started>, ServeError> {
+        locked: &'d mut Option<DataDir>,
+    ) -> Result<Option<Started<'d>>, ServeError> {
         let config = self.config;
         let accepted = match self.inspect().and_then(|directory| self.read(directory)) {
             Ok(Accepted { stored: None, .. }) if config.cluster.members_file.is_none() => return Ok(None),
@@ -84,7 +86,7 @@ impl Start<'_> {
         let peer_listener = new_peer_listener(config, peer_ports, secured);
         let reason = match accepted {
             Ok(accepted) if config.cluster.members_file.is_none() => {
-                return self.start_member(accepted, peer_listener, expiries).await;
+                return self.start_member(accepted, peer_listener, expiries, locked).await;
             }
             Ok(_) => NOT_ADMITTED,
             Err(_) => BEING_REPLACED,
@@ -92,7 +94,7 @@ impl Start<'_> {
 
         let start = async {
             let repair = match accepted {
-                Ok(accepted) => return self.start_member(accepted, peer_listener, expiries).await,
+                Ok(accepted) => return self.start_member(accepted, peer_listener, expiries, locked).await,
                 Err(repair) => repair,
             };
             let empty = repair.remove_member(&peer_listener).await?;
@@ -100,7 +102,7 @@ impl Start<'_> {
             if self.is_whole_process {
                 resident::measure();
             }
-            self.start_member(self.read(empty)?, peer_listener, expiries).await
+            self.start_member(self.read(empty)?, peer_listener, expiries, locked).await
         };
         tokio::select! {
             biased;
@@ -140,12 +142,13 @@ impl Start<'_> {
         Ok(Accepted { directory, host, limits, stored })
     }
 
-    async fn start_member(
+    async fn start_member<'d>(
         &self,
         mut accepted: Accepted,
         peer_listener: PeerListener,
         expiries: Expiries,
-    ) -> Result<Option<Started>, ServeError> {
+        locked: &'d mut Option<DataDir>,
+    ) -> Result<Option<Started<'d>>, ServeError> {
         let config = self.config;
         if let Some(found) = accepted.stored.take() {
             accepted.stored = found.unless_removed(&config.cluster, &peer_listener.transport).await;
@@ -156,10 +159,11 @@ impl Start<'_> {
             accepted = self.read(accepted.directory)?;
         }
 
-        let Accepted { mut directory, host, limits, stored: Some(stored) } = accepted else {
+        let Accepted { directory, host, limits, stored: Some(stored) } = accepted else {
             return Ok(None);
         };
-        let (writer, journal) = open_journal(config, &directory)?;
+        let directory = locked.insert(directory);
+        let (writer, journal) = open_journal(config, directory)?;
         match start_from(config, limits, Host { peer_listener, journal: writer, ..host }, stored).await {
             // An earlier start has stored nothing but an id that the cluster does not have.
             Err(StartError::Boot(BootError::BootstrapChanged { .. }))

@@ -7,7 +7,6 @@ use tokio::task::JoinHandle;
 use super::error::ServeError;
 use super::majority;
 use crate::config::ServerConfig;
-use crate::disk::data_dir::DataDir;
 use crate::host::Progress;
 use crate::host::supervisor::{self, Ending, Signals};
 use crate::logs;
@@ -24,8 +23,8 @@ pub(crate) trait Supervisor {
     /// The member reads its data. That may take minutes, in which it does not call `next_stop`.
     fn on_reading(&mut self) {}
 
-    /// The workers of the member run. `directory` has the lock that they need until they have ended.
-    fn on_started(&mut self, member: &Member, directory: DataDir);
+    /// The workers of the member run.
+    fn on_started(&mut self, member: &Member);
 
     /// The member serves clients.
     fn on_ready(&mut self, config: &ServerConfig, member: &Member);
@@ -40,14 +39,13 @@ pub(super) struct Process {
     /// Extends the time limit of the start until it is dropped.
     start_limit: Option<mpsc::Sender<()>>,
     reports: Vec<JoinHandle<()>>,
-    directory: Option<DataDir>,
 }
 
 impl Process {
     pub fn new(progress: &Progress) -> Result<Process, ServeError> {
         let signals = Signals::catch().map_err(ServeError::Signals)?;
         let start_limit = supervisor::extend_start(progress.clone());
-        Ok(Process { signals, start_limit, reports: Vec::new(), directory: None })
+        Ok(Process { signals, start_limit, reports: Vec::new() })
     }
 }
 
@@ -62,9 +60,8 @@ impl Supervisor for Process {
         self.signals.exit_immediately(true);
     }
 
-    fn on_started(&mut self, _: &Member, directory: DataDir) {
+    fn on_started(&mut self, _: &Member) {
         self.signals.exit_immediately(false);
-        self.directory = Some(directory);
     }
 
     fn on_ready(&mut self, config: &ServerConfig, member: &Member) {
