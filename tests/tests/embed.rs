@@ -47,9 +47,9 @@ fn cluster_flags(directory: &Path, size: usize) -> Vec<Vec<String>> {
     (0..size).map(flags_of).collect()
 }
 
-fn start_cluster(directory: &Path) -> Vec<Member> {
+fn start_cluster(directory: &Path, size: usize) -> Vec<Member> {
     let start = |flags| Member::start(flags).expect("the flags are valid");
-    let members: Vec<Member> = cluster_flags(directory, 3).into_iter().map(start).collect();
+    let members: Vec<Member> = cluster_flags(directory, size).into_iter().map(start).collect();
     for member in &members {
         member.wait_until_ready(WITHIN).expect("the cluster elects a leader");
     }
@@ -94,23 +94,22 @@ async fn chosen_port_is_in_the_list_of_members() {
 #[tokio::test]
 async fn leader_hands_over_when_it_is_stopped() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let mut members = start_cluster(directory.path());
-    let mut leader = None;
-    for (m, member) in members.iter().enumerate() {
-        let status = status(&member.client_urls()[0]).await.expect("it serves");
-        if status.header.is_some_and(|header| header.member_id == status.leader) {
-            leader = Some(m);
-        }
-    }
+    let mut members = start_cluster(directory.path(), 2);
+    let before = status(&members[0].client_urls()[0]).await.expect("it serves");
+    let is_first_leader = before.header.is_some_and(|header| header.member_id == before.leader);
 
-    members.remove(leader.expect("a member leads")).stop().expect("it has not failed");
-    Client::new(&members[0].client_urls()[0]).put("key", "value").await.expect("the others continue");
+    let leader = members.remove(if is_first_leader { 0 } else { 1 });
+    leader.stop().expect("it has not failed");
+
+    // Alone, the other member wins no pre-vote, so only a transfer can have raised its term.
+    let after = status(&members[0].client_urls()[0]).await.expect("it reports its status");
+    assert_eq!(after.raft_term, before.raft_term + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_member_ends_without_ending_the_process() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let mut members = start_cluster(directory.path());
+    let mut members = start_cluster(directory.path(), 3);
     let removed = members.pop().expect("there are three");
     let status = status(&removed.client_urls()[0]).await.expect("it serves");
     let id = status.header.expect("every response has a header").member_id;
