@@ -3,6 +3,7 @@
 package testserver
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"os"
@@ -14,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// startProcess returns the endpoints of a new server, which ends with the test.
+// startProcess returns the endpoints of a new server when it is ready, like the embedded one. It ends with the test.
 func startProcess(t testing.TB, config *embed.Config) []string {
 	client := config.ListenClientUrls[0]
 	command := exec.Command(os.Getenv("SERVER_PROGRAM"),
@@ -29,7 +30,8 @@ func startProcess(t testing.TB, config *embed.Config) []string {
 		"--watch-progress-notify-interval", config.WatchProgressNotifyInterval.String(),
 		fmt.Sprint("--unsafe-no-fsync=", config.UnsafeNoFsync),
 		"--log-level=error")
-	command.Env = []string{}
+	notifications := listenForNotifications(t)
+	command.Env = []string{"NOTIFY_SOCKET=" + notifications.LocalAddr().String()}
 	command.Stderr = t.Output()
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
@@ -38,12 +40,39 @@ func startProcess(t testing.TB, config *embed.Config) []string {
 		command.Process.Kill()
 		command.Wait()
 	})
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(5 * time.Millisecond) {
-		if connection, err := net.Dial("tcp", client.Host); err == nil {
-			connection.Close()
-			return []string{client.String()}
+
+	awaitReady(t, notifications)
+	return []string{client.String()}
+}
+
+// listenForNotifications opens a socket like that of systemd. An open port would not show that a server is ready,
+// because it listens before it has elected itself.
+func listenForNotifications(t testing.TB) *net.UnixConn {
+	// The name of t.TempDir can be too long for a socket.
+	directory, err := os.MkdirTemp("", "notify")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(directory) })
+
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(directory, "socket")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+	return socket
+}
+
+func awaitReady(t testing.TB, notifications *net.UnixConn) {
+	notifications.SetReadDeadline(time.Now().Add(time.Minute))
+	message := make([]byte, 1024)
+	for {
+		length, err := notifications.Read(message)
+		if err != nil {
+			t.Fatalf("the server has not become ready: %v", err)
+		}
+		if bytes.Contains(message[:length], []byte("READY=1")) {
+			return
 		}
 	}
-	t.Fatalf("the server does not listen on %s", client.Host)
-	return nil
 }
