@@ -9,7 +9,7 @@ use holdfast_net::proto::etcdserverpb as pb;
 use holdfast_server::embed::{Error, Member};
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{STEADY, status};
-use holdfast_tests::process::free_port;
+use holdfast_tests::process::{free_port, http_get};
 use holdfast_tests::wait::{WITHIN, until};
 
 fn free_url() -> String {
@@ -95,15 +95,23 @@ async fn chosen_port_is_in_the_list_of_members() {
 async fn leader_hands_over_when_it_is_stopped() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut members = start_cluster(directory.path(), 2);
-    let before = status(&members[0].client_urls()[0]).await.expect("it serves");
-    let is_first_leader = before.header.is_some_and(|header| header.member_id == before.leader);
-
+    let first = status(&members[0].client_urls()[0]).await.expect("it serves");
+    let is_first_leader = first.header.is_some_and(|header| header.member_id == first.leader);
     let leader = members.remove(if is_first_leader { 0 } else { 1 });
+    let follower = &members[0];
+    let changes_before = leader_changes(follower);
+
     leader.stop().expect("it has not failed");
 
-    // Alone, the other member wins no pre-vote, so only a transfer can have raised its term.
-    let after = status(&members[0].client_urls()[0]).await.expect("it reports its status");
-    assert_eq!(after.raft_term, before.raft_term + 1);
+    // Alone, the follower can win no election, so only a transfer gives it a new leader.
+    until("the leader has changed", async || leader_changes(follower) > changes_before).await;
+}
+
+fn leader_changes(member: &Member) -> u64 {
+    let (_, port) = member.client_urls()[0].rsplit_once(':').expect("the URL has a port");
+    let page = http_get(port.parse().expect("a port"), "/metrics").expect("it serves its metrics");
+    let count = page.lines().find_map(|line| line.strip_prefix("etcd_server_leader_changes_seen_total "));
+    count.expect("etcd has this metric").parse().expect("a number")
 }
 
 #[tokio::test(flavor = "multi_thread")]
