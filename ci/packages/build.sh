@@ -47,8 +47,9 @@ stage() {
     help2man --no-info --name 'simulate clusters and replay incidents' "$emulator $tree/bin/holdfast-sim" \
         > "$share/man/man1/holdfast-sim.1"
     cp LICENSE docs/install/* "$share/doc/holdfast"
-    # Log lines and help texts refer to these pages.
-    find README.md docs \( -name '*.md' -o -path 'docs/img/*' \) -exec cp --parents -t "$share/doc/holdfast" {} +
+    # Log lines and help texts refer to the pages, and these to the other files, such as alert rules and recipes.
+    git ls-files -z README.md ARCHITECTURE.md SECURITY.md docs |
+        xargs -0 cp --parents --no-preserve=mode -t "$share/doc/holdfast"
     cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
 
