@@ -26,7 +26,7 @@ build_programs() {
 
 # stage FOLDER: lays out the tarball in $tree, with the programs in FOLDER. The layout is that of /usr/local.
 stage() {
-    local program link called share=$tree/share
+    local program link called sample share=$tree/share
     rm -rf "$tree" "$tree-debug"
     mkdir -p "$tree"/bin "$tree-debug" "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/holdfast}
     for program in holdfast holdfastctl holdfastutl holdfast-sim; do
@@ -50,6 +50,7 @@ stage() {
     # Log lines and help texts refer to the pages, and these to the other files, such as alert rules and recipes.
     git ls-files -z README.md ARCHITECTURE.md SECURITY.md docs |
         xargs -0 cp --parents --no-preserve=mode -t "$share/doc/holdfast"
+    for sample in docs/install/*; do ln -sf "../../${sample##*/}" "$share/doc/holdfast/$sample"; done
     cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
 
