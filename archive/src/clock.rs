@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use crate::catalog::Generation;
 use crate::chain::Chain;
-use crate::link::{Base, ClockStep, Moment};
+use crate::link::{Base, ClockStep, Moment, Summary};
 use crate::objects::{Objects, ReadError};
 
 /// A clock that jumps by no more than the interval of the samples has not stepped.
@@ -37,6 +37,7 @@ pub(crate) struct Detour {
     /// From the jump to its correction, by the right clock and by the wrong one.
     right_ms: RangeInclusive<i64>,
     wrong_ms: RangeInclusive<i64>,
+    correction: ClockStep,
 }
 
 impl Detour {
@@ -46,7 +47,13 @@ impl Detour {
         let right_ms = between(jump.from_ms, correction.to_ms, 0);
         let wrong_ms = between(jump.to_ms, correction.from_ms, Moment::PRECISION_MS);
 
-        (!jump.is_back() && right_ms.end() < wrong_ms.start()).then_some(Detour { right_ms, wrong_ms })
+        let is_far_ahead = !jump.is_back() && right_ms.end() < wrong_ms.start();
+        is_far_ahead.then_some(Detour { right_ms, wrong_ms, correction })
+    }
+
+    /// When it ended, by the right clock.
+    pub fn end_ms(&self) -> i64 {
+        *self.right_ms.end()
     }
 
     pub fn has_shown(&self, unix_ms: i64) -> bool {
@@ -55,7 +62,12 @@ impl Detour {
 
     /// Whether it had ended when the right clock showed this time.
     pub fn is_before(&self, unix_ms: i64) -> bool {
-        *self.right_ms.end() < unix_ms
+        self.end_ms() < unix_ms
+    }
+
+    /// Whether its samples come before this time, although they show a later one.
+    fn is_over(&self, unix_ms: i64) -> bool {
+        self.is_before(unix_ms) && unix_ms < *self.wrong_ms.start()
     }
 }
 
@@ -80,9 +92,14 @@ impl ClockStep {
         }
     }
 
-    /// Whether one of these steps has jumped over the same times in the same direction.
+    /// Whether a list has this very step. A wider one is not enough, since it may be or become part of a `Detour`.
     pub(crate) fn is_among(self, steps: &[ClockStep]) -> bool {
-        steps.iter().any(|other| other.is_back() == self.is_back() && other.times_with(self) == other.times())
+        steps.iter().any(|other| other.from_ms == self.from_ms && other.to_ms == self.to_ms)
+    }
+
+    /// Whether this step has jumped over all the times of another, in the same direction.
+    fn covers(self, other: ClockStep) -> bool {
+        self.is_back() == other.is_back() && self.times_with(other) == self.times()
     }
 
     fn is_back(self) -> bool {
@@ -107,35 +124,70 @@ impl ClockStep {
     }
 }
 
+/// Each step, with the next one if that corrects it.
+fn corrected_steps(steps: &[ClockStep]) -> impl Iterator<Item = (ClockStep, Option<ClockStep>)> {
+    let mut steps = steps.iter().copied().peekable();
+    std::iter::from_fn(move || {
+        let step = steps.next()?;
+        Some((step, steps.next_if(|next| next.corrects(step))))
+    })
+}
+
+/// The detour that two of the `steps` form.
+fn detour(steps: &[ClockStep], step: ClockStep, correction: Option<ClockStep>) -> Option<Detour> {
+    let may_be_merged = steps.len() >= STEPS_MAX;
+    Detour::of(step, correction.filter(|_| !may_be_merged)?)
+}
+
+fn detours(steps: &[ClockStep]) -> impl Iterator<Item = Detour> {
+    corrected_steps(steps).filter_map(|(step, correction)| detour(steps, step, correction))
+}
+
+impl Summary {
+    /// The step from the clock that has written this link back to another that shows `now_ms`, unless it is known.
+    pub(crate) fn new_step_back_to(&self, now_ms: i64) -> Option<ClockStep> {
+        let detours: Vec<Detour> = detours(&self.clock_steps).collect();
+        let is_corrected =
+            |unix_ms: &i64| detours.iter().any(|detour| detour.has_shown(*unix_ms) && detour.is_over(now_ms));
+        let last_ms = [self.unix_ms, self.last_file.unix_ms].into_iter().filter(|ms| !is_corrected(ms)).max();
+        let step = ClockStep::back(last_ms?, now_ms)?;
+
+        // The times that a detour has jumped over are not ambiguous.
+        let ends_detour = |known: ClockStep| detours.iter().any(|detour| detour.correction == known);
+        let is_known = self.clock_steps.iter().any(|known| known.covers(step) && !ends_detour(*known));
+        (!is_known).then_some(step)
+    }
+}
+
 impl Generation {
     /// The times that the clock has skipped or repeated, and those between a step and its correction.
     pub fn ambiguous_times(&self) -> Vec<RangeInclusive<i64>> {
-        let times_of =
-            |(step, correction): (ClockStep, Option<ClockStep>)| match self.detour(step, correction) {
-                Some(Detour { right_ms, wrong_ms }) => vec![right_ms, wrong_ms],
-                None => vec![step.times_with(correction.unwrap_or(step))],
-            };
-        self.corrected_steps().flat_map(times_of).collect()
+        let steps = &self.clock_steps;
+        let times_of = |(step, correction)| match detour(steps, step, correction) {
+            Some(Detour { right_ms, wrong_ms, .. }) => vec![right_ms, wrong_ms],
+            None => vec![step.times_with(correction.unwrap_or(step))],
+        };
+        corrected_steps(steps).flat_map(times_of).collect()
+    }
+
+    pub(crate) fn detours(&self) -> impl Iterator<Item = Detour> {
+        detours(&self.clock_steps)
     }
 
     /// The detours whose samples come before a time, although they show a later one.
     pub(crate) fn detours_over(&self, unix_ms: i64) -> Vec<Detour> {
-        let detours = self.corrected_steps().filter_map(|(step, correction)| self.detour(step, correction));
-        detours.filter(|detour| detour.is_before(unix_ms) && unix_ms < *detour.wrong_ms.start()).collect()
+        self.detours().filter(|detour| detour.is_over(unix_ms)).collect()
     }
 
-    /// Each step, with the next one if that corrects it.
-    fn corrected_steps(&self) -> impl Iterator<Item = (ClockStep, Option<ClockStep>)> {
-        let mut steps = self.clock_steps.iter().copied().peekable();
-        std::iter::from_fn(move || {
-            let step = steps.next()?;
-            Some((step, steps.next_if(|next| next.corrects(step))))
-        })
-    }
-
-    fn detour(&self, step: ClockStep, correction: Option<ClockStep>) -> Option<Detour> {
-        let may_be_merged = self.clock_steps.len() >= STEPS_MAX;
-        Detour::of(step, correction.filter(|_| !may_be_merged)?)
+    /// Whether the sample that shows `sample_ms` may really have been taken after `later_ms`. Its clock may have been
+    /// behind, and its uploader replaced before it could record the correction.
+    pub(crate) fn may_be_after(&self, sample_ms: i64, later_ms: i64) -> bool {
+        let may_hide_it = |(step, correction): (ClockStep, Option<ClockStep>)| {
+            let behind_ms = step.from_ms - step.to_ms;
+            correction.is_none() && step.to_ms <= sample_ms && later_ms < sample_ms + behind_ms
+        };
+        later_ms - sample_ms > Moment::PRECISION_MS
+            && (self.is_ambiguous(sample_ms) || corrected_steps(&self.clock_steps).any(may_hide_it))
     }
 
     pub fn is_ambiguous(&self, unix_ms: i64) -> bool {

@@ -50,6 +50,8 @@ pub(crate) struct Replay<K> {
     pending: VecDeque<Change>,
     /// The tables were read before the base was made, or at an unknown time.
     has_older_tables: bool,
+    /// The last sample up to the goal was taken for one of a detour. After a base, it may be of the right clock.
+    has_doubtful_sample: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +118,7 @@ impl<K: Keys> Replay<K> {
                 next: None,
                 pending: VecDeque::new(),
                 has_older_tables: false,
+                has_doubtful_sample: false,
             };
             return replay.follow(Chain::after(objects, generation, base), next_base);
         }
@@ -138,10 +141,7 @@ impl<K: Keys> Replay<K> {
         let is_reached = match self.goal {
             Goal::Latest => chain.is_at_end(),
             Goal::Revision(revision) => revision == self.moment.revision,
-            Goal::Time(unix_ms) => {
-                unix_ms == self.moment.unix_ms
-                    || self.next.is_some_and(|next| self.moment.stands_for(unix_ms, next))
-            }
+            Goal::Time(unix_ms) => self.stands_for(unix_ms),
         };
         if !is_reached && !self.ends_in_detour() {
             if let Some(newest) = self.unread_bases.into_iter().next() {
@@ -158,9 +158,16 @@ impl<K: Keys> Replay<K> {
         Ok(self)
     }
 
+    fn stands_for(&self, unix_ms: i64) -> bool {
+        unix_ms == self.moment.unix_ms || self.next.is_some_and(|next| self.moment.stands_for(unix_ms, next))
+    }
+
     /// Whether no sample of the corrected clock confirms the result, which may then be of another time than the goal.
     pub fn ends_in_detour(&self) -> bool {
+        let Goal::Time(unix_ms) = self.goal else { return false };
+
         self.detours.iter().any(|detour| !detour.is_before(self.moment.unix_ms))
+            || (self.has_doubtful_sample && !self.stands_for(unix_ms))
     }
 
     /// The right clock may later show the same times. But its first sample comes before those, as does a base.
@@ -194,6 +201,7 @@ impl<K: Keys> Replay<K> {
         }
 
         self.advance_to(moment.revision);
+        self.has_doubtful_sample = is_of_detour;
         if !is_of_detour {
             self.moment.unix_ms = moment.unix_ms;
         }

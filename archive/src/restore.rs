@@ -86,12 +86,9 @@ impl Restored {
 
         let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
 
-        // The last sample may come from a clock that was behind, and whose uploader has recorded no correction.
-        let is_doubtful = |unix_ms: i64| {
-            unix_ms - replay.moment.unix_ms > Moment::PRECISION_MS
-                && generation.is_ambiguous(replay.moment.unix_ms)
-        };
-        if replay.ends_in_detour() || matches!(goal, Goal::Time(unix_ms) if is_doubtful(unix_ms)) {
+        let may_be_later =
+            matches!(goal, Goal::Time(unix_ms) if generation.may_be_after(replay.moment.unix_ms, unix_ms));
+        if replay.ends_in_detour() || may_be_later {
             return Err(RestoreError::Ambiguous(Ambiguous::next_to(replay.moment)));
         }
 

@@ -1,5 +1,7 @@
 //! The moments that a generation offers.
 
+use std::ops::Range;
+
 use crate::catalog::Generation;
 use crate::chain::Chain;
 use crate::link::{Base, Moment};
@@ -25,6 +27,32 @@ pub struct Span {
 impl Span {
     fn of(base: &Base) -> Span {
         Span { first: base.moment(), last: base.moment(), untimed: Vec::new() }
+    }
+
+    /// If the last sample is of a clock that was far ahead, ends the span at the time when that clock was corrected.
+    /// Cost: only if such a clock has shown the end, reads the last `links` of the span, which have its times.
+    fn correct_end(
+        &mut self,
+        objects: &dyn Objects,
+        generation: &Generation,
+        links: Range<u64>,
+    ) -> Result<(), ReadError> {
+        let detours = generation.detours().filter(|detour| detour.has_shown(self.last.unix_ms));
+        let Some(detour) = detours.last() else { return Ok(()) };
+
+        // The right clock shows the same times later, but only after others that follow the detour.
+        for number in links.rev() {
+            let link = unless_damaged(objects.link(generation.link_name(number)), &mut Vec::new())?;
+            let samples = link.iter().flat_map(|link| &link.contents.samples);
+            match samples.map(|sample| sample.moment.unix_ms).rfind(|unix_ms| !detour.has_shown(*unix_ms)) {
+                Some(unix_ms) if detour.is_before(unix_ms) => return Ok(()),
+                Some(_) => break,
+                None => {}
+            }
+        }
+
+        self.last.unix_ms = detour.end_ms().max(self.first.unix_ms);
+        Ok(())
     }
 }
 
@@ -56,6 +84,7 @@ impl Spans {
                 span.last = link.summary.end().not_before(span.first);
             }
             next_number = chain.next_number;
+            span.correct_end(objects, generation, base.first_link..next_number)?;
             spans.push(span);
         }
         damage.sort();
@@ -86,6 +115,7 @@ impl Spans {
                 span.last =
                     last.map_or(span.first, |link| link.contents.summary.end().not_before(span.first));
                 next_number = number + 1;
+                span.correct_end(objects, generation, base.first_link..next_number)?;
             }
             spans.push(span);
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Effect, Input, Note, Now, Settings, Task};
-use crate::link::ClockStep;
+use crate::catalog::Catalog;
+use crate::link::{ClockStep, Head};
 use crate::objects::Damage;
 
 /// The first pause after a failure.
@@ -18,6 +19,8 @@ pub struct Context {
     pub stop_unix_ms: Option<i64>,
     /// Those that no stored link has yet.
     pub clock_steps: Vec<ClockStep>,
+    /// Those that were stored since the last list. Their link may be a stray one, in the place of one that was removed.
+    unconfirmed_steps: Vec<ClockStep>,
     /// How often the store has refused a link or a base since the last connection began.
     pub refused_write_count: u64,
     /// Damage that was seen only once.
@@ -49,6 +52,7 @@ impl Context {
             now: Now::default(),
             stop_unix_ms: None,
             clock_steps: Vec::new(),
+            unconfirmed_steps: Vec::new(),
             refused_write_count: 0,
             suspicions: BTreeSet::new(),
             effects: Vec::new(),
@@ -64,6 +68,9 @@ impl Context {
         self.advance_to(now);
         let due = self.retries.extract_if(.., |(at_ms, _)| *at_ms <= now.steady_ms);
         self.effects.extend(due.map(|(_, task)| Effect::Store(task)));
+        if let Input::Listed(catalog) = &input {
+            self.repeat_lost_steps(catalog);
+        }
         match input {
             Input::StoreFailed(task) => {
                 self.refused_write_count += u64::from(matches!(task, Task::Create(..) | Task::Upload(_)));
@@ -91,6 +98,18 @@ impl Context {
             step.add_to(&mut self.clock_steps);
             self.note(Note::ClockStep(step));
         }
+    }
+
+    pub fn on_link_stored(&mut self, head: &Head) {
+        for step in self.clock_steps.extract_if(.., |step| step.is_among(&head.summary.clock_steps)) {
+            step.add_to(&mut self.unconfirmed_steps);
+        }
+    }
+
+    fn repeat_lost_steps(&mut self, catalog: &Catalog) {
+        let listed = catalog.generations.last().map_or(&[][..], |newest| &newest.clock_steps);
+        let lost = self.unconfirmed_steps.drain(..).filter(|step| !step.is_among(listed));
+        self.clock_steps.splice(..0, lost);
     }
 
     /// Whether this damage was seen before. If not, it may be a passing error of the store, and so `task` is to look

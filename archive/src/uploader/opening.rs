@@ -14,7 +14,7 @@ use super::writer::Writer;
 use super::{Effect, Input, Note, Phase, Reading, Task};
 use crate::catalog::Generation;
 use crate::check::Continuity;
-use crate::link::{ClockStep, Head, Summary, Verdict};
+use crate::link::{Head, Summary, Verdict};
 use crate::names::{LinkName, Name};
 use crate::retention;
 
@@ -133,10 +133,7 @@ impl Opening {
         }
 
         // The last uploader may have had another clock.
-        let last_unix_ms = head.summary.unix_ms.max(head.summary.last_file.unix_ms);
-        if let Some(step) = ClockStep::back(last_unix_ms, context.now.unix_ms)
-            && !step.is_among(&head.summary.clock_steps)
-        {
+        if let Some(step) = head.summary.new_step_back_to(context.now.unix_ms) {
             context.on_clock_step(step);
         }
 

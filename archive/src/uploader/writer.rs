@@ -221,7 +221,7 @@ impl Writer {
         let bases = |head: &Head| (head.summary.last_base, head.summary.checked_base);
         self.upkeep.is_due |= is_late || bases(&head) != bases(&self.head);
         self.outdated_bases.clear();
-        context.clock_steps.retain(|step| !step.is_among(&head.summary.clock_steps));
+        context.on_link_stored(&head);
 
         self.head = head;
         context.note(Note::Head(self.head.clone().into()));

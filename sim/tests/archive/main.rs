@@ -24,6 +24,8 @@ const SAMPLE_SEEDS: u64 = 200;
 const SEEDS: u64 = 1000;
 const FAILURES_MAX: usize = 10;
 
+const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+
 /// What must happen in some run. Otherwise the runs would prove nothing.
 const MARKS: [&str; 17] = [
     "ambiguous time",
@@ -46,7 +48,7 @@ const MARKS: [&str; 17] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 6] = [
+const KEPT_SEEDS: [u64; 16] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -59,6 +61,22 @@ const KEPT_SEEDS: [u64; 6] = [
     6_910_300_731_813_651_981,
     // A standby took a removed link for silence, displaced a working uploader, and delayed a delta.
     18_205_218_505_794_371_681,
+    // After a base, the right clock showed what a wrong one had shown, and an offered time was called missing.
+    3_559_697_286_256_485_659,
+    // The same, but the only samples after the base were of the wrong clock.
+    11_445_515_489_218_137_437,
+    // A step over times that a corrected clock had skipped was not recorded, and a restore had another moment.
+    15_242_193_925_712_574_787,
+    887_154_614_232_201_529,
+    11_559_580_275_948_573_887,
+    13_167_959_936_492_094_734,
+    // A span ended with a sample of a clock that was ahead, and so offered times that it did not have.
+    13_693_492_271_119_925_203,
+    11_190_084_628_599_321_441,
+    // A step was recorded only in a stray link.
+    18_039_075_704_897_620_372,
+    // An uploader was replaced while its clock was behind, after it had passed the repeated times.
+    9_428_149_719_960_963_593,
 ];
 
 #[test]
@@ -123,8 +141,6 @@ fn corrected_clock_leads_to_no_other_moment() {
 
 #[test]
 fn clock_that_was_a_year_ahead_blocks_no_later_time() {
-    const YEAR_MS: i64 = 365 * 24 * 3_600_000;
-
     for seed in 0..20 {
         let mut world = World::new(seed, false);
         world.processes.truncate(1);
@@ -141,6 +157,26 @@ fn clock_that_was_a_year_ahead_blocks_no_later_time() {
         for later_ms in [5000, 20_000, 50_000] {
             world.check_time_is_restored(corrected_ms + later_ms);
         }
+    }
+}
+
+#[test]
+fn steps_after_a_clock_that_was_a_year_ahead_are_recorded() {
+    for seed in 0..20 {
+        let mut world = World::new(seed, false);
+        world.processes.truncate(1);
+        world.settings.keep = 0;
+        world.processes[0].uploader = Uploader::new(world.settings);
+
+        for ahead_ms in [0, YEAR_MS, 0, 0, -15_000, 0] {
+            world.processes[0].clock_ahead_ms += ahead_ms;
+            world.run_calmly(20_000);
+            world.processes[0].clock_ahead_ms -= ahead_ms;
+        }
+
+        let generation = world.catalog().generations.pop().expect("there is a backup");
+        assert!(generation.is_ambiguous(world.unix_ms() - 45_000), "seed {seed}");
+        assert!(!generation.is_ambiguous(world.unix_ms() - 10_000), "seed {seed}");
     }
 }
 
