@@ -50,6 +50,7 @@ fn forget_values(step: &mut ScenarioStep) {
     if let Action::Call { call, .. } = &mut step.action
         && let Expect::Ok(expected) = &mut call.expect
     {
-        *expected = ExpectedResponse::default();
+        // A TTL of 0 is no value, but says that the lease is gone. Without it, the step would expect a renewal.
+        *expected = ExpectedResponse { ttl: expected.ttl.filter(|ttl| *ttl == 0), ..Default::default() };
     }
 }
