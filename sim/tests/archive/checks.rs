@@ -101,9 +101,17 @@ impl World {
 
             // An uploader that is replaced while its clock is wrong cannot record the correction.
             let wrong_clocks = self.wrong_clocks.iter().filter(|clock| clock.shown_ms.contains(&unix_ms));
-            let mut meanings = wrong_clocks.map(|clock| unix_ms - clock.ahead_ms).chain([unix_ms]);
+            let true_times = wrong_clocks.map(|clock| unix_ms - clock.ahead_ms);
+
+            // A clock that is behind for an uploader's whole run leaves the same archive as a pause.
+            let ends_of_false_pauses = self
+                .wrong_clocks
+                .iter()
+                .filter_map(|clock| clock.end_of_false_pause(restored.moment.unix_ms))
+                .filter(|end_ms| unix_ms < *end_ms);
+
             assert!(
-                meanings.any(was_current_at),
+                true_times.chain(ends_of_false_pauses).chain([unix_ms]).any(was_current_at),
                 "{goal:?} yields revision {revision}, which is of another time"
             );
         } else {

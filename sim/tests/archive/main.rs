@@ -48,7 +48,7 @@ const MARKS: [&str; 17] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 16] = [
+const KEPT_SEEDS: [u64; 18] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -77,6 +77,9 @@ const KEPT_SEEDS: [u64; 16] = [
     18_039_075_704_897_620_372,
     // An uploader was replaced while its clock was behind, after it had passed the repeated times.
     9_428_149_719_960_963_593,
+    // A clock was behind for an uploader's whole run, which no archive can show.
+    11_724_118_212_098_958_548,
+    14_213_270_056_594_532_022,
 ];
 
 #[test]

@@ -15,6 +15,8 @@ use crate::world::{Event, World};
 pub struct Process {
     pub uploader: Uploader,
     pub clock_ahead_ms: i64,
+    /// Whether this uploader has taken a step. Only then can it notice that its clock jumps.
+    pub has_read_clock: bool,
     /// The process is down or paused until then.
     pub sleeps_until_ms: u64,
     /// Counts resets and crashes. Only the results of the current session arrive.
@@ -40,6 +42,7 @@ impl Process {
         Process {
             uploader,
             clock_ahead_ms,
+            has_read_clock: false,
             sleeps_until_ms: 0,
             session: 0,
             is_connected: false,
@@ -63,6 +66,7 @@ impl World {
             self.trace(|| format!("{p} <- {input:?}"));
         }
         let now = Now { steady_ms: self.now_ms, unix_ms: self.unix_ms() + self.processes[p].clock_ahead_ms };
+        self.processes[p].has_read_clock = true;
         for effect in self.processes[p].uploader.step(now, input) {
             self.trace(|| format!("{p} -> {effect:?}"));
             self.perform(p, effect);

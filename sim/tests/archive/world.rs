@@ -56,6 +56,17 @@ pub struct World {
 pub struct WrongClock {
     pub shown_ms: RangeInclusive<i64>,
     pub ahead_ms: i64,
+    /// The uploader had not started yet, so it has seen no jump.
+    pub is_unnoticed: bool,
+}
+
+impl WrongClock {
+    /// The true time of a sample of this clock, if the archive takes the time until then for a pause.
+    pub fn end_of_false_pause(&self, sample_ms: i64) -> Option<i64> {
+        let is_behind = self.ahead_ms < 0;
+        (self.is_unnoticed && is_behind && self.shown_ms.contains(&sample_ms))
+            .then_some(sample_ms - self.ahead_ms)
+    }
 }
 
 pub enum Event {
@@ -134,13 +145,14 @@ impl World {
         let ahead_ms = self.surroundings.log_between(5000, 200_000) as i64 * self.surroundings.pick(&[-1, 1]);
         self.trace(|| format!("the clock of process {p} is {ahead_ms} ms ahead for {duration_ms} ms"));
         let first_ms = self.unix_ms() + ahead_ms;
+        let is_unnoticed = !self.processes[p].has_read_clock;
 
         self.processes[p].clock_ahead_ms += ahead_ms;
         self.run_calmly(duration_ms);
         self.processes[p].clock_ahead_ms -= ahead_ms;
 
         let last_ms = self.unix_ms() + ahead_ms + SKEW_MS_MAX + Moment::PRECISION_MS;
-        self.wrong_clocks.push(WrongClock { shown_ms: first_ms..=last_ms, ahead_ms });
+        self.wrong_clocks.push(WrongClock { shown_ms: first_ms..=last_ms, ahead_ms, is_unnoticed });
     }
 
     /// Lets time pass without a new fault.
@@ -197,6 +209,7 @@ impl World {
             5 => {
                 self.processes[p].reset();
                 self.processes[p].uploader = Uploader::new(self.settings);
+                self.processes[p].has_read_clock = false;
                 self.processes[p].sleeps_until_ms = until_ms;
             }
             6 => {

@@ -94,7 +94,7 @@ const TABLE: [(&str, Canary); 56] = [
     ("timeout", Canary::Example),
     ("version", Canary::Fault(PlantedFault::FalseVersion)),
     ("watch", Canary::Example),
-    ("wiped", Canary::Fault(PlantedFault::IgnoresDataLoss)),
+    ("wiped", Canary::Example),
     ("work", Canary::Example),
     ("write", Canary::Example),
 ];

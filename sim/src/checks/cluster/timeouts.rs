@@ -24,6 +24,10 @@ use crate::world::machines::Machines;
 /// A member is slow if one step takes longer: a tick, a flush, a series of turns, or catching up with the leader.
 const STEP_NS_MAX: u64 = 500 * MS;
 
+/// A leader gives up a transfer within an election timeout, in which the successor may need two flushes to catch up.
+/// That is certain to fit only if the timeout has room for so many.
+const TRANSFER_FLUSH_COUNT: u64 = 3;
+
 /// A request waits for this time and two election timeouts.
 const REQUEST_NS: u64 = 5 * SECOND;
 
@@ -35,6 +39,8 @@ pub const REVOCATION_RETRY_NS: u64 = 7 * SECOND;
 pub struct Troubles {
     /// A member was slow, or its leader changed.
     pub slow_ns: u64,
+    /// A member waited for its disk for longer than a transfer of leadership may allow.
+    long_flush_ns: Option<u64>,
     /// A leader may have dropped proposals: it was overloaded, or had to hand over.
     dropped_ns: u64,
     /// A leader may have refused a change of members, because too many of its entries were unapplied.
@@ -53,6 +59,8 @@ pub struct Pace {
     ticked_ns: u64,
     idle_ns: u64,
     flushed_ns: u64,
+    /// Whether it waited for a flush after its previous turn.
+    was_flushing: bool,
     /// The last entry of the leader's log at this time. It is replaced when the member has applied it.
     target: u64,
     target_ns: u64,
@@ -124,6 +132,11 @@ impl Checks {
         if self.is_slow(m, now_ns) {
             self.note_slow(m, now_ns);
         }
+        let flush_ns = now_ns - self.runs[m].pace.flushed_ns;
+        if self.runs[m].pace.was_flushing && TRANSFER_FLUSH_COUNT * flush_ns > env.plan.election_ns() {
+            self.troubles.long_flush_ns = Some(now_ns);
+        }
+
         let status = self.statuses[m];
         if self.runs[m].pressure.dropped_at == Some(turn.now) {
             self.troubles.dropped_ns = now_ns;
@@ -145,6 +158,7 @@ impl Checks {
             pace.target_ns = now_ns;
         }
         let run = &mut self.runs[m];
+        run.pace.was_flushing = run.append_ticks.is_some();
         let times = [
             (turn.has_tick, &mut run.pace.ticked_ns),
             (turn.is_idle, &mut run.pace.idle_ns),
@@ -223,6 +237,7 @@ impl Checks {
         };
 
         self.troubles.slow_ns.max(self.troubles.lost_ns[1]) >= since_ns
+            || self.troubles.long_flush_ns >= Some(since_ns)
             || delays_messages(env, since_ns)
             || (0..machines.announced_count).any(is_troubled)
     }
