@@ -96,8 +96,8 @@ impl SnapshotSenders {
         senders.any(|sender| !sender.snapshot.is_finished())
     }
 
-    /// Starts a transfer to a member, unless there is one. `started_count`: the transfers that this member has started
-    /// in this run. Returns false if the member has to wait for other transfers.
+    /// Starts a transfer to a member. `started_count`: the transfers that this member has started in this run. Returns
+    /// false if the member has to wait for other transfers.
     pub fn start(
         &mut self,
         turn: &Turn<'_>,
@@ -105,9 +105,8 @@ impl SnapshotSenders {
         consensus: &Consensus,
         started_count: &mut u64,
     ) -> bool {
-        if self.by_member.contains_key(&member) {
-            return true;
-        }
+        // raft-rs asks again only after delayed entries have overtaken the earlier snapshot, which is then too old.
+        self.forget(member);
         if self.by_member.len() >= turn.sizes.transfers_max as usize || !consensus.is_leader() {
             return false;
         }

@@ -30,7 +30,7 @@ pub struct Leadership {
 struct Follower {
     silent_ticks: u32,
     acknowledged: u64,
-    /// Whether it has had all applied entries, and has answered regularly since.
+    /// Whether it has had all applied entries, and has since answered regularly and needed no snapshot.
     is_steady: bool,
 }
 
@@ -109,7 +109,12 @@ impl Monitor for Leadership {
 
     fn on_effect(&mut self, after: &After<'_>, effect: &Effect) -> Verdict {
         match effect {
-            Effect::Note(Note::SnapshotSending { to, .. }) => self.check_snapshot(after, *to)?,
+            Effect::Note(Note::SnapshotSending { to, .. }) => {
+                self.check_snapshot(after, *to)?;
+
+                // The leader no longer keeps the entries that the snapshot contains, even if its transfer fails.
+                self.followers.entry(*to).and_modify(|follower| follower.is_steady = false);
+            }
             Effect::Send { message: PeerMessage::Raft(message), .. }
                 if message.get_msg_type() == MsgTimeoutNow =>
             {

@@ -6,6 +6,7 @@ use holdfast_core::base::MemberId;
 use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::peer::{PeerMessage, SnapshotChunk};
 use holdfast_core::wal::EntryKind;
+use raft::eraftpb::MessageType::MsgAppendResponse;
 
 use super::{After, Before, Monitor, Verdict, require};
 
@@ -32,6 +33,9 @@ struct Transfer {
     sent_count: u64,
     acknowledged_count: u64,
     is_sent_whole: bool,
+    /// Whether the receiver has acknowledged entries meanwhile. The leader may then give up this transfer for a later
+    /// one, which need not begin at once.
+    is_overtaken: bool,
     /// Ticks since the last progress, and since the last progress or repetition.
     silent_ticks: u64,
     waited_ticks: u64,
@@ -95,6 +99,11 @@ impl Monitor for Transfers {
             {
                 self.by_member.retain(|member, transfer| member != from || !transfer.on_acknowledged(*next));
             }
+            Input::Peer { from, message: PeerMessage::Raft(message) }
+                if message.get_msg_type() == MsgAppendResponse && !message.reject =>
+            {
+                self.by_member.entry(*from).and_modify(|transfer| transfer.is_overtaken = true);
+            }
             Input::Tick => self.by_member.retain(|_, transfer| {
                 transfer.silent_ticks += 1;
                 transfer.waited_ticks += 1;
@@ -133,7 +142,8 @@ impl Monitor for Transfers {
 
         let sizes = &after.plan.sizes;
         // Without any progress, a transfer may end earlier: the time for which it has waited to begin counts too.
-        let running = self.by_member.values().filter(|transfer| transfer.acknowledged_count > 0);
+        let is_running = |transfer: &&Transfer| transfer.acknowledged_count > 0 && !transfer.is_overtaken;
+        let running = self.by_member.values().filter(is_running);
         for (number, transfer) in running.enumerate() {
             require!("busy", number < sizes.transfers_max as usize, "sends too many snapshots at once");
             require!("retry", transfer.waited_ticks < RESEND_TICKS_MAX, "does not repeat a chunk");
