@@ -177,6 +177,8 @@ impl Checkpointing {
         }
         let threshold = config.limits.checkpoint_log_bytes_min.max(self.state_bytes);
         let is_needed = match state.applied.cmp(&self.newest) {
+            // A member cannot start from a checkpoint with its own removal, and the others may not know of that yet.
+            _ if state.members.is_removed(config.id()) => false,
             Ordering::Greater | Ordering::Equal if self.is_requested() => true,
             Ordering::Greater => self.log_bytes > threshold || self.damaged.is_some(),
             // The new file would have the name of the newest one, so it can only replace that.

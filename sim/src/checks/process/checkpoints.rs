@@ -132,7 +132,8 @@ impl Monitor for Checkpoints {
             self.unknown_through = self.last_index;
         }
         let is_busy = self.is_appending || turn.gauges.is_compacting || !turn.is_idle;
-        if turn.has_tick && !is_busy && turn.now >= self.retry_at && turn.gauges.applied > self.newest {
+        let may_write = turn.now >= self.retry_at && !turn.node.state().members.is_removed(turn.node.id());
+        if turn.has_tick && !is_busy && may_write && turn.gauges.applied > self.newest {
             let log_bytes = self.log_bytes_min();
             let has_received = || turn.effects.iter().any(acknowledges_snapshot);
             let is_right =
