@@ -51,7 +51,7 @@ exceptions! {
         "During a move from etcd, it does not.";
     FailedTransfer = "failed-transfer",
         "A transfer of leadership times out after a lost message, an election, or trouble of a voter.",
-        "That costs only availability.";
+        "No latency is guaranteed.";
     ForwardedPromotion = "forwarded-promotion",
         "A forwarded promotion of a learner is refused, and a leader has been overloaded since its call.",
         "A write gets `too many requests` while earlier ones fill";

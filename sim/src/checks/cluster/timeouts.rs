@@ -24,8 +24,8 @@ use crate::world::machines::Machines;
 /// A member is slow if one step takes longer: a tick, a flush, a series of turns, or catching up with the leader.
 const STEP_NS_MAX: u64 = 500 * MS;
 
-/// A leader gives up a transfer within an election timeout, in which the successor may need two flushes to catch up.
-/// That is certain to fit only if the timeout has room for so many.
+/// A transfer of leadership must succeed if this many flushes fit into an election timeout, after which the leader
+/// gives up. The successor may need two flushes to catch up, and the time of a third is left for ticks and messages.
 const TRANSFER_FLUSH_COUNT: u64 = 3;
 
 /// A request waits for this time and two election timeouts.
