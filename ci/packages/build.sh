@@ -24,6 +24,16 @@ build_programs() {
     done
 }
 
+# Prints the files of the manual and those that its pages link to, each followed by a zero byte.
+list_manual() {
+    local manual=(README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs) linked=() page link
+    while IFS=: read -r page link; do
+        linked+=("$(dirname "$page")/${link:2:-1}")
+    done < <(grep -roE --include '*.md' '\]\([^)#:]+[)#]' "${manual[@]}")
+
+    git ls-files -z "${manual[@]}" "${linked[@]}"
+}
+
 # stage FOLDER: lays out the tarball in $tree, with the programs in FOLDER. The layout is that of /usr/local.
 stage() {
     local program link called sample share=$tree/share
@@ -48,8 +58,7 @@ stage() {
         > "$share/man/man1/holdfast-sim.1"
     cp LICENSE docs/install/* "$share/doc/holdfast"
     # Log lines and help texts refer to the pages, and these to the other files, such as alert rules and recipes.
-    git ls-files -z README.md ARCHITECTURE.md SECURITY.md docs |
-        xargs -0 cp --parents --no-preserve=mode -t "$share/doc/holdfast"
+    list_manual | xargs -0 cp --parents --no-preserve=mode -t "$share/doc/holdfast"
     for sample in docs/install/*; do ln -sf "../../${sample##*/}" "$share/doc/holdfast/$sample"; done
     cp ctl/console/page/vendor/LICENSES "$share/doc/holdfast/LICENSES-OF-DEPENDENCIES-console"
 }
