@@ -41,12 +41,7 @@ fn keys_are_read_at_an_earlier_time() {
     assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &then]), "k\none\n");
     let early = run_ctl(&ctl, &server, &["get", "k", "--at=-1000h"]).1;
     assert!(early.contains("does not go back to") && early.contains("it begins at"), "{early}");
-    // After a crash, the journal still has what had reached its file. It writes in order, so a later action marks that.
-    describe(&ctl, &server, &["role", "add", "marker"]);
-    block_until("the journal has written its file", || {
-        let file = std::fs::read(server.directory().join("member/journal/db")).expect("it exists");
-        file.windows(7).any(|bytes| bytes == b"RoleAdd")
-    });
+    // A time that the journal has reported is in its file, and survives a crash.
     server.kill();
     server.spawn();
     server.wait_ready();

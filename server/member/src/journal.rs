@@ -12,6 +12,8 @@ mod events;
 #[cfg(not(madsim))]
 mod lease_files;
 #[cfg(not(madsim))]
+mod moment_file;
+#[cfg(not(madsim))]
 mod renewal;
 mod request;
 #[cfg(not(madsim))]

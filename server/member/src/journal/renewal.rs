@@ -7,11 +7,15 @@ use std::{fs, io};
 use sled::Db;
 
 use super::lease_files;
+use super::moment_file::{self, MOMENT_TREE};
 use super::store::open_database;
 use super::timeline::LEASE_TREE;
 
 /// The file in which sled keeps its rows, and on which it holds a lock.
 const FILE: &str = "db";
+
+/// The trees of earlier releases whose rows `Store::open` copies into plain files.
+const IMPORTED_TREES: [&str; 2] = [LEASE_TREE, MOMENT_TREE];
 
 /// A database is renewed when its file has grown by this much.
 pub const GROWTH_BYTES_MAX: u64 = 64 << 20;
@@ -20,9 +24,13 @@ pub fn file_bytes(journal: &Path) -> u64 {
     fs::metadata(journal.join(FILE)).map_or(0, |file| file.len())
 }
 
-/// Whether it still has the entries about leases that `Timeline::open` has copied into files.
-pub fn has_lease_tree(db: &Db) -> bool {
-    db.tree_names().contains(&LEASE_TREE.into())
+/// Whether it still has one of the `IMPORTED_TREES`.
+pub fn has_imported_tree(db: &Db) -> bool {
+    db.tree_names().iter().any(|name| is_imported(name))
+}
+
+fn is_imported(tree: &[u8]) -> bool {
+    IMPORTED_TREES.iter().any(|name| name.as_bytes() == tree)
 }
 
 pub fn renew(old: Db, journal: &Path) -> sled::Result<()> {
@@ -41,8 +49,10 @@ pub fn renew(old: Db, journal: &Path) -> sled::Result<()> {
 pub fn finish(journal: &Path) -> io::Result<()> {
     let [old, copy] = ["old", "new"].map(|extension| journal.with_extension(extension));
     if old.exists() && copy.exists() && !journal.exists() {
-        if old.join(lease_files::DIR).exists() {
-            fs::rename(old.join(lease_files::DIR), copy.join(lease_files::DIR))?;
+        for name in [lease_files::DIR, moment_file::FILE] {
+            if old.join(name).exists() {
+                fs::rename(old.join(name), copy.join(name))?;
+            }
         }
         fs::rename(&copy, journal)?;
     }
@@ -51,7 +61,7 @@ pub fn finish(journal: &Path) -> io::Result<()> {
 
 fn copy_rows(old: Db, directory: &Path) -> sled::Result<()> {
     let new = open_database(directory)?;
-    for name in old.tree_names().into_iter().filter(|name| name != LEASE_TREE.as_bytes()) {
+    for name in old.tree_names().into_iter().filter(|name| !is_imported(name)) {
         let tree = new.open_tree(&name)?;
         for row in &old.open_tree(&name)? {
             let (key, value) = row?;
@@ -101,7 +111,7 @@ mod tests {
         renew(db, &journal)?;
         let db = open_database(&journal)?;
         assert_eq!(Timeline::open(&db, &journal)?.read(&request)?, expected);
-        assert_eq!((has_lease_tree(&db), fs::read_dir(member.path())?.count()), (false, 1));
+        assert_eq!((has_imported_tree(&db), fs::read_dir(member.path())?.count()), (false, 1));
         Ok(())
     }
 }

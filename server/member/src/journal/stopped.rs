@@ -5,13 +5,17 @@ use std::panic::{UnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_core::past::Moments;
 
+use super::moment_file::MomentFile;
 use super::timeline::Timeline;
 
 /// The path of the journal, if it can be read and contains a revision. Early releases have left no other record that a
 /// member has served clients.
 pub fn find_revisions(member: &Path) -> Option<PathBuf> {
-    read_copy(member, |db, _| db.open_tree("moments")?.first()).ok()?.map(|_| member.join(super::DIR))
+    let oldest =
+        read_copy(member, |db, directory| Ok(MomentFile::open_or_import(db, directory)?.after(i64::MIN)?));
+    oldest.ok()?.map(|_| member.join(super::DIR))
 }
 
 /// The lines of the timeline in a member directory.

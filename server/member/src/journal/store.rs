@@ -1,22 +1,22 @@
-//! The database of the journal. It contains past revisions with their times ("moments"), events, and the timeline.
-//! The size of each is limited.
+//! The contents of the journal: past revisions with their times ("moments"), events, and the timeline. The size of each
+//! is limited.
 //!
-//! Shape: the key of a moment is its time (ms, big endian). Its value is the revision, whether a run begins with the
-//! moment, and the fields of `Measured`, which earlier releases ignore. Time and revision increase together
-//! (`Past::note`). All moments of the last hour are kept, then one per second for a day, then one per minute: at most
-//! 250,000.
+//! Time and revision increase together (`Past::note`). All moments of the last hour are kept, then one per second for a
+//! day, then one per minute: at most 250,000.
 
 use std::fs::DirBuilder;
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use holdfast_core::boundary::PastRevision;
-use holdfast_core::past::{Clocks, Measured, Moments, Noted, Past, Unknown};
+use holdfast_core::past::{Clocks, Moments, Noted, Past, Unknown};
 use holdfast_net::journal::Moment;
-use sled::{IVec, Tree};
 
 use super::events::Events;
+use super::moment_file::MomentFile;
 use super::timeline::Timeline;
+use crate::host::system::is_disk_full;
 
 const MINUTE_MS: i64 = 60_000;
 const MS_NS: u64 = 1_000_000;
@@ -29,6 +29,9 @@ const RETENTION: [(u64, i64); 2] = [(HOUR_NS, 1000), (DAY_NS, MINUTE_MS)];
 /// Moments older than this are removed.
 const MOMENTS_KEPT_NS: u64 = 60 * DAY_NS;
 
+/// Interval at which old moments are removed, for which the others are copied.
+const CLEANING_NS: u64 = HOUR_NS;
+
 /// Maximum difference between the clocks of a client and of this member. If it is greater, one of them is wrong.
 const CLOCK_DIFFERENCE_MS_MAX: u64 = 60_000;
 
@@ -40,13 +43,13 @@ const FLUSH_MS: u64 = 1000;
 
 /// The open database.
 pub struct Store {
-    past: Past<MomentTree>,
+    path: PathBuf,
+    past: Past<MomentFile>,
     pub events: Events,
     pub timeline: Timeline,
     pub(super) db: sled::Db,
-    /// For each age in `RETENTION`, the time up to which moments have been removed.
-    removed_until: [i64; RETENTION.len()],
-    cleaned_at_ms: i64,
+    /// The uptime from which old moments are removed again.
+    cleaning_due_ns: u64,
 }
 
 impl Store {
@@ -55,51 +58,60 @@ impl Store {
     pub fn open(path: &Path, now: Clocks) -> sled::Result<Store> {
         let db = open_database(path)?;
         let events = Events::open(&db)?;
-        let past = Past::open(MomentTree(db.open_tree("moments")?), now)?;
-        Ok(Store {
-            past,
-            events,
-            timeline: Timeline::open(&db, path)?,
-            db,
-            removed_until: [i64::MIN; 2],
-            cleaned_at_ms: 0,
-        })
+        let past = Past::open(MomentFile::open_or_import(&db, path)?, now)?;
+        let timeline = Timeline::open(&db, path)?;
+        Ok(Store { path: path.to_owned(), past, events, timeline, db, cleaning_due_ns: 0 })
     }
 
     pub fn record_revision(&mut self, now: Clocks, revision: i64, begins: bool) -> sled::Result<()> {
         self.past.note(now, revision, begins)?;
-        if now.unix_ms.abs_diff(self.cleaned_at_ms) >= MINUTE_MS.unsigned_abs() {
-            self.cleaned_at_ms = now.unix_ms;
-            self.remove_old_moments(now)?;
+        if now.uptime_ns < self.cleaning_due_ns {
+            return Ok(());
         }
-        Ok(())
+
+        self.cleaning_due_ns = now.uptime_ns + CLEANING_NS;
+        match self.remove_old_moments(now) {
+            // A disk without room for the copy may still have enough for new moments.
+            Err(error) if is_disk_full(&error) => Ok(()),
+            result => Ok(result?),
+        }
     }
 
     /// Removes moments according to `RETENTION` and `MOMENTS_KEPT_NS`. The ages of moments do not depend on the wall
     /// clock, which may be wrong.
-    fn remove_old_moments(&mut self, now: Clocks) -> sled::Result<()> {
-        for (age, (age_ns, interval_ms)) in RETENTION.into_iter().enumerate() {
-            let mut previous_interval = None;
-            let mut unix_ms = self.removed_until[age];
-            while let Some(moment) = self.past.moments.after(unix_ms)?
-                && self.is_older(now, &moment, age_ns)
-            {
-                unix_ms = moment.unix_ms;
-                let interval = unix_ms / interval_ms;
-                if previous_interval.replace(interval) == Some(interval) && !moment.begins {
-                    self.past.moments.remove(unix_ms)?;
-                }
+    fn remove_old_moments(&mut self, now: Clocks) -> io::Result<()> {
+        let oldest = self.past.moments.after(i64::MIN)?;
+        if oldest.and_then(|oldest| self.kept_interval_ms(now, &oldest)).is_none() {
+            return Ok(());
+        }
+
+        let path = self.path.clone();
+        let mut last_kept_ms: Option<i64> = None;
+        let kept = self.past.moments.read_all()?.filter(|moment| {
+            // An error is passed on, so that it ends the copy.
+            let Ok(moment) = moment else { return true };
+            let is_kept = self.keeps(now, moment, last_kept_ms);
+            if is_kept {
+                last_kept_ms = Some(moment.unix_ms);
             }
-            // More moments may follow in the last interval.
-            self.removed_until[age] =
-                previous_interval.map_or(unix_ms, |interval| interval * interval_ms - 1);
-        }
-        while let Some(first) = self.past.moments.after(i64::MIN)?
-            && self.is_older(now, &first, MOMENTS_KEPT_NS)
-        {
-            self.past.moments.remove(first.unix_ms)?;
-        }
+            is_kept
+        });
+
+        self.past.moments = MomentFile::create(&path, kept)?;
         Ok(())
+    }
+
+    /// `last_kept_ms`: the time of the newest earlier moment that stays.
+    fn keeps(&mut self, now: Clocks, moment: &Noted, last_kept_ms: Option<i64>) -> bool {
+        let Some(last_kept_ms) = last_kept_ms else { return !self.is_older(now, moment, MOMENTS_KEPT_NS) };
+        let Some(interval_ms) = self.kept_interval_ms(now, moment) else { return true };
+        moment.begins || moment.unix_ms / interval_ms != last_kept_ms / interval_ms
+    }
+
+    /// The interval of `RETENTION` for the age of a moment. `None`: all moments of this age are kept.
+    fn kept_interval_ms(&mut self, now: Clocks, moment: &Noted) -> Option<i64> {
+        let rule = RETENTION.into_iter().rfind(|(age_ns, _)| self.is_older(now, moment, *age_ns));
+        rule.map(|(_, interval_ms)| interval_ms)
     }
 
     fn is_older(&mut self, now: Clocks, moment: &Noted, age_ns: u64) -> bool {
@@ -145,7 +157,7 @@ impl Store {
 
     /// Returns the revisions at these ages, which must be ascending. The result begins with the oldest revision.
     pub fn recall(&mut self, ages_ns: &[u64], now: Clocks) -> sled::Result<Vec<PastRevision>> {
-        self.past.recall(now, ages_ns)
+        Ok(self.past.recall(now, ages_ns)?)
     }
 }
 
@@ -153,62 +165,6 @@ pub(super) fn open_database(path: &Path) -> sled::Result<sled::Db> {
     // sled cannot be told the mode of its files.
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_MS)).open()
-}
-
-/// The moments in the database.
-#[derive(Debug)]
-struct MomentTree(Tree);
-
-impl Moments for MomentTree {
-    type Error = sled::Error;
-
-    fn before(&self, unix_ms: i64) -> sled::Result<Option<Noted>> {
-        let Ok(unix_ms) = u64::try_from(unix_ms) else { return Ok(None) };
-        Ok(self.0.get_lt(unix_ms.to_be_bytes())?.map(|(key, value)| decode(&key, &value)))
-    }
-
-    fn after(&self, unix_ms: i64) -> sled::Result<Option<Noted>> {
-        let found = match u64::try_from(unix_ms) {
-            Ok(unix_ms) => self.0.get_gt(unix_ms.to_be_bytes())?,
-            Err(_) => self.0.first()?,
-        };
-        Ok(found.map(|(key, value)| decode(&key, &value)))
-    }
-
-    fn insert(&mut self, moment: Noted) -> sled::Result<()> {
-        let mut value = moment.revision.to_be_bytes().to_vec();
-        value.push(u8::from(moment.begins));
-        if let Some(measured) = moment.measured {
-            let Measured { boot, uptime_ns, elapsed_ns, disputed_until_ms, drops } = measured;
-            for number in [boot, uptime_ns, elapsed_ns, disputed_until_ms.cast_unsigned()] {
-                value.extend(number.to_be_bytes());
-            }
-            value.push(u8::from(drops));
-        }
-        self.0.insert(moment.unix_ms.to_be_bytes(), value)?;
-        Ok(())
-    }
-
-    fn remove(&mut self, unix_ms: i64) -> sled::Result<()> {
-        self.0.remove(unix_ms.to_be_bytes())?;
-        Ok(())
-    }
-}
-
-fn decode(key: &IVec, value: &IVec) -> Noted {
-    let measured = value.get(9..42).map(|bytes| Measured {
-        boot: number(bytes),
-        uptime_ns: number(&bytes[8..]),
-        elapsed_ns: number(&bytes[16..]),
-        disputed_until_ms: number(&bytes[24..]).cast_signed(),
-        drops: bytes[32] == 1,
-    });
-    Noted {
-        unix_ms: number(key).cast_signed(),
-        revision: number(value).cast_signed(),
-        begins: value.get(8) == Some(&1),
-        measured,
-    }
 }
 
 /// Why the revision at a time is unknown.
@@ -352,45 +308,37 @@ mod tests {
         assert_eq!(pairs, [(9000, 1), (1500, 9), (0, 10)]);
     }
 
-    /// Records moments at the maximum rate for a little more than an hour.
+    /// Records moments at the maximum rate for two hours.
     #[test]
-    fn old_moments_are_removed_and_need_little_space() {
-        let (directory, mut store) = open_new();
-        let length_ms = HOUR_MS + 5 * MINUTE_MS;
-        for tick in 0..length_ms / 100 {
-            record(&mut store, START + tick * 100, tick, false);
+    fn old_moments_are_removed_and_none_is_in_the_database() {
+        let (_directory, mut store) = open_new();
+        let count = |store: &Store| store.past.moments.read_all().expect("the file exists").count();
+        let length_ms = 2 * HOUR_MS;
+        for tick in 0..=length_ms / 100 {
+            record(&mut store, START + tick * 100, tick, tick == 5);
         }
-        let rows = store.past.moments.0.len() as i64;
-        assert!((HOUR_MS / 100 + 250..HOUR_MS / 100 + 1_000).contains(&rows), "{rows}");
-        assert_eq!(at(&store, START + length_ms - 50), Ok(length_ms / 100 - 1));
+        assert_eq!(count(&store), 3600 + 1 + 36_001);
+        assert_eq!(at(&store, START + HOUR_MS + 150), Ok(HOUR_MS / 100 + 1));
         assert_eq!(at(&store, START + 100_950), Ok(1000), "one moment per second is kept");
+        assert_eq!(at(&store, START + 950), Ok(5), "the beginning of a run is kept");
+
+        for name in store.db.tree_names() {
+            assert!(store.db.open_tree(name).expect("it exists").is_empty(), "rows would take memory");
+        }
+
         let late = START + length_ms + 2 * DAY_MS;
         record(&mut store, late, i64::MAX, false);
-        let rows = store.past.moments.0.len();
-        assert!((65..=68).contains(&rows), "{rows}: one moment per minute is kept");
+        assert_eq!(count(&store), 121 + 2, "one moment per minute is kept");
         record(&mut store, late + 60 * DAY_MS, i64::MAX, false);
-        assert_eq!(store.past.moments.0.len(), 2);
-        drop(store);
-        let files = std::fs::read_dir(directory.path().join("journal")).expect("the directory is readable");
-        let bytes: u64 = files
-            .map(|file| file.expect("the directory is readable").metadata().map_or(0, |m| m.len()))
-            .sum();
-        assert!(bytes < 32 << 20, "{bytes}");
+        assert_eq!(count(&store), 2);
     }
 
-    /// Earlier releases write no fields after `begins`, and ignore those of this release.
     #[test]
     fn moments_of_an_earlier_release_are_read() {
         let (_directory, mut store) = open_new();
-        let value = [&5_i64.to_be_bytes()[..], &[1]].concat();
-        store.past.moments.0.insert(START.to_be_bytes(), value).expect("the database is not damaged");
+        let unmeasured = Noted { unix_ms: START, revision: 5, begins: true, measured: None };
+        store.past.moments.insert(unmeasured).expect("the file is writable");
+        record(&mut store, START + 2 * HOUR_MS, 6, false);
         assert_eq!(at(&store, START), Ok(5));
-        record(&mut store, START + 1000, 6, false);
-        let (key, value) =
-            store.past.moments.0.last().expect("the database is not damaged").expect("a moment was recorded");
-        assert_eq!(
-            (&key[..], &value[..9]),
-            (&(START + 1000).to_be_bytes()[..], &[0, 0, 0, 0, 0, 0, 0, 6, 0][..])
-        );
     }
 }

@@ -119,7 +119,7 @@ async fn serve(
     (entry_queue, requests): (&mut mpsc::Receiver<JournalEntry>, &mut mpsc::Receiver<JournalRequest>),
     is_outgrown: impl Fn() -> bool,
 ) -> Result<Option<sled::Db>, StoreError> {
-    if renewal::has_lease_tree(&store.db) {
+    if renewal::has_imported_tree(&store.db) {
         return Ok(Some(store.db));
     }
 
