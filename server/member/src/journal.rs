@@ -64,8 +64,8 @@ const IDLE_MOMENT_NS: u64 = 60_000_000_000;
 /// Messages from the core loop to the journal.
 #[derive(Debug)]
 pub enum JournalEntry {
-    /// The current revision. `begins`: this is the first moment after a start, so the revisions between the previous
-    /// moment and this one are unknown.
+    /// The current revision. `begins`: this is the first moment after a start or a full queue, so the revisions between
+    /// the previous moment and this one are unknown.
     Moment {
         moment: Moment,
         begins: bool,
@@ -159,17 +159,25 @@ impl JournalWriter {
         if let Some(writer) = self.size.as_mut().filter(|_| self.has_caught_up) {
             writer.update(now, PastSize { epoch, bytes: gauges.bytes });
         }
-        if !self.has_caught_up || self.entries.is_none() {
+        if self.has_caught_up {
+            self.write_gap();
+            self.record_revision(now, wall, gauges.revision);
+        }
+    }
+
+    fn record_revision(&mut self, now: Instant, wall: WallClock, revision: i64) {
+        let Some(entries) = &self.entries else { return };
+        let pause_ns = |recorded| if recorded == revision { IDLE_MOMENT_NS } else { MOMENT_NS };
+        if self.recorded.is_some_and(|(recorded, at)| now.since_ns(at) < pause_ns(recorded)) {
             return;
         }
-        self.write_gap();
-        let pause_ns = |revision| if revision == gauges.revision { IDLE_MOMENT_NS } else { MOMENT_NS };
-        if self.recorded.is_some_and(|(revision, at)| now.since_ns(at) < pause_ns(revision)) {
-            return;
+
+        let begins = self.recorded.replace((revision, now)).is_none();
+        let moment = Moment { unix_ms: wall.unix_ms(), revision };
+        if entries.try_send(JournalEntry::Moment { moment, begins }).is_err() {
+            // The next turn tries again, and its moment marks the gap.
+            self.recorded = None;
         }
-        let begins = self.recorded.replace((gauges.revision, now)).is_none();
-        let moment = Moment { unix_ms: wall.unix_ms(), revision: gauges.revision };
-        self.write(|| JournalEntry::Moment { moment, begins });
     }
 
     /// Returns whether a request that ends at `now` must be recorded.
@@ -218,6 +226,19 @@ mod tests {
     use holdfast_net::core_handle::Origin;
 
     use super::*;
+
+    #[test]
+    fn moment_after_a_full_queue_marks_a_gap() {
+        let (entries, mut queue) = mpsc::channel(1);
+        let mut writer = JournalWriter::new(entries, Duration::MAX);
+        writer.record_revision(Instant(0), WallClock::TRUE, 1);
+        writer.record_revision(Instant(MOMENT_NS), WallClock::TRUE, 2);
+        queue.try_recv().expect("the first moment had room");
+
+        writer.record_revision(Instant(MOMENT_NS + 1), WallClock::TRUE, 2);
+        let entry = queue.try_recv();
+        assert!(matches!(entry, Ok(JournalEntry::Moment { moment, begins: true }) if moment.revision == 2));
+    }
 
     #[test]
     fn refusals_leave_space_in_the_queue_for_actions_and_their_loss_is_reported() {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
 use holdfast_core::past::{Measured, Moments, Noted};
+use tracing::warn;
 
 /// In the directory of the journal.
 pub const FILE: &str = "moments";
@@ -56,6 +57,8 @@ impl MomentFile {
         }
 
         if moments.count * RECORD_BYTES < stored_bytes {
+            warn!(path = %moments.path.display(), "the journal has lost the times of some revisions; no data of \
+                clients is lost");
             moments.truncate(moments.count)?;
         }
         Ok(moments)
@@ -89,6 +92,11 @@ impl MomentFile {
             }
         }
         Ok(MomentFile::open(journal)?)
+    }
+
+    /// Whether the file had moments after this time, and has none now.
+    pub fn has_lost_all_after(&self, unix_ms: i64) -> io::Result<bool> {
+        Ok(self.is_truncated && self.after(unix_ms)?.is_none())
     }
 
     /// Reads one moment at a time, oldest first.

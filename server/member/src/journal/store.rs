@@ -86,26 +86,29 @@ impl Store {
         }
 
         let path = self.path.clone();
-        let mut last_kept_ms: Option<i64> = None;
-        let kept = self.past.moments.read_all()?.filter(|moment| {
-            // An error is passed on, so that it ends the copy.
-            let Ok(moment) = moment else { return true };
-            let is_kept = self.keeps(now, moment, last_kept_ms);
-            if is_kept {
-                last_kept_ms = Some(moment.unix_ms);
+        let mut moments = self.past.moments.read_all()?.peekable();
+        let kept = std::iter::from_fn(|| {
+            loop {
+                match (moments.next()?, moments.peek()) {
+                    (Ok(moment), Some(Ok(next))) if !self.keeps(now, &moment, next) => {}
+                    (kept_or_error, _) => return Some(kept_or_error),
+                }
             }
-            is_kept
         });
 
         self.past.moments = MomentFile::create(&path, kept)?;
         Ok(())
     }
 
-    /// `last_kept_ms`: the time of the newest earlier moment that stays.
-    fn keeps(&mut self, now: Clocks, moment: &Noted, last_kept_ms: Option<i64>) -> bool {
-        let Some(last_kept_ms) = last_kept_ms else { return !self.is_older(now, moment, MOMENTS_KEPT_NS) };
+    /// The last moment of an interval stays, because its revision also holds for an idle time after it.
+    fn keeps(&mut self, now: Clocks, moment: &Noted, next: &Noted) -> bool {
+        if self.is_older(now, moment, MOMENTS_KEPT_NS) {
+            return false;
+        }
         let Some(interval_ms) = self.kept_interval_ms(now, moment) else { return true };
-        moment.begins || moment.unix_ms / interval_ms != last_kept_ms / interval_ms
+
+        let borders_on_gap = moment.begins || next.begins;
+        borders_on_gap || moment.unix_ms / interval_ms != next.unix_ms / interval_ms
     }
 
     /// The interval of `RETENTION` for the age of a moment. `None`: all moments of this age are kept.
@@ -134,6 +137,10 @@ impl Store {
         }
         let found = self.past.at(unix_ms, now)?;
         Ok(match found {
+            Ok(last) if self.past.moments.has_lost_all_after(last.unix_ms)? => {
+                let why = Unknown::Between { from_ms: last.unix_ms, until_ms: now.unix_ms };
+                Err(UnknownMoment::NotRecorded { unix_ms, why })
+            }
             Ok(Noted { unix_ms, revision, .. }) => Ok(Moment { unix_ms, revision }),
             Err(why) => Err(UnknownMoment::NotRecorded { unix_ms, why }),
         })
@@ -186,7 +193,8 @@ fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
             format!("the journal of this member does not go back to {time}: it begins at {first}")
         }
         Unknown::Between { from_ms, until_ms } => format!(
-            "this member was not running all the time from {} to {}; send the request to another member",
+            "this member was not running all the time from {} to {}, or has lost its record of that time; \
+             send the request to another member",
             text_of(from_ms),
             text_of(until_ms)
         ),
@@ -317,10 +325,10 @@ mod tests {
         for tick in 0..=length_ms / 100 {
             record(&mut store, START + tick * 100, tick, tick == 5);
         }
-        assert_eq!(count(&store), 3600 + 1 + 36_001);
+        assert_eq!(count(&store), 3600 + 2 + 36_001);
         assert_eq!(at(&store, START + HOUR_MS + 150), Ok(HOUR_MS / 100 + 1));
-        assert_eq!(at(&store, START + 100_950), Ok(1000), "one moment per second is kept");
-        assert_eq!(at(&store, START + 950), Ok(5), "the beginning of a run is kept");
+        assert_eq!(at(&store, START + 100_850), Ok(999), "one moment per second is kept");
+        assert_eq!(at(&store, START + 850), Ok(5), "the beginning of a run is kept");
 
         for name in store.db.tree_names() {
             assert!(store.db.open_tree(name).expect("it exists").is_empty(), "rows would take memory");
@@ -328,9 +336,31 @@ mod tests {
 
         let late = START + length_ms + 2 * DAY_MS;
         record(&mut store, late, i64::MAX, false);
-        assert_eq!(count(&store), 121 + 2, "one moment per minute is kept");
+        assert_eq!(count(&store), 121 + 3, "one moment per minute is kept");
         record(&mut store, late + 60 * DAY_MS, i64::MAX, false);
         assert_eq!(count(&store), 2);
+    }
+
+    #[test]
+    fn idle_time_after_a_burst_keeps_its_revision() {
+        let (_directory, mut store) = open_new();
+        for (after_ms, revision) in [(0, 3), (100, 4), (200, 6), (60_200, 6), (2 * HOUR_MS, 6)] {
+            record(&mut store, START + after_ms, revision, false);
+        }
+        assert_eq!(at(&store, START + 30_000), Ok(6));
+    }
+
+    #[test]
+    fn time_after_a_damaged_end_is_unknown() -> io::Result<()> {
+        let (_directory, mut store) = open_new();
+        record(&mut store, START, 5, true);
+        record(&mut store, START + 1000, 6, false);
+
+        let file = std::fs::File::options().write(true).open(store.path.join("moments"))?;
+        file.set_len(file.metadata()?.len() - 1)?;
+        store.past.moments = MomentFile::open(&store.path)?;
+        assert!(at(&store, START + 2000).expect_err("its moment is lost").contains("has lost its record"));
+        Ok(())
     }
 
     #[test]

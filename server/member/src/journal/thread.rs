@@ -35,16 +35,34 @@ pub fn start(member: &Path, slow: Duration, owner: JournalOwner) -> io::Result<(
     let (entries, entry_queue) = mpsc::channel(QUEUE_MAX);
     let (sender, requests) = mpsc::channel(QUEUE_MAX);
     let path = member.join(DIR);
-    worker::start("journal", move || run(path, entry_queue, requests))?;
+    worker::start("journal", move || run(path, Queues { entry_queue, requests, unstored_moment: None }))?;
     Ok((JournalWriter::new(entries, slow), Journal::new(sender, owner)))
 }
 
+/// The work that waits for the journal.
+struct Queues {
+    entry_queue: mpsc::Receiver<JournalEntry>,
+    requests: mpsc::Receiver<JournalRequest>,
+    /// After an error, it is tried again first. Otherwise an earlier revision would be reported for its time.
+    unstored_moment: Option<JournalEntry>,
+}
+
+impl Queues {
+    /// `None`: the core loop has ended.
+    async fn next(&mut self) -> Option<Work> {
+        if let Some(moment) = self.unstored_moment.take() {
+            return Some(Work::Entry(moment));
+        }
+        tokio::select! {
+            biased;
+            entry = self.entry_queue.recv() => entry.map(Work::Entry),
+            Some(request) = self.requests.recv() => Some(Work::Request(request)),
+        }
+    }
+}
+
 /// Runs until the core loop ends.
-async fn run(
-    path: PathBuf,
-    mut entry_queue: mpsc::Receiver<JournalEntry>,
-    mut requests: mpsc::Receiver<JournalRequest>,
-) {
+async fn run(path: PathBuf, mut queues: Queues) {
     let mut is_new = false;
     let clocks = MachineClocks::new();
     let mut bytes_max = renewal::GROWTH_BYTES_MAX;
@@ -53,10 +71,10 @@ async fn run(
         renewal::finish(&path)?;
         Store::open(&path, clocks.read())
     };
-    while !entry_queue.is_closed() {
+    while !queues.entry_queue.is_closed() {
         let is_outgrown = || renewal::file_bytes(&path) > bytes_max;
         let error = match catch_errors(open) {
-            Ok(store) => match serve(store, clocks, (&mut entry_queue, &mut requests), is_outgrown).await {
+            Ok(store) => match serve(store, clocks, &mut queues, is_outgrown).await {
                 Ok(None) => return,
                 Ok(Some(db)) => {
                     let renewed = catch_errors(|| renewal::renew(db, &path));
@@ -71,15 +89,19 @@ async fn run(
         };
         is_new = matches!(error, StoreError::Damage(_));
         match error {
-            StoreError::Damage(why) => recreate(&path, &why),
+            StoreError::Damage(why) => {
+                // It could make each new journal fail as well.
+                queues.unstored_moment = None;
+                recreate(&path, &why);
+            }
             StoreError::FullDisk => {
                 warn!(path = %path.display(), "the disk has no space for the journal; it continues when there is \
                     space");
-                pause(&entry_queue, &mut requests).await;
+                pause(&mut queues).await;
             }
             StoreError::OutOfFiles => {
                 warn!(path = %path.display(), "too many files are open for the journal; it continues later");
-                pause(&entry_queue, &mut requests).await;
+                pause(&mut queues).await;
             }
         }
     }
@@ -99,7 +121,7 @@ fn check_free_space(directory: &Path) -> io::Result<()> {
 }
 
 /// Waits without a database, unless the core loop ends. Queries fail meanwhile.
-async fn pause(entry_queue: &mpsc::Receiver<JournalEntry>, requests: &mut mpsc::Receiver<JournalRequest>) {
+async fn pause(Queues { entry_queue, requests, .. }: &mut Queues) {
     for _ in 0..PAUSE_SECONDS {
         if entry_queue.is_closed() {
             return;
@@ -116,7 +138,7 @@ async fn pause(entry_queue: &mpsc::Receiver<JournalEntry>, requests: &mut mpsc::
 async fn serve(
     mut store: Store,
     clocks: MachineClocks,
-    (entry_queue, requests): (&mut mpsc::Receiver<JournalEntry>, &mut mpsc::Receiver<JournalRequest>),
+    queues: &mut Queues,
     is_outgrown: impl Fn() -> bool,
 ) -> Result<Option<sled::Db>, StoreError> {
     if renewal::has_imported_tree(&store.db) {
@@ -127,15 +149,13 @@ async fn serve(
         if count.is_multiple_of(WORK_PER_SIZE_CHECK) && is_outgrown() {
             break;
         }
-        let work = tokio::select! {
-            biased;
-            entry = entry_queue.recv() => match entry {
-                Some(entry) => Work::Entry(entry),
-                None => return Ok(None),
-            },
-            Some(request) = requests.recv() => Work::Request(request),
-        };
+        let Some(work) = queues.next().await else { return Ok(None) };
+
+        if let Work::Entry(JournalEntry::Moment { moment, begins }) = work {
+            queues.unstored_moment = Some(JournalEntry::Moment { moment, begins });
+        }
         catch_errors(|| do_work(&mut store, clocks.read(), work))?;
+        queues.unstored_moment = None;
     }
     Ok(Some(store.db))
 }
