@@ -196,8 +196,8 @@ impl Generation {
 }
 
 impl Ambiguous {
-    pub(crate) fn next_to(sample: Moment) -> Ambiguous {
-        Ambiguous { around: vec![sample], ..Ambiguous::default() }
+    pub(crate) fn next_to(samples: &[Moment]) -> Ambiguous {
+        Ambiguous { around: samples.to_vec(), ..Ambiguous::default() }
     }
 
     /// `None`: the time has one meaning. Earlier releases have recorded no steps, so the samples are searched too.

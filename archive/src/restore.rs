@@ -12,7 +12,7 @@ use crate::catalog::{Catalog, Generation};
 use crate::clock::Ambiguous;
 use crate::link::Moment;
 use crate::objects::{BaseState, Damage, Objects, ReadError};
-use crate::replay::{Goal, Keys, Replay, ReplayError};
+use crate::replay::{Goal, Keys, Replay, ReplayError, Unreachable};
 
 /// The TTL of a lease that no sample has seen. Without a lease, a restored lock would be held for ever.
 pub const UNKNOWN_TTL_S: i64 = 60;
@@ -78,20 +78,6 @@ impl Restored {
         goal: Goal,
         range: &KeyRange,
     ) -> Result<Restored, RestoreError> {
-        if let Goal::Time(unix_ms) = goal
-            && let Some(ambiguous) = Ambiguous::find(objects, generation, unix_ms)?
-        {
-            return Err(RestoreError::Ambiguous(ambiguous));
-        }
-
-        let replay = Replay::run(objects, generation, goal, &LiveKeys { range, records: HashMap::new() })?;
-
-        let may_be_later =
-            matches!(goal, Goal::Time(unix_ms) if generation.may_be_after(replay.moment.unix_ms, unix_ms));
-        if replay.ends_in_detour() || may_be_later {
-            return Err(RestoreError::Ambiguous(Ambiguous::next_to(replay.moment)));
-        }
-
         let Replay {
             keys,
             base: BaseState { backup, version },
@@ -101,7 +87,7 @@ impl Restored {
             damage,
             unread_bases,
             ..
-        } = replay;
+        } = replay_unless_ambiguous(objects, generation, goal, range)?;
         let mut records: Vec<Record> = keys.records.into_values().collect();
         records.sort_unstable_by_key(|record| (record.main, record.sub));
 
@@ -146,6 +132,39 @@ impl Restored {
             unread_bases,
         })
     }
+}
+
+fn replay_unless_ambiguous<'a>(
+    objects: &dyn Objects,
+    generation: &Generation,
+    goal: Goal,
+    range: &'a KeyRange,
+) -> Result<Replay<LiveKeys<'a>>, RestoreError> {
+    if let Goal::Time(unix_ms) = goal
+        && let Some(ambiguous) = Ambiguous::find(objects, generation, unix_ms)?
+    {
+        return Err(RestoreError::Ambiguous(ambiguous));
+    }
+
+    let has_doubtful_time = |moment: Moment| match goal {
+        Goal::Time(unix_ms) => generation.may_be_after(moment.unix_ms, unix_ms),
+        Goal::Latest | Goal::Revision(_) => false,
+    };
+
+    let empty = LiveKeys { range, records: HashMap::new() };
+    let replay = match Replay::run(objects, generation, goal, &empty) {
+        // After a base or a sample of a clock that was behind, the goal may only seem to be in a gap.
+        Err(ReplayError::Unreachable(Unreachable { damage, before: Some(before), after: Some(after) }))
+            if damage.is_empty() && has_doubtful_time(before) =>
+        {
+            return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[before, after])));
+        }
+        result => result?,
+    };
+    if replay.ends_in_detour() || has_doubtful_time(replay.moment) {
+        return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[replay.moment])));
+    }
+    Ok(replay)
 }
 
 impl Catalog {

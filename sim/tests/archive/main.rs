@@ -48,7 +48,7 @@ const MARKS: [&str; 17] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 18] = [
+const KEPT_SEEDS: [u64; 19] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -80,6 +80,8 @@ const KEPT_SEEDS: [u64; 18] = [
     // A clock was behind for an uploader's whole run, which no archive can show.
     11_724_118_212_098_958_548,
     14_213_270_056_594_532_022,
+    // Only a base had the time of a clock that was behind, and an offered time after it was called missing.
+    7_672_711_109_782_809_611,
 ];
 
 #[test]
