@@ -31,6 +31,8 @@ pub(crate) struct Replay<K> {
     pub base: BaseState,
     /// The revision of `keys`, and the time of the last sample up to it.
     pub moment: Moment,
+    /// What the clock showed at `moment`. It is less than the time of the base if the clock has gone back since.
+    pub shown_ms: i64,
     /// The tables of the last sample up to the goal. `None`: there is none after the base.
     pub tables: Option<Tables>,
     /// The changes of the tables in the first sample after the goal.
@@ -104,6 +106,7 @@ impl<K: Keys> Replay<K> {
                 keys,
                 base: state,
                 moment: base.moment(),
+                shown_ms: base.file.unix_ms,
                 tables: None,
                 later_tables: None,
                 damage,
@@ -203,7 +206,9 @@ impl<K: Keys> Replay<K> {
         self.advance_to(moment.revision);
         self.has_doubtful_sample = is_of_detour;
         if !is_of_detour {
+            let follows_base = sample.moment.revision > self.start.revision;
             self.moment.unix_ms = moment.unix_ms;
+            self.shown_ms = if follows_base { sample.moment.unix_ms } else { moment.unix_ms };
         }
         if let Some(changes) = sample.tables.filter(|changes| changes.is_complete || self.tables.is_some()) {
             self.tables.get_or_insert_default().apply(changes);

@@ -146,8 +146,8 @@ fn replay_unless_ambiguous<'a>(
         return Err(RestoreError::Ambiguous(ambiguous));
     }
 
-    let has_doubtful_time = |moment: Moment| match goal {
-        Goal::Time(unix_ms) => generation.may_be_after(moment.unix_ms, unix_ms),
+    let may_be_after_goal = |shown_ms: i64| match goal {
+        Goal::Time(unix_ms) => generation.may_be_after(shown_ms, unix_ms),
         Goal::Latest | Goal::Revision(_) => false,
     };
 
@@ -155,13 +155,13 @@ fn replay_unless_ambiguous<'a>(
     let replay = match Replay::run(objects, generation, goal, &empty) {
         // After a base or a sample of a clock that was behind, the goal may only seem to be in a gap.
         Err(ReplayError::Unreachable(Unreachable { damage, before: Some(before), after: Some(after) }))
-            if damage.is_empty() && has_doubtful_time(before) =>
+            if damage.is_empty() && may_be_after_goal(before.unix_ms) =>
         {
             return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[before, after])));
         }
         result => result?,
     };
-    if replay.ends_in_detour() || has_doubtful_time(replay.moment) {
+    if replay.ends_in_detour() || may_be_after_goal(replay.shown_ms) {
         return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[replay.moment])));
     }
     Ok(replay)

@@ -48,7 +48,7 @@ const MARKS: [&str; 17] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 19] = [
+const KEPT_SEEDS: [u64; 20] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -82,6 +82,8 @@ const KEPT_SEEDS: [u64; 19] = [
     14_213_270_056_594_532_022,
     // Only a base had the time of a clock that was behind, and an offered time after it was called missing.
     7_672_711_109_782_809_611,
+    // Samples of a clock that was behind got the time of their base, and so a restore had later writes.
+    6_777_607_973_493_386_277,
 ];
 
 #[test]
