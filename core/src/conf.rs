@@ -58,6 +58,15 @@ impl ConfCommand {
         self.header.id == RequestId::default()
     }
 
+    /// The member that becomes a voter, unless the change is refused.
+    pub(crate) fn new_voter(&self) -> Option<MemberId> {
+        match &self.change {
+            ConfChangeKind::Add { member, .. } => (!member.is_learner).then_some(member.id),
+            ConfChangeKind::Promote(id) => Some(*id),
+            ConfChangeKind::Remove(_) | ConfChangeKind::UpdatePeerUrls { .. } => None,
+        }
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut buffer = BytesMut::with_capacity(128);
         let mut e = Encoder(&mut buffer);

@@ -37,6 +37,8 @@ pub struct Introduction {
     /// The voters after the entry `applied`.
     pub(crate) voters: Vec<MemberId>,
     pub(crate) applied: LogIndex,
+    /// The later entries of its log that add a voter, each with that voter.
+    pub(crate) coming_voters: Vec<(LogIndex, MemberId)>,
     pub(crate) has_leader: bool,
     pub(crate) doubt: Option<Cause>,
     /// It needs no further evidence of a loss, because it has stored a doubt or has caught up.

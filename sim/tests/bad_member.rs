@@ -53,4 +53,7 @@ fn seeds_that_have_found_bugs_pass() {
 
     // A leader that had lost its ledger accepted the directory of an earlier cluster.
     assert_eq!(bad_member::run(13_052_832_647_456_151_348, false), [Mishap::FileLost, Mishap::OtherCluster]);
+
+    // An early copy did not wait for a later voter, because its only witness had not replayed that voter's promotion.
+    assert_eq!(bad_member::run(419_036_687_904_473_286, false), [Mishap::EarlyCopy]);
 }

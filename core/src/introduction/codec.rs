@@ -52,6 +52,11 @@ impl Introduction {
             e.u64(member.0).u64(*first_run);
         }
         e.u64(diverged_run);
+
+        e.list_len(self.coming_voters.len());
+        for (index, voter) in &self.coming_voters {
+            e.u64(index.0).u64(voter.0);
+        }
         buffer.freeze()
     }
 
@@ -89,12 +94,14 @@ impl Introduction {
             samples: decode_later_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
             fingerprints: decode_later_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
             first_runs: decode_later_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
+            coming_voters: Vec::new(),
         };
 
         introduction.fingerprints.truncate(FINGERPRINTS_MAX);
         if !d.0.is_empty() {
             introduction.of_receiver.diverged_run = d.u64()?;
         }
+        introduction.coming_voters = decode_later_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
         Ok(introduction)
     }
 }

@@ -154,6 +154,7 @@ impl Node {
             last: consensus.last_position(),
             committed: consensus.position_of(consensus.committed()).unwrap_or_default(),
             voters: state.members.voters().map(|voter| voter.id).collect(),
+            coming_voters: self.coming_voters(),
             applied: state.applied,
             has_leader: consensus.hears_leader(),
             doubt: trust.ledger.current.cause(),

@@ -1,6 +1,7 @@
 //! Read access to the state of consensus.
 
-use raft::eraftpb::ConfState;
+use bytes::Bytes;
+use raft::eraftpb::{ConfState, EntryType};
 use raft::{StateRole, Storage};
 
 use super::Consensus;
@@ -50,6 +51,13 @@ impl Consensus {
     /// Whether the log may contain a membership change that is not applied. Until it is, no other can be proposed.
     pub fn has_open_change(&self) -> bool {
         self.raw.raft.has_pending_conf()
+    }
+
+    /// The stored membership changes after an entry, each with its index. Walks over all later entries.
+    pub(crate) fn changes_after(&self, index: LogIndex) -> impl Iterator<Item = (LogIndex, Bytes)> {
+        let entries = (index.0 + 1..).map_while(|later| self.raw.store().get(later));
+        let changes = entries.filter(|entry| entry.get_entry_type() != EntryType::EntryNormal);
+        changes.map(|entry| (LogIndex(entry.index), entry.data.clone()))
     }
 
     /// On a leader: whether it has appended a membership change that is not committed.

@@ -11,8 +11,9 @@
 use std::collections::BTreeSet;
 
 use super::Peer;
-use crate::base::MemberId;
+use crate::base::{LogIndex, MemberId};
 use crate::boundary::{FurtherOutput, OUTDATED_DATA};
+use crate::conf::ConfCommand;
 use crate::ledger::{Cause, Doubt};
 use crate::node::{Node, Phase};
 use crate::raft::{Position, Restraint};
@@ -132,23 +133,36 @@ impl Node {
         Restraint { promised, ..Restraint::default() }
     }
 
-    /// The other voters of the newest membership that any member has applied, and those that this member's log adds.
+    /// The other voters of the newest membership that any member has applied, and those that any log adds. A
+    /// member that has just started has applied little, and may not know which of its entries are committed.
     pub(super) fn other_voters(&self) -> Vec<MemberId> {
         let state = self.state();
         let logged_through = self.trust.origin.last_index;
-        let introductions = self.trust.peers.values().map(|peer| &peer.latest);
+        let introductions = || self.trust.peers.values().map(|peer| &peer.latest);
         let newest =
-            introductions.filter(|other| other.applied > state.applied).max_by_key(|other| other.applied);
+            introductions().filter(|other| other.applied > state.applied).max_by_key(|other| other.applied);
+        let applied = newest.map_or(state.applied, |other| other.applied);
 
         let mut voters: BTreeSet<MemberId> = match newest {
             Some(other) => other.voters.iter().copied().collect(),
             None => state.members.voters().map(|voter| voter.id).collect(),
         };
-        if newest.map_or(state.applied, |other| other.applied) < logged_through {
+        if applied < logged_through {
             voters.extend(self.trust.origin.members.voters().map(|voter| voter.id));
         }
+        let coming = introductions().flat_map(|other| &other.coming_voters);
+        voters.extend(coming.filter(|(index, _)| *index > applied).map(|(_, voter)| *voter));
+
         voters.remove(&self.id());
         voters.into_iter().collect()
+    }
+
+    /// The entries that add a voter and are not applied yet, each with that voter.
+    pub(super) fn coming_voters(&self) -> Vec<(LogIndex, MemberId)> {
+        let changes = self.consensus.changes_after(self.state().applied);
+        changes
+            .filter_map(|(index, data)| Some((index, ConfCommand::decode(data).ok()?.new_voter()?)))
+            .collect()
     }
 
     /// What the member has to wait for before it takes part in Raft.
