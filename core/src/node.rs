@@ -276,6 +276,8 @@ impl Node {
         }
         self.advance_election(turn);
         self.log_proposals(turn);
+        // Before Raft's tick, so that writes continue for a heartbeat interval between two transfers.
+        self.continue_handover(turn);
         self.consensus.tick();
         self.checkpoint.tick(&self.consensus);
         self.report_holders(turn.now);

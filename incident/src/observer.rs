@@ -89,9 +89,10 @@ struct Link {
 struct Election {
     /// Whether this member has asked for votes since it last knew a leader. One that is cut off asks again and again.
     has_campaigned: bool,
-    /// The term in which it has voted for another member, and the one in which it has handed over.
+    /// The term in which it has voted for another member.
     voted_term: u64,
-    handed_over_term: u64,
+    /// The term of its latest handover, and the successor.
+    handed_over: Option<(u64, Id)>,
     votes: BTreeSet<(u64, Id)>,
     /// The latest request for a transfer of leadership, until its reply.
     request: Option<(WaiterId, HandOverReason)>,
@@ -253,7 +254,7 @@ impl Observer {
                     self.record_routine(first);
                 }
                 Effect::Reply { waiter, .. } => {
-                    self.election.request.take_if(|request| *request == (*waiter, HandOverReason::Request));
+                    self.election.request.take_if(|(requester, _)| requester == waiter);
                 }
                 Effect::Append { .. } => self.append = Some(Wait::new(self.now_ms)),
                 Effect::Send { to, message: PeerMessage::Raft(message) } => self.on_sent(node, to.0, message),
@@ -286,9 +287,11 @@ impl Observer {
                 election.voted_term = term;
                 Event::Voted { term, candidate: to }
             }
-            MessageType::MsgTimeoutNow if election.handed_over_term < term => {
-                election.handed_over_term = term;
-                let requested = election.request.take().filter(|_| !node.gauges().is_stalled);
+            MessageType::MsgTimeoutNow if election.handed_over != Some((term, to)) => {
+                election.handed_over = Some((term, to));
+                let requested = election.request.filter(|_| !node.gauges().is_stalled);
+                // Only a shutdown goes on to the next voter.
+                election.request.take_if(|(_, reason)| *reason == HandOverReason::Request);
                 let is_slow = std::mem::take(&mut election.has_slow_disk) && !node.gauges().is_stalled;
                 let of_disk = if is_slow { HandOverReason::SlowDisk } else { HandOverReason::StalledDisk };
                 let reason = requested.map_or(of_disk, |(_, reason)| reason);

@@ -46,7 +46,9 @@ impl Node {
         watch.add_holdings(&mut held);
         checkpoint.add_holdings(&mut held);
         integrity.add_holdings(&mut held);
-        if let Some(Leadership { deadlines, snapshots, renewed_at: _, disk_race: _ }) = leadership {
+        if let Some(Leadership { deadlines, snapshots, renewed_at: _, disk_race: _, tried_successors: _ }) =
+            leadership
+        {
             deadlines.add_holdings(&mut held);
             snapshots.add_holdings(&mut held);
         }

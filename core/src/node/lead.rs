@@ -1,5 +1,7 @@
 //! The leader that this member follows, and the duties of a leader.
 
+use std::collections::BTreeSet;
+
 use super::disk_race::{DiskRace, LogProgress, SlowDisk};
 use super::pending::Event;
 use super::publish::Phase;
@@ -24,6 +26,9 @@ pub(super) struct Leadership {
     pub renewed_at: Instant,
     pub snapshots: SnapshotSenders,
     pub disk_race: DiskRace,
+    /// The voters that it has recently chosen as its successor. Since it still leads, they have not taken over, and may
+    /// never do so: a member that differs from etcd declines in silence.
+    pub tried_successors: BTreeSet<MemberId>,
 }
 
 impl Leadership {
@@ -34,6 +39,7 @@ impl Leadership {
             renewed_at: Instant::default(),
             snapshots: SnapshotSenders::default(),
             disk_race: DiskRace::default(),
+            tried_successors: BTreeSet::new(),
         }
     }
 
@@ -68,6 +74,9 @@ impl Node {
         let term = self.consensus.term().0;
         turn.note(Note::LeaderChanged { before, leader, term });
         self.requests.on_leader_changed(turn, &self.machine.state, leader);
+        if leader.is_some_and(|leader| leader != self.config.id()) {
+            self.requests.pending.on_event(turn, Event::AnotherLeads);
+        }
     }
 
     /// Appends queued proposals to the log if this member is the leader. Called before each input that could end its
@@ -97,16 +106,42 @@ impl Node {
         self.requests.pending.wait(caller, Event::Leads(target), Ok(Response::MoveLeader), Some(timeout));
     }
 
-    /// Transfers leadership because this member stops, which saves the others an election. Errors: no other voter is
-    /// connected.
+    /// Transfers leadership because this member stops, which saves the others an election. Responds when any other
+    /// member leads, or the request times out. Errors: no other voter is connected.
     /// Source: etcd 3.7.4 server/etcdserver/server.go (TryTransferLeadershipOnShutdown, longestConnected).
     pub(super) fn hand_over(&mut self, turn: &mut Turn<'_>, caller: Caller) {
         if !self.consensus.is_leader() || self.consensus.is_sole_voter() {
             return turn.reply(caller, Ok(Response::MoveLeader));
         }
-        match self.cluster.successor(self.machine.state.members.voters(), turn.now) {
-            Some(target) => self.move_leader(turn, caller, target),
-            None => turn.reply(caller, Err(Status::Unhealthy)),
+        let Some(successor) = self.cluster.successor(self.machine.state.members.voters(), turn.now) else {
+            return turn.reply(caller, Err(Status::Unhealthy));
+        };
+
+        // A second request must not interrupt the transfer of the first.
+        if !(self.requests.pending.is_awaited(Event::AnotherLeads) && self.consensus.is_transferring()) {
+            self.consensus.transfer_leader(successor);
+            if let Some(leadership) = &mut self.leadership {
+                leadership.tried_successors = BTreeSet::from([successor]);
+            }
+        }
+
+        let timeout = (turn.deadline, Status::TimeoutLeaderTransfer);
+        self.requests.pending.wait(caller, Event::AnotherLeads, Ok(Response::MoveLeader), Some(timeout));
+    }
+
+    /// On each tick: if Raft has abandoned the transfer of a handover, tries the next voter. Each is tried once.
+    pub(super) fn continue_handover(&mut self, turn: &Turn<'_>) {
+        if self.requests.pending.is_awaited(Event::AnotherLeads)
+            && self.consensus.is_leader()
+            && !self.consensus.is_transferring()
+            && let Some(Leadership { tried_successors, .. }) = &mut self.leadership
+        {
+            let voters = self.machine.state.members.voters();
+            let untried = voters.filter(|voter| !tried_successors.contains(&voter.id));
+            if let Some(successor) = self.cluster.successor(untried, turn.now) {
+                tried_successors.insert(successor);
+                self.consensus.transfer_leader(successor);
+            }
         }
     }
 
@@ -140,8 +175,14 @@ impl Node {
         }
 
         let keeps_up = |id| consensus.matched(id) >= Some(index.max(log.committed));
-        let quick = self.machine.state.members.voters().filter(|voter| keeps_up(voter.id));
-        if let Some(successor) = self.cluster.successor(quick, turn.now) {
+        let quick = || self.machine.state.members.voters().filter(|voter| keeps_up(voter.id));
+        let untried = quick().filter(|voter| !leadership.tried_successors.contains(&voter.id));
+        let successor = self.cluster.successor(untried, turn.now).or_else(|| {
+            leadership.tried_successors.clear();
+            self.cluster.successor(quick(), turn.now)
+        });
+        if let Some(successor) = successor {
+            leadership.tried_successors.insert(successor);
             consensus.transfer_leader(successor);
             self.outputs.extend([FurtherOutput::SlowDisk { successor, own_ns, majority_ns }]);
         }

@@ -54,6 +54,8 @@ struct PendingCaller {
 pub(super) enum Event {
     /// This member leads.
     Leads(MemberId),
+    /// Any other member than the local one leads.
+    AnotherLeads,
     /// This member's alarm about its quota is in the state.
     NoSpaceAlarm,
     /// The compacted history is removed.
@@ -124,6 +126,11 @@ impl Pending {
         self.callers.push(PendingCaller { caller, event, result, timeout });
     }
 
+    /// Whether a caller waits for `event`.
+    pub fn is_awaited(&self, event: Event) -> bool {
+        self.callers.iter().any(|pending| pending.event == event)
+    }
+
     /// Responds to the callers that wait for `event`. Returns whether there were any.
     pub fn on_event(&mut self, turn: &mut Turn<'_>, event: Event) -> bool {
         let before = self.callers.len();
@@ -150,7 +157,10 @@ impl Pending {
         let is_request = |input: &Input| matches!(input, Input::Client { waiter, .. } if is_gone(*waiter));
         self.inputs.retain(|pending| !is_request(&pending.input));
         self.callers.retain(|pending| match pending.caller {
-            Caller::Local(waiter) => pending.event != Event::NoSpaceAlarm || !is_gone(waiter),
+            // Each further transfer of a handover would stop writes again.
+            Caller::Local(waiter) if matches!(pending.event, Event::NoSpaceAlarm | Event::AnotherLeads) => {
+                !is_gone(waiter)
+            }
             _ => true,
         });
     }

@@ -390,8 +390,14 @@ fn explain(
 fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
     let is_recent = |entry: &&Entry| entry.at_ms.abs_diff(lost.until_ms) <= (2 * election_ms).unsigned_abs();
-    incident.timeline(lost.member)?.entries.iter().filter(is_recent).find_map(|entry| match entry.event {
-        Event::HandedOver { term, to, reason } if term == lost.term => {
+    let mut events =
+        incident.timeline(lost.member)?.entries.iter().filter(is_recent).map(|entry| &entry.event);
+    // The successors of earlier handovers have not taken over.
+    let last_handover =
+        events.clone().rfind(|event| matches!(event, Event::HandedOver { term, .. } if *term == lost.term));
+
+    events.find_map(|event| match *event {
+        Event::HandedOver { to, reason, .. } if Some(event) == last_handover => {
             let cause = match reason {
                 HandOverReason::Request => Cause::Transfer,
                 HandOverReason::Shutdown => Cause::Shutdown,

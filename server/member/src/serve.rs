@@ -201,8 +201,9 @@ fn log_served(client_ports: &[Port], http_ports: &[Port]) {
 }
 
 /// Transfers the leadership if this member is the leader, so that writes continue without an election. Clients are
-/// served meanwhile. Raft abandons a transfer after an election timeout, so a longer `timeout` would be of no use.
-async fn hand_over(member: &Member, timeout: Duration) {
+/// served meanwhile. Raft abandons a transfer after an election timeout, and a second voter then gets as much time.
+async fn hand_over(member: &Member, election_timeout: Duration) {
+    let timeout = 2 * election_timeout;
     let call = member.core_handle.call_as_root(Request::HandOver);
     let (error, detail) = match tokio::time::timeout(timeout, call).await {
         // A follower or the only member of a cluster has nothing to transfer, and returns this too.

@@ -30,7 +30,8 @@ pub struct Witness {
     /// The votes that it has received, by term and voter.
     votes: BTreeSet<(u64, u64)>,
     voted_term: u64,
-    handed_over_term: u64,
+    /// The term of the latest handover, and the successor.
+    handed_over: Option<(u64, u64)>,
     /// The members at the last tick, and in the timeline: id, name, and whether it is a learner.
     members: Vec<(u64, String, bool)>,
     listed_members: Vec<(u64, String, bool)>,
@@ -164,8 +165,8 @@ impl Witness {
                 self.voted_term = term;
                 self.due.push_back(Event::Voted { term, candidate: to });
             }
-            MessageType::MsgTimeoutNow if term > self.handed_over_term => {
-                self.handed_over_term = term;
+            MessageType::MsgTimeoutNow if self.handed_over != Some((term, to)) => {
+                self.handed_over = Some((term, to));
                 self.due.push_back(Event::HandedOver { term, to, reason: HandOverReason::Request });
             }
             _ => {}

@@ -1,6 +1,7 @@
-//! Requests to followers while leadership moves.
+//! Handovers of leadership, and requests to followers meanwhile.
 
 use super::*;
+use crate::boundary::{EtcdDifference, FurtherInput};
 
 #[test]
 fn forwarded_writes_survive_leadership_transfers() {
@@ -71,4 +72,38 @@ fn abandoned_requests_are_not_proposed_again() {
     cluster.converge();
     cluster.rounds(1_000);
     assert_eq!(cluster.get(leader, "k"), None);
+}
+
+#[test]
+fn handover_reaches_the_one_voter_that_does_not_differ_from_etcd() {
+    for willing in 0..4 {
+        let mut cluster = TestCluster::new(5, Limits::default());
+        let leader = cluster.leader();
+        let mut declining = cluster.others(leader);
+        let willing = declining.remove(willing);
+        for member in declining {
+            let machine = cluster.machines.get_mut(&member).expect("a running member");
+            machine.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+        }
+
+        assert_eq!(cluster.call(leader, Request::HandOver), Ok(Response::MoveLeader));
+        assert_eq!(cluster.leader(), willing);
+    }
+}
+
+#[test]
+fn handover_tries_each_voter_once() {
+    let mut cluster = TestCluster::new(3, Limits::default());
+    let leader = cluster.leader();
+    for member in cluster.others(leader) {
+        let machine = cluster.machines.get_mut(&member).expect("a running member");
+        machine.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+    }
+
+    let handover = cluster.send(leader, Request::HandOver);
+    cluster.rounds(2_500);
+    assert!(!cluster.machines[&leader].node.consensus.is_transferring());
+
+    cluster.until("a response", |cluster| cluster.replies.contains_key(&handover));
+    assert_eq!(cluster.replies[&handover], Err(Status::TimeoutLeaderTransfer));
 }
