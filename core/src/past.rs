@@ -32,6 +32,13 @@ pub struct Noted {
     pub measured: Option<Measured>,
 }
 
+impl Noted {
+    fn clocks(&self) -> Option<Clocks> {
+        let Measured { boot, uptime_ns, .. } = self.measured?;
+        Some(Clocks { unix_ms: self.unix_ms, boot, uptime_ns })
+    }
+}
+
 /// The measurements of a moment besides the wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
@@ -78,6 +85,9 @@ pub enum Unknown {
 /// set by a few seconds now and then, and virtual machines pause while they are migrated.
 const TOLERANCE_MS: u64 = 60_000;
 const TOLERANCE_DIVISOR: u64 = 10_000;
+
+/// A wall clock that gains more than this between two moments has skipped times, for which the first cannot stand.
+const SKIP_MS_MAX: u64 = 5000;
 
 /// The moments of a member, and the clock by which their ages are measured.
 #[derive(Debug)]
@@ -171,7 +181,9 @@ impl<M: Moments> Past<M> {
             }));
         };
         let next = self.moments.after(found.unix_ms)?;
-        if !self.has_reliable_time(&found, now)? {
+        let next_clocks = next.map_or(Some(now), |next| next.clocks());
+        if !self.has_reliable_time(&found, now)? || next_clocks.is_some_and(|next| has_skipped(&found, next))
+        {
             return Ok(Err(Unknown::WrongClock));
         }
         let Some(next) = next else { return Ok(Ok(found)) };
@@ -202,11 +214,7 @@ impl<M: Moments> Past<M> {
     /// The clocks at the last moment with the same `boot` as `noted`. Moments of one boot are adjacent, which allows a
     /// binary search.
     fn last_of_boot(&self, noted: &Noted, boot: u64) -> Result<Option<Clocks>, M::Error> {
-        let of_boot = |found: Option<Noted>| {
-            let Noted { unix_ms, measured, .. } = found?;
-            let Measured { uptime_ns, .. } = measured.filter(|measured| measured.boot == boot)?;
-            Some(Clocks { unix_ms, boot, uptime_ns })
-        };
+        let of_boot = |found: Option<Noted>| found?.clocks().filter(|clocks| clocks.boot == boot);
         let newest = self.moments.before(i64::MAX)?.map_or(noted.unix_ms, |newest| newest.unix_ms);
         let mut last = None;
         let (mut low, mut high) = (noted.unix_ms, newest);
@@ -235,6 +243,16 @@ fn agree(unix_ms: i64, then: Measured, later: Clocks) -> bool {
     let passed_ms = later.uptime_ns.saturating_sub(then.uptime_ns) / 1_000_000;
     let wall_ms = later.unix_ms.saturating_sub(unix_ms);
     wall_ms.abs_diff(passed_ms.cast_signed()) <= TOLERANCE_MS + passed_ms / TOLERANCE_DIVISOR
+}
+
+/// Whether the wall clock has jumped forward between a moment and the next clocks. It may have been behind before, so
+/// the moment may be later than the skipped times.
+fn has_skipped(noted: &Noted, next: Clocks) -> bool {
+    let Some(then) = noted.clocks().filter(|then| then.boot == next.boot) else { return false };
+
+    let passed_ms = next.uptime_ns.saturating_sub(then.uptime_ns) / 1_000_000;
+    let allowed_ms = passed_ms + SKIP_MS_MAX + passed_ms / TOLERANCE_DIVISOR;
+    next.unix_ms.saturating_sub(then.unix_ms) > allowed_ms.cast_signed()
 }
 
 /// Moments in memory, for tests and simulation.

@@ -131,6 +131,22 @@ fn correcting_the_clock_makes_earlier_times_unknown() {
 }
 
 #[test]
+fn clock_that_was_briefly_behind_gives_no_later_revision() {
+    let mut machine = Machine::new();
+    machine.run(100);
+    machine.ahead = -50 * SECOND;
+    machine.run(2);
+    machine.ahead = 0;
+
+    for seconds in [0, 10] {
+        machine.run(seconds);
+        assert_eq!(machine.at(START + 40 * SECOND), Ok(40));
+        assert_eq!(machine.at(START + 80 * SECOND), Err(Unknown::WrongClock));
+    }
+    assert_eq!(machine.at(START + 105 * SECOND), Ok(103));
+}
+
+#[test]
 fn moments_of_an_earlier_release_have_a_time_but_no_age() {
     let mut machine = Machine::new();
     for second in 0..10 {
