@@ -9,7 +9,7 @@ use holdfast_report::skip;
 use holdfast_tests::client::Client;
 use holdfast_tests::cluster::ProcessCluster;
 use holdfast_tests::etcd::real_etcd;
-use holdfast_tests::process::{Program, Server, built, ctl_command, http_get, run_ctl};
+use holdfast_tests::process::{Program, Server, Signal, built, ctl_command, http_get, run_ctl};
 use holdfast_tests::wait::{block_until, until_logged};
 
 fn describe(ctl: &Path, server: &Server, args: &[&str]) -> String {
@@ -82,6 +82,32 @@ fn keys_are_read_at_an_earlier_time() {
     let off = run_ctl(&ctl, &server, &["get", "k", "--at=-1s"]).1;
     assert!(off.contains("this member has no journal"), "{off}");
     assert!(!journal.exists());
+}
+
+#[tokio::test]
+async fn member_that_was_paused_gives_no_old_value_for_that_time() {
+    let ctl = built("holdfastctl");
+    let cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    let leader = cluster.leader().await;
+    let paused = &cluster.members[(leader + 1) % 3];
+    let leader = &cluster.members[leader];
+    let get_at = |time: &str| run_ctl(&ctl, paused, &["get", "k", "--at", time]).1;
+
+    describe(&ctl, leader, &["put", "k", "before"]);
+    block_until("the journal contains the first value", || get_at(&now()) == "k\nbefore\n");
+
+    paused.signal(Signal::STOP);
+    describe(&ctl, leader, &["put", "k", "during"]);
+    // A shorter pause counts as lag.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let during = now();
+    paused.signal(Signal::CONT);
+
+    let at_once = get_at(&during);
+    assert!(at_once.contains("was cut off"), "{at_once}");
+    block_until("the journal continues", || get_at(&now()) == "k\nduring\n");
+    let later = get_at(&during);
+    assert!(later.contains("was cut off"), "{later}");
 }
 
 #[test]

@@ -28,6 +28,8 @@ mod thread;
 mod timeline;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_api::clock::WallClock;
@@ -64,8 +66,8 @@ const IDLE_MOMENT_NS: u64 = 60_000_000_000;
 /// Messages from the core loop to the journal.
 #[derive(Debug)]
 pub enum JournalEntry {
-    /// The current revision. `begins`: this is the first moment after a start or a full queue, so the revisions between
-    /// the previous moment and this one are unknown.
+    /// The current revision. `begins`: this is the first moment after a start, an interruption or a full queue, so the
+    /// revisions between the previous moment and this one are unknown.
     Moment {
         moment: Moment,
         begins: bool,
@@ -98,6 +100,12 @@ pub struct JournalWriter {
     recorded: Option<(i64, Instant)>,
     /// Whether the member has published itself. From then on, its revision is at least that of its previous run.
     has_caught_up: bool,
+    /// Whether the member may have missed writes, so that its revision is not recorded.
+    is_interrupted: bool,
+    /// Whether the member had a leader after the previous turn.
+    had_leader: bool,
+    /// While it is set, the last moment does not stand for later times. The journal clears it with the next moment.
+    is_gap_open: Arc<AtomicBool>,
     #[cfg(not(madsim))]
     size: Option<size::SizeWriter>,
     /// The size of the database that the previous run reported last.
@@ -152,6 +160,27 @@ impl JournalWriter {
         self.has_caught_up = true;
     }
 
+    /// Whether there is a journal, and `begin` was called.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.entries.is_some() && self.has_caught_up
+    }
+
+    /// Records no revisions until `resume`. The next moment marks the gap.
+    pub(crate) fn interrupt(&mut self) {
+        self.is_interrupted = true;
+        self.recorded = None;
+    }
+
+    /// Makes the journal refuse the times of the interruption already now. Until the member has a leader again, only
+    /// serializable reads can use them, and these may be stale anyway.
+    pub(crate) fn expect_gap(&self) {
+        self.is_gap_open.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn resume(&mut self) {
+        self.is_interrupted = false;
+    }
+
     /// Records the size of the database and the revision after a turn, if they are due. `epoch`: that of this run.
     #[cfg_attr(madsim, expect(unused_variables))]
     pub fn record_state(&mut self, now: Instant, wall: WallClock, epoch: u64, gauges: &Gauges) {
@@ -161,17 +190,24 @@ impl JournalWriter {
         }
         if self.has_caught_up {
             self.write_gap();
-            self.record_revision(now, wall, gauges.revision);
+            if self.is_due(now, gauges) {
+                self.record_revision(now, wall, gauges.revision);
+            }
         }
+        self.had_leader = gauges.has_leader;
+    }
+
+    fn is_due(&self, now: Instant, gauges: &Gauges) -> bool {
+        let Some((revision, at)) = self.recorded else { return !self.is_interrupted };
+
+        // An interruption may follow, whose gap should not begin with a moment that is a minute old.
+        let has_lost_leader = self.had_leader && !gauges.has_leader;
+        let is_idle = revision == gauges.revision && !has_lost_leader;
+        now.since_ns(at) >= if is_idle { IDLE_MOMENT_NS } else { MOMENT_NS }
     }
 
     fn record_revision(&mut self, now: Instant, wall: WallClock, revision: i64) {
         let Some(entries) = &self.entries else { return };
-        let pause_ns = |recorded| if recorded == revision { IDLE_MOMENT_NS } else { MOMENT_NS };
-        if self.recorded.is_some_and(|(recorded, at)| now.since_ns(at) < pause_ns(recorded)) {
-            return;
-        }
-
         let begins = self.recorded.replace((revision, now)).is_none();
         let moment = Moment { unix_ms: wall.unix_ms(), revision };
         if entries.try_send(JournalEntry::Moment { moment, begins }).is_err() {

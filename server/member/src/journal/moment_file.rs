@@ -41,7 +41,11 @@ impl MomentFile {
     /// Opens or creates the file. It ends before its first invalid record, such as one that a power failure has torn.
     pub fn open(journal: &Path) -> io::Result<MomentFile> {
         let path = journal.join(FILE);
-        let file = private_file().open(&path)?;
+        let name_file = |error: io::Error| match error.kind() {
+            io::ErrorKind::PermissionDenied => io::Error::new(error.kind(), format!("{FILE}: {error}")),
+            _ => error,
+        };
+        let file = private_file().open(&path).map_err(name_file)?;
         let stored_bytes = file.metadata()?.len();
         let mut moments =
             MomentFile { path, file, count: 0, last_position: Cell::new(0), is_truncated: false };
@@ -94,9 +98,9 @@ impl MomentFile {
         Ok(MomentFile::open(journal)?)
     }
 
-    /// Whether the file had moments after this time, and has none now.
-    pub fn has_lost_all_after(&self, unix_ms: i64) -> io::Result<bool> {
-        Ok(self.is_truncated && self.after(unix_ms)?.is_none())
+    /// Whether the file had moments after its last one.
+    pub fn has_lost_its_end(&self) -> bool {
+        self.is_truncated
     }
 
     /// Reads one moment at a time, oldest first.

@@ -50,6 +50,8 @@ pub struct Store {
     pub(super) db: sled::Db,
     /// The uptime from which old moments are removed again.
     cleaning_due_ns: u64,
+    /// Whether the member may have missed writes since the last moment.
+    pub is_gap_open: bool,
 }
 
 impl Store {
@@ -60,7 +62,15 @@ impl Store {
         let events = Events::open(&db)?;
         let past = Past::open(MomentFile::open_or_import(&db, path)?, now)?;
         let timeline = Timeline::open(&db, path)?;
-        Ok(Store { path: path.to_owned(), past, events, timeline, db, cleaning_due_ns: 0 })
+        Ok(Store {
+            path: path.to_owned(),
+            past,
+            events,
+            timeline,
+            db,
+            cleaning_due_ns: 0,
+            is_gap_open: false,
+        })
     }
 
     pub fn record_revision(&mut self, now: Clocks, revision: i64, begins: bool) -> sled::Result<()> {
@@ -137,13 +147,19 @@ impl Store {
         }
         let found = self.past.at(unix_ms, now)?;
         Ok(match found {
-            Ok(last) if self.past.moments.has_lost_all_after(last.unix_ms)? => {
+            Ok(last) if self.ends_in_gap_after(&last)? => {
                 let why = Unknown::Between { from_ms: last.unix_ms, until_ms: now.unix_ms };
                 Err(UnknownMoment::NotRecorded { unix_ms, why })
             }
             Ok(Noted { unix_ms, revision, .. }) => Ok(Moment { unix_ms, revision }),
             Err(why) => Err(UnknownMoment::NotRecorded { unix_ms, why }),
         })
+    }
+
+    /// Whether this is the last moment, and the revisions after it are unknown.
+    fn ends_in_gap_after(&self, moment: &Noted) -> io::Result<bool> {
+        let moments = &self.past.moments;
+        Ok((self.is_gap_open || moments.has_lost_its_end()) && moments.after(moment.unix_ms)?.is_none())
     }
 
     /// The time of the first moment with this revision or a later one; `None` if the member may have reached the
@@ -193,8 +209,8 @@ fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
             format!("the journal of this member does not go back to {time}: it begins at {first}")
         }
         Unknown::Between { from_ms, until_ms } => format!(
-            "this member was not running all the time from {} to {}, or has lost its record of that time; \
-             send the request to another member",
+            "this member was not running all the time from {} to {}, was cut off, or has lost its record of that \
+             time; send the request to another member",
             text_of(from_ms),
             text_of(until_ms)
         ),

@@ -3,6 +3,8 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::TimelineResponse;
@@ -23,7 +25,7 @@ const QUEUE_MAX: usize = 1024;
 
 const WORK_PER_SIZE_CHECK: u64 = 1000;
 
-/// Pause before a retry when the disk is full, or too many files are open.
+/// Pause before a retry after an error that is no damage.
 const PAUSE_SECONDS: u32 = 10;
 
 /// The database is not opened with less free space, because sled damages it if its first writes fail.
@@ -35,8 +37,12 @@ pub fn start(member: &Path, slow: Duration, owner: JournalOwner) -> io::Result<(
     let (entries, entry_queue) = mpsc::channel(QUEUE_MAX);
     let (sender, requests) = mpsc::channel(QUEUE_MAX);
     let path = member.join(DIR);
-    worker::start("journal", move || run(path, Queues { entry_queue, requests, unstored_moment: None }))?;
-    Ok((JournalWriter::new(entries, slow), Journal::new(sender, owner)))
+    let writer = JournalWriter::new(entries, slow);
+
+    let queues =
+        Queues { entry_queue, requests, unstored_moment: None, is_gap_open: writer.is_gap_open.clone() };
+    worker::start("journal", move || run(path, queues))?;
+    Ok((writer, Journal::new(sender, owner)))
 }
 
 /// The work that waits for the journal.
@@ -45,6 +51,8 @@ struct Queues {
     requests: mpsc::Receiver<JournalRequest>,
     /// After an error, it is tried again first. Otherwise an earlier revision would be reported for its time.
     unstored_moment: Option<JournalEntry>,
+    /// See `JournalWriter::expect_gap`.
+    is_gap_open: Arc<AtomicBool>,
 }
 
 impl Queues {
@@ -103,6 +111,11 @@ async fn run(path: PathBuf, mut queues: Queues) {
                 warn!(path = %path.display(), "too many files are open for the journal; it continues later");
                 pause(&mut queues).await;
             }
+            StoreError::Forbidden(error) => {
+                warn!(path = %path.display(), error, "the member may not write its journal; check the owner and the \
+                    mode of its files");
+                pause(&mut queues).await;
+            }
         }
     }
 }
@@ -153,7 +166,11 @@ async fn serve(
 
         if let Work::Entry(JournalEntry::Moment { moment, begins }) = work {
             queues.unstored_moment = Some(JournalEntry::Moment { moment, begins });
+            if begins {
+                queues.is_gap_open.store(false, Ordering::Relaxed);
+            }
         }
+        store.is_gap_open = queues.is_gap_open.load(Ordering::Relaxed);
         catch_errors(|| do_work(&mut store, clocks.read(), work))?;
         queues.unstored_moment = None;
     }
@@ -167,6 +184,8 @@ enum StoreError {
     FullDisk,
     /// Too many files are open. The contents are kept.
     OutOfFiles,
+    /// The permissions or the file system allow no writes. The contents are kept.
+    Forbidden(String),
     /// The journal is damaged, and is deleted and created again. No acknowledged data depends on it.
     Damage(String),
 }
@@ -226,9 +245,16 @@ fn catch_errors<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, StoreErr
         Ok(Err(sled::Error::Io(error))) if is_disk_full(&error) => Err(StoreError::FullDisk),
         // When sled passes an error between its threads, it keeps only the text.
         Ok(Err(error)) if error.to_string().contains("Too many open files") => Err(StoreError::OutOfFiles),
+        Ok(Err(error)) if is_forbidden(&error.to_string()) => Err(StoreError::Forbidden(error.to_string())),
         Ok(done) => done.map_err(|error| StoreError::Damage(error.to_string())),
         Err(_) => Err(StoreError::Damage("the database of the journal panicked".to_owned())),
     }
+}
+
+fn is_forbidden(error: &str) -> bool {
+    ["Permission denied", "Operation not permitted", "Read-only file system"]
+        .iter()
+        .any(|text| error.contains(text))
 }
 
 #[cfg(test)]
@@ -279,6 +305,35 @@ mod tests {
         let error = sled::Error::Io(rustix::io::Errno::MFILE.into());
         assert_eq!(catch_errors::<()>(|| Err(error.clone())), Err(StoreError::OutOfFiles));
         assert_eq!(catch_errors::<()>(|| Err(error)), Err(StoreError::OutOfFiles));
+    }
+
+    #[test]
+    fn lack_of_permission_is_not_treated_as_damage() {
+        use rustix::io::Errno;
+
+        for number in [Errno::ACCESS, Errno::PERM, Errno::ROFS] {
+            let error = sled::Error::Io(number.into());
+            assert!(matches!(catch_errors::<()>(|| Err(error.clone())), Err(StoreError::Forbidden(_))));
+            assert!(matches!(catch_errors::<()>(|| Err(error)), Err(StoreError::Forbidden(_))));
+        }
+    }
+
+    #[tokio::test]
+    async fn times_of_an_interruption_are_refused_once_the_member_has_a_leader_again() {
+        let member = tempfile::tempdir().expect("a temporary directory is created");
+        let (writer, journal) =
+            start(member.path(), Duration::MAX, JournalOwner::default()).expect("a thread can be started");
+        let record = |revision, age_ms| {
+            let moment = Moment { unix_ms: WallClock::TRUE.unix_ms() - age_ms, revision };
+            writer.write(|| JournalEntry::Moment { moment, begins: true });
+        };
+
+        record(5, 1);
+        assert_eq!(revision_now(&journal).await, Some(Ok(5)));
+        writer.expect_gap();
+        assert!(matches!(revision_now(&journal).await, Some(Err(why)) if why.contains("was cut off")));
+        record(9, 0);
+        assert_eq!(revision_now(&journal).await, Some(Ok(9)));
     }
 
     #[tokio::test]

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
 use self::calls::{ReplyNotes, Waiter};
+use super::contact::Contact;
 pub use super::exit_reason::ExitReason;
 use super::memory::MemoryKeeper;
 use super::recovery::RecoveryQueues;
@@ -86,6 +87,7 @@ pub struct CoreLoop<C> {
     memory: MemoryKeeper,
     recovery: RecoveryQueues,
     clients: Clients,
+    contact: Contact,
     inbound: Vec<Inbound>,
     events: Vec<Event>,
     peer_events: Vec<PeerEvent>,
@@ -125,6 +127,7 @@ impl<C: MemberClock> CoreLoop<C> {
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
             first_compact_revision: node.gauges().compact_revision,
+            contact: Contact::new(parts.tick_ns, parts.core_handle.clone()),
             node,
             parts,
             // The member chooses the ids, so the keys of the hash need not be secret.
@@ -251,6 +254,7 @@ impl<C: MemberClock> CoreLoop<C> {
             }
             self.parts.peers.update_members(&self.node);
             self.recovery.renew_introductions(&self.node);
+            self.contact.on_tick(now, self.was_leader_known, &mut self.parts.journal);
             self.next_tick.0 += self.parts.tick_ns;
             if now.0 > self.next_tick.0 + self.parts.tick_ns && self.parts.metrics.raft.is_leader.get() == 1 {
                 // The followers receive this heartbeat more than two intervals after the previous one.
