@@ -4,7 +4,7 @@
 //! repeated, and all others are refused. Only after a `Detour` are skipped times shown once, and can be restored.
 
 use std::fmt;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use crate::catalog::Generation;
 use crate::chain::Chain;
@@ -190,6 +190,18 @@ impl Generation {
             && (self.is_ambiguous(sample_ms) || corrected_steps(&self.clock_steps).any(may_hide_it))
     }
 
+    /// Whether the sample that ends a pause may really have been taken before `earlier_ms`, a time in that pause. Its
+    /// uploader may have started with a clock that was ahead, so that only the correction is recorded.
+    pub(crate) fn may_end_before(&self, pause_ms: Range<i64>, earlier_ms: i64) -> bool {
+        let Range { start, end } = pause_ms;
+        let may_hide_it = |(step, _): (ClockStep, Option<ClockStep>)| {
+            let ahead_ms = step.from_ms - step.to_ms;
+            end <= step.from_ms && (start..earlier_ms).contains(&(end - ahead_ms))
+        };
+        earlier_ms - start > Moment::PRECISION_MS
+            && (self.is_ambiguous(end) || corrected_steps(&self.clock_steps).any(may_hide_it))
+    }
+
     pub fn is_ambiguous(&self, unix_ms: i64) -> bool {
         self.ambiguous_times().iter().any(|times| times.contains(&unix_ms))
     }
@@ -249,15 +261,17 @@ impl Ambiguous {
 
     /// Notes whether the clock has passed a time between two moments.
     fn compare(&mut self, previous: Moment, next: Moment, unix_ms: i64) {
-        let goes_back = ClockStep::back(previous.unix_ms, next.unix_ms)
-            .is_some_and(|step| step.times().contains(&unix_ms));
+        let step_back = ClockStep::back(previous.unix_ms, next.unix_ms);
+        let goes_back = step_back.is_some_and(|step| step.times().contains(&unix_ms));
+        let precedes_step =
+            step_back.is_some() && (0..=Moment::PRECISION_MS).contains(&(unix_ms - previous.unix_ms));
         let passes = (previous.unix_ms..next.unix_ms).contains(&unix_ms);
 
         self.is_repeated |=
             goes_back && !self.detours.iter().any(|detour| detour.has_shown(previous.unix_ms));
         if passes && next.unix_ms - previous.unix_ms <= Moment::PRECISION_MS {
             self.shown.push(previous);
-        } else if passes || goes_back {
+        } else if passes || goes_back || precedes_step {
             self.around.extend([previous, next]);
         }
     }
@@ -266,6 +280,9 @@ impl Ambiguous {
 impl fmt::Display for Ambiguous {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "that time is ambiguous, because the clock of the uploader has jumped; choose a revision")?;
+        if self.shown.is_empty() && self.around.is_empty() {
+            write!(f, " among those that `holdfastutl snapshot status` lists")?;
+        }
         for moment in &self.shown {
             write!(f, "\n  --rev {}: the clock showed that time", moment.revision)?;
         }

@@ -47,7 +47,7 @@ pub(crate) struct Replay<K> {
     /// The moment of the base.
     start: Moment,
     /// The first sample after the goal.
-    next: Option<Moment>,
+    pub next: Option<Moment>,
     /// The changes of which it is not known yet whether they are complete, and before the goal.
     pending: VecDeque<Change>,
     /// The tables were read before the base was made, or at an unknown time.

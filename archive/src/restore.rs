@@ -161,7 +161,13 @@ fn replay_unless_ambiguous<'a>(
         }
         result => result?,
     };
-    if replay.ends_in_detour() || may_be_after_goal(replay.shown_ms) {
+    let may_end_early = match (goal, replay.next) {
+        (Goal::Time(unix_ms), Some(next)) => {
+            generation.may_end_before(replay.moment.unix_ms..next.unix_ms, unix_ms)
+        }
+        _ => false,
+    };
+    if replay.ends_in_detour() || may_be_after_goal(replay.shown_ms) || may_end_early {
         return Err(RestoreError::Ambiguous(Ambiguous::next_to(&[replay.moment])));
     }
     Ok(replay)

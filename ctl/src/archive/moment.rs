@@ -70,7 +70,9 @@ impl Choice {
         for error in &restored.unread_bases {
             print_error_line(&format!("Warning: {error}. An earlier base and its deltas are used instead."));
         }
-        if let (Goal::Time(_), Some(step)) = (self.goal, generation.clock_steps.last()) {
+        let is_about_time =
+            matches!(self.goal, Goal::Time(_)) || generation.is_ambiguous(restored.moment.unix_ms);
+        if let Some(step) = generation.clock_steps.last().filter(|_| is_about_time) {
             let [from, to] = [step.from_ms, step.to_ms].map(time_text);
             print_error_line(&format!(
                 "Warning: times are those of the uploader's clock, which has jumped from {from} to {to}."

@@ -13,7 +13,10 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use holdfast_archive::catalog::Catalog;
+use holdfast_archive::replay::Goal;
+use holdfast_archive::restore::{RestoreError, Restored};
 use holdfast_archive::uploader::Uploader;
+use holdfast_core::base::KeyRange;
 use holdfast_report::{Group, number, show};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::threads::{map, processor_count};
@@ -164,6 +167,38 @@ fn clock_that_was_a_year_ahead_blocks_no_later_time() {
         for later_ms in [5000, 20_000, 50_000] {
             world.check_time_is_restored(corrected_ms + later_ms);
         }
+    }
+}
+
+#[test]
+fn uploader_that_starts_with_a_clock_ahead_makes_no_write_disappear() {
+    for seed in 0..20 {
+        let mut world = World::new(seed, false);
+        world.processes.truncate(1);
+        world.settings.keep = 0;
+        let write_rate = world.write_rate;
+
+        // Nothing is written while one uploader replaces another, so their samples have the same revision.
+        for ahead_ms in [0, [30_000, 3_600_000][seed as usize % 2], 0] {
+            world.processes[0].reset();
+            world.processes[0].uploader = Uploader::new(world.settings);
+            world.processes[0].clock_ahead_ms += ahead_ms;
+            for (rate, duration_ms) in [(0.0, 3000), (write_rate, 20_000), (0.0, 15_000)] {
+                world.write_rate = rate;
+                world.run_calmly(duration_ms);
+            }
+            world.processes[0].clock_ahead_ms -= ahead_ms;
+        }
+
+        // The second uploader had seen writes for 17 seconds.
+        let goal = Goal::Time(world.unix_ms() - 56_000);
+        let generation = world.catalog().generations.pop().expect("there is a backup");
+        let restored = Restored::read(&world.store, &generation, goal, &KeyRange::all());
+        assert!(
+            matches!(restored, Err(RestoreError::Ambiguous(_))),
+            "seed {seed}: {:?}",
+            restored.map(|it| it.moment)
+        );
     }
 }
 

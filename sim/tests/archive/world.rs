@@ -46,7 +46,7 @@ pub struct World {
     pub cluster_down_until_ms: u64,
     pub store_down_until_ms: u64,
     /// The probabilities of a write in each tick, and of the failure of a request.
-    write_rate: f64,
+    pub write_rate: f64,
     failure_rate: f64,
     pub marks: BTreeSet<&'static str>,
     is_traced: bool,
