@@ -83,7 +83,9 @@ impl Side {
             return false;
         }
         // The list of a member that reaches no majority may be old. But one process does not have two lists.
-        let is_twin = |other: &Witness| other.id() == witness.id() && other.members.is_some();
+        let is_twin = |other: &Witness| {
+            other.id() == witness.id() && other.members.is_some() && other.members != witness.members
+        };
         first.lists(witness.id()) && !(witness.members.is_some() && self.witnesses.iter().any(is_twin))
     }
 

@@ -147,6 +147,12 @@ fn members_that_only_lag_belong_to_their_cluster() {
 }
 
 #[test]
+fn member_with_an_old_list_is_no_second_cluster_under_its_second_address() {
+    let (_, shown, others) = look(["a 1 124 0 2 20", "b 2 123 0 2 5", "m2 2 123 0 2 5"].map(witness).into());
+    assert_eq!((shown.witnesses.len(), others.len()), (3, 0));
+}
+
+#[test]
 fn member_is_called_removed_only_if_the_cluster_has_all_that_it_has() {
     for (other, kind) in [("d 4 1234 0 2 5", "former_member"), ("d 4 1234 0 2 50", "split_brain")] {
         let (overview, shown, others) = look(HEALTHY.into_iter().chain([other]).map(witness).collect());
