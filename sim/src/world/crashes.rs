@@ -217,6 +217,10 @@ impl World {
         let Some(process) = self.machines[m].process.take() else { return };
         self.env.log(Some(m), Class::Crash, || format!("m{m} stops: {why}"));
         self.close_run(m, process.run);
+
+        let is_repeated = std::mem::replace(&mut self.machines[m].has_met_removal, true);
+        self.env.marks.hit_if(Mark::RemovedMemberRefused, is_repeated);
+
         let mut rng = self.env.random.rng_for("halt", m as u64, self.machines[m].run_count);
         if self.env.phase == Phase::Faults && rng.chance(0.8) {
             let (low, high) = self.env.plan.crashes.restart_ns;

@@ -31,6 +31,8 @@ pub struct Machine {
     pub is_off: bool,
     /// A disaster has destroyed the machine, so not even an operator can start it.
     pub is_destroyed: bool,
+    /// One of its processes has stopped because the member was removed.
+    pub has_met_removal: bool,
     /// It stays down until a script starts it, or until the recovery phase.
     pub stays_down: bool,
     /// How often each event happened after which a process can crash, in the order of `CrashTrigger`.
@@ -69,6 +71,7 @@ impl Machine {
             is_known: true,
             is_off: false,
             is_destroyed: false,
+            has_met_removal: false,
             stays_down: false,
             event_counters: [OccurrenceCounter::default(); 5],
             pending_crashes: Vec::new(),
