@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use holdfast_tests::cluster::ProcessCluster;
-use holdfast_tests::process::{Program, Server, built, built_simulator, run_ctl};
-use holdfast_tests::wait::block_until;
+use holdfast_tests::process::{Program, Server, Signal, built, built_simulator, run_ctl};
+use holdfast_tests::wait::{block_until, until_logged};
 
 /// Runs a program. Returns its exit code, and its output and errors with single spaces.
 fn run(program: &Path, arguments: &[&str]) -> (Option<i32>, String) {
@@ -78,6 +78,25 @@ fn each_end_of_a_key_has_its_answer() {
     assert!(ctl(&server, &["why", "leader"]).starts_with("No leader was lost."));
     assert!(ctl(&server, &["history", "--prefix", "lock"]).contains(&format!("lease {expired} expired")));
     assert!(ctl(&server, &["history", "deleted", "--why"]).contains("a client deleted it"));
+}
+
+#[tokio::test]
+async fn handover_that_nobody_takes_is_not_called_one() {
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 2, &[]);
+    let leader = cluster.leader().await;
+    let follower = 1 - leader;
+    // The offer is only sent to a member that has the whole log.
+    until_logged(&cluster.members[follower], &["updated the version of the cluster's state"]).await;
+    ctl(&cluster.members[follower], &["put", "k", "v"]);
+
+    cluster.members[follower].signal(Signal::STOP);
+    cluster.members[leader].terminate();
+    cluster.members[follower].kill();
+    cluster.start_all();
+
+    let text = ctl(&cluster.members[leader], &["why", "leader"]);
+    let name = cluster.members[follower].name();
+    assert!(text.contains(&format!("because it shuts down, but {name} did not take over.")), "{text}");
 }
 
 #[tokio::test]

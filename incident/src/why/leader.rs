@@ -389,21 +389,38 @@ fn explain(
 /// The cause, if the leader has given up its leadership itself.
 fn intention(incident: &Incident, lost: Leadership) -> Option<(Cause, String)> {
     let (election_ms, _) = incident.timing_at(lost.until_ms);
-    let is_recent = |entry: &&Entry| entry.at_ms.abs_diff(lost.until_ms) <= (2 * election_ms).unsigned_abs();
-    let mut events =
-        incident.timeline(lost.member)?.entries.iter().filter(is_recent).map(|entry| &entry.event);
-    // The successors of earlier handovers have not taken over.
-    let last_handover =
-        events.clone().rfind(|event| matches!(event, Event::HandedOver { term, .. } if *term == lost.term));
+    let is_recent = |entry: &&Entry| {
+        // A member that shuts down waits for its successors for two election timeouts.
+        let is_shutdown = matches!(entry.event, Event::HandedOver { reason: HandOverReason::Shutdown, .. });
+        let election_count = if is_shutdown { 3 } else { 2 };
+        (entry.at_ms - lost.until_ms).abs() <= election_count * election_ms
+    };
+    let mut entries = incident.timeline(lost.member)?.entries.iter().filter(is_recent);
 
-    events.find_map(|event| match *event {
-        Event::HandedOver { to, reason, .. } if Some(event) == last_handover => {
+    // The successors of earlier handovers have not taken over.
+    let is_handover =
+        |entry: &&Entry| matches!(entry.event, Event::HandedOver { term, .. } if term == lost.term);
+    let last_handover = entries.clone().rfind(is_handover);
+    let next = leaderships(incident).into_iter().find(|next| next.term > lost.term);
+
+    entries.find_map(|entry| match entry.event {
+        Event::HandedOver { to, reason, .. } if Some(entry) == last_handover => {
             let cause = match reason {
                 HandOverReason::Request => Cause::Transfer,
                 HandOverReason::Shutdown => Cause::Shutdown,
                 HandOverReason::StalledDisk | HandOverReason::SlowDisk => Cause::StalledDisk,
             };
-            Some((cause, format!("It handed over to {} {}.", incident.names().of(to), hand_over(reason))))
+
+            let successor = incident.names().of(to).to_string();
+            let reason = hand_over(reason);
+            let has_failed =
+                next.is_some_and(|next| next.member != to || next.from_ms > entry.at_ms + 2 * election_ms);
+            let sentence = if has_failed {
+                format!("It tried to hand over {reason}, but {successor} did not take over.")
+            } else {
+                format!("It handed over to {successor} {reason}.")
+            };
+            Some((cause, sentence))
         }
         Event::Removed => Some((Cause::Removed, REMOVED.to_owned())),
         _ => None,
