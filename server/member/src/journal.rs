@@ -102,8 +102,6 @@ pub struct JournalWriter {
     has_caught_up: bool,
     /// Whether the member may have missed writes, so that its revision is not recorded.
     is_interrupted: bool,
-    /// Whether the member had a leader after the previous turn.
-    had_leader: bool,
     /// While it is set, the last moment does not stand for later times. The journal clears it with the next moment.
     is_gap_open: Arc<AtomicBool>,
     #[cfg(not(madsim))]
@@ -190,24 +188,19 @@ impl JournalWriter {
         }
         if self.has_caught_up {
             self.write_gap();
-            if self.is_due(now, gauges) {
-                self.record_revision(now, wall, gauges.revision);
-            }
         }
-        self.had_leader = gauges.has_leader;
-    }
-
-    fn is_due(&self, now: Instant, gauges: &Gauges) -> bool {
-        let Some((revision, at)) = self.recorded else { return !self.is_interrupted };
-
-        // An interruption may follow, whose gap should not begin with a moment that is a minute old.
-        let has_lost_leader = self.had_leader && !gauges.has_leader;
-        let is_idle = revision == gauges.revision && !has_lost_leader;
-        now.since_ns(at) >= if is_idle { IDLE_MOMENT_NS } else { MOMENT_NS }
+        if self.has_caught_up && !self.is_interrupted {
+            self.record_revision(now, wall, gauges.revision);
+        }
     }
 
     fn record_revision(&mut self, now: Instant, wall: WallClock, revision: i64) {
         let Some(entries) = &self.entries else { return };
+        let pause_ns = |recorded| if recorded == revision { IDLE_MOMENT_NS } else { MOMENT_NS };
+        if self.recorded.is_some_and(|(recorded, at)| now.since_ns(at) < pause_ns(recorded)) {
+            return;
+        }
+
         let begins = self.recorded.replace((revision, now)).is_none();
         let moment = Moment { unix_ms: wall.unix_ms(), revision };
         if entries.try_send(JournalEntry::Moment { moment, begins }).is_err() {
