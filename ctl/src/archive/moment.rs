@@ -4,6 +4,7 @@ use chrono::Utc;
 use holdfast_api::accounts;
 use holdfast_api::proto::holdfast::v1::Accounts;
 use holdfast_archive::catalog::{Catalog, Generation};
+use holdfast_archive::link::Moment;
 use holdfast_archive::replay::{Goal, ReplayError};
 use holdfast_archive::restore::{RestoreError, Restored};
 use holdfast_core::base::KeyRange;
@@ -70,14 +71,7 @@ impl Choice {
         for error in &restored.unread_bases {
             print_error_line(&format!("Warning: {error}. An earlier base and its deltas are used instead."));
         }
-        let is_about_time =
-            matches!(self.goal, Goal::Time(_)) || generation.is_ambiguous(restored.moment.unix_ms);
-        if let Some(step) = generation.clock_steps.last().filter(|_| is_about_time) {
-            let [from, to] = [step.from_ms, step.to_ms].map(time_text);
-            print_error_line(&format!(
-                "Warning: times are those of the uploader's clock, which has jumped from {from} to {to}."
-            ));
-        }
+        warn_of_clock(generation, self.goal, &restored);
 
         if let Some(bytes) = &restored.accounts {
             let auth = Accounts::decode(&bytes[..]).ok().and_then(accounts::read);
@@ -120,4 +114,29 @@ pub fn read_catalog(archive: &Archive) -> Result<Catalog, Exit> {
         ));
     }
     Ok(catalog)
+}
+
+fn warn_of_clock(generation: &Generation, goal: Goal, restored: &Restored) {
+    let is_by_time = matches!(goal, Goal::Time(_));
+
+    if let Some(step) = generation.clock_steps.last()
+        && (is_by_time || generation.is_ambiguous(restored.moment.unix_ms))
+    {
+        let [from, to] = [step.from_ms, step.to_ms].map(time_text);
+        print_error_line(&format!(
+            "Warning: times are those of the uploader's clock, which has jumped from {from} to {to}."
+        ));
+    }
+
+    // An uploader cannot notice a clock that is wrong until it ends.
+    if let Some((_, last)) = generation.extent()
+        && is_by_time
+        && last.unix_ms > Utc::now().timestamp_millis() + Moment::PRECISION_MS
+    {
+        print_error_line(&format!(
+            "Warning: the archive ends at {}, which is in the future here. If the uploader's clock was ahead, this \
+             moment lacks writes; choose one with --rev.",
+            last.time()
+        ));
+    }
 }
