@@ -45,6 +45,7 @@ const CONSTANTS: [(&str, &[&str]); 12] = [
             "REQUEST_TICKS_MIN",
             "RESEND_TICKS_MAX",
             "RESEND_TICKS_MIN",
+            "SKIP_MS_MAX",
             "STAGGER_NS_MIN",
             "TTL_MAX_S",
         ],
