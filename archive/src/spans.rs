@@ -29,6 +29,16 @@ impl Span {
         Span { first: base.moment(), last: base.moment(), untimed: Vec::new() }
     }
 
+    /// A restore begins with the newest base, so a span offers nothing after the beginning of the next. They overlap if
+    /// a stray link has taken the place of a lost one, or if the clocks of two uploaders differ by less than a step.
+    fn end_at_next(&mut self, next: Moment, generation: &Generation, damage: &[Damage]) {
+        // The times before a step are refused as ambiguous, but they help the user to choose a revision.
+        let precedes_step = damage.is_empty() && generation.is_ambiguous(self.last.unix_ms);
+        if !precedes_step {
+            self.last = self.last.not_after(next).not_before(self.first);
+        }
+    }
+
     /// If the last sample is of a clock that was far ahead, ends the span at the time when that clock was corrected.
     /// Cost: only if such a clock has shown the end, reads the last `links` of the span, which have its times.
     fn correct_end(
@@ -59,7 +69,7 @@ impl Span {
 impl Spans {
     /// Reads every object that a restore could need.
     pub fn read(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
-        let mut spans = Vec::new();
+        let mut spans: Vec<Span> = Vec::new();
         let mut damage = generation.damage.clone();
         let mut next_number = 0;
         for base in &generation.bases {
@@ -68,9 +78,8 @@ impl Spans {
                 continue;
             }
             let mut span = Span::of(base);
-            // A restore begins with the newest base, even if a stray link has taken the place of a lost one.
-            if let Some(Span { first, last, .. }) = spans.last_mut().filter(|_| !damage.is_empty()) {
-                *last = last.not_after(span.first).not_before(*first);
+            if let Some(previous) = spans.last_mut() {
+                previous.end_at_next(span.first, generation, &damage);
             }
             let mut chain = Chain::after(objects, generation, base);
             let mut last = span.first;
@@ -95,7 +104,7 @@ impl Spans {
     /// The spans as they are if all listed objects are intact. It does not find the revisions without times.
     /// Cost: reads one link for each span.
     pub fn assume(objects: &dyn Objects, generation: &Generation) -> Result<Spans, ReadError> {
-        let mut spans = Vec::new();
+        let mut spans: Vec<Span> = Vec::new();
         let mut damage = generation.damage.clone();
         let mut next_number = 0;
 
@@ -110,6 +119,9 @@ impl Spans {
             };
 
             let mut span = Span::of(base);
+            if let Some(previous) = spans.last_mut() {
+                previous.end_at_next(span.first, generation, &damage);
+            }
             if let Some(number) = (base.first_link..).take_while(continues).last() {
                 let last = unless_damaged(objects.link(generation.link_name(number)), &mut damage)?;
                 span.last =

@@ -51,7 +51,7 @@ const MARKS: [&str; 17] = [
 ];
 
 /// Seeds that have found bugs.
-const KEPT_SEEDS: [u64; 20] = [
+const KEPT_SEEDS: [u64; 21] = [
     // An uploader took objects that another had removed for damage, and began a generation.
     4_896_956_471_330_830_952,
     // A paused uploader gave an old revision the time at which it woke up.
@@ -87,6 +87,8 @@ const KEPT_SEEDS: [u64; 20] = [
     7_672_711_109_782_809_611,
     // Samples of a clock that was behind got the time of their base, and so a restore had later writes.
     6_777_607_973_493_386_277,
+    // After a gap, a clock was less than a step behind the previous one, whose last times were offered in vain.
+    7_394_326_617_096_809_237,
 ];
 
 #[test]
