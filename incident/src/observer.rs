@@ -1,11 +1,13 @@
 //! Watches the inputs and effects of a node, and writes its timeline.
 //!
-//! Cost: one pass over the inputs and one over the effects of each turn, and two lookups in a hash table for each
+//! Cost: one pass over the inputs, the effects and the members in each turn, and two lookups in a hash table for each
 //! renewal. Waits are counted in ticks, so that a member whose own process was paused blames neither its disk nor the
 //! network.
 
 mod leases;
 mod round_trips;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -37,7 +39,11 @@ pub struct Observer {
     /// The time of the current turn. Like all times here, it is in milliseconds by the monotonic clock.
     now_ms: i64,
     last_tick: Tick,
+    /// The members after the last turn.
     members: Vec<Peer>,
+    /// The members in the timeline. They are updated only when events are stored, because a member that catches up
+    /// passes through the old lists of the cluster.
+    recorded_members: Vec<Peer>,
     links: BTreeMap<Id, Link>,
     /// The write of the log that is in progress.
     append: Option<Wait>,
@@ -121,6 +127,7 @@ impl Observer {
             now_ms: ms(now),
             last_tick: Tick { at_ms: ms(now), unix_ms, busy_ms: 0 },
             members: Vec::new(),
+            recorded_members: Vec::new(),
             links: BTreeMap::new(),
             append: None,
             election: Election::default(),
@@ -131,12 +138,9 @@ impl Observer {
     }
 
     /// Call it before each turn with a tick. `busy_ns`: how long the node's thread has worked since its start.
-    pub fn on_tick(&mut self, node: &Node, now: Instant, unix_ms: i64, busy_ns: u64) {
+    pub fn on_tick(&mut self, now: Instant, unix_ms: i64, busy_ns: u64) {
         self.now_ms = ms(now);
         self.compare_clocks(Tick { at_ms: self.now_ms, unix_ms, busy_ms: ms(Instant(busy_ns)) });
-        if !node.is_replaying() {
-            self.update_members(node);
-        }
         // A follower starts an election after `election_ticks` at the earliest, and its silence must be known by then.
         let silent_ticks = (self.election_ticks - 2).max(SILENT_TICKS_MIN);
         for (member, Link { next_message, round_trips, .. }) in &mut self.links {
@@ -175,13 +179,21 @@ impl Observer {
     fn update_members(&mut self, node: &Node) {
         let current = || node.state().members.iter();
         let known = self.members.iter().map(|peer| (peer.id, &peer.name, peer.is_learner));
-        if known.eq(current().map(|member| (member.id.0, &member.name, member.is_learner))) {
+        if node.is_replaying()
+            || known.eq(current().map(|member| (member.id.0, &member.name, member.is_learner)))
+        {
             return;
         }
         let peers =
             current().map(|it| Peer { id: it.id.0, name: it.name.clone(), is_learner: it.is_learner });
         self.members = peers.collect();
-        self.record(Event::Members { members: self.members.clone() });
+    }
+
+    fn record_members(&mut self) {
+        if self.recorded_members != self.members {
+            self.recorded_members.clone_from(&self.members);
+            self.record(Event::Members { members: self.members.clone() });
+        }
     }
 
     /// Call it before each turn. `address_of` returns the address of a client that waits.
@@ -270,6 +282,11 @@ impl Observer {
                 Effect::Note(note) => self.on_note(node, note),
                 _ => {}
             }
+        }
+
+        self.update_members(node);
+        if self.is_due {
+            self.record_members();
         }
     }
 
@@ -402,6 +419,7 @@ impl Observer {
 
     /// The run ends, with a failure or by a shutdown (`None`).
     pub fn on_stop(&mut self, failure: Option<String>) {
+        self.record_members();
         self.record(Event::Stopped { failure });
     }
 

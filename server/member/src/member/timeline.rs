@@ -64,7 +64,6 @@ impl TimelineWriter {
         if matches!(inputs.last(), Some(Input::Tick)) {
             let busy = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
             self.observer.on_tick(
-                node,
                 now,
                 self.wall.unix_ms(),
                 u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX),

@@ -7,7 +7,7 @@ use holdfast_core::base::Instant;
 use holdfast_core::boundary::{Effect, EndedLease, FurtherOutput, Input, Note};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Response;
-use holdfast_incident::event::{Entry, Event, HandOverReason, LeaseEnd, shortened};
+use holdfast_incident::event::{Entry, Event, HandOverReason, LeaseEnd, Peer, shortened};
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Checks, Turn};
@@ -32,9 +32,8 @@ pub struct Witness {
     voted_term: u64,
     /// The term of the latest handover, and the successor.
     handed_over: Option<(u64, u64)>,
-    /// The members at the last tick, and in the timeline: id, name, and whether it is a learner.
-    members: Vec<(u64, String, bool)>,
-    listed_members: Vec<(u64, String, bool)>,
+    /// The latest list of members in the timeline.
+    members: Vec<Peer>,
     /// When the process has confirmed a grant or a renewal of each lease.
     confirmed_ms: BTreeMap<i64, Vec<i64>>,
 }
@@ -73,17 +72,11 @@ impl Witness {
         }
     }
 
-    pub fn before_turn(
-        &mut self,
-        env: &Environment,
-        node: &Node,
-        (now, wall_ms): (Instant, i64),
-        inputs: &[Input],
-    ) {
+    pub fn before_turn(&mut self, env: &Environment, (now, wall_ms): (Instant, i64), inputs: &[Input]) {
         self.now_ms = ms(now);
         if matches!(inputs.last(), Some(Input::Tick)) {
             self.offset_ms = wall_ms - self.now_ms;
-            self.on_tick(env, node);
+            self.on_tick(env);
         }
         for input in inputs {
             match input {
@@ -111,16 +104,11 @@ impl Witness {
         Wait { since_ms: self.now_ms, ticks_left: (self.election_ticks - 2).max(5) }
     }
 
-    fn on_tick(&mut self, env: &Environment, node: &Node) {
+    fn on_tick(&mut self, env: &Environment) {
         let heartbeat_ms = (env.plan.settings.heartbeat_ns / MS).cast_signed();
         let late_ms = self.now_ms - std::mem::replace(&mut self.ticked_ms, self.now_ms) - heartbeat_ms;
         if late_ms >= heartbeat_ms * self.election_ticks / 2 {
             self.due.push_back(Event::Paused { ms: late_ms });
-        }
-        if !node.is_replaying() {
-            let members = node.state().members.iter();
-            self.members =
-                members.map(|member| (member.id.0, member.name.clone(), member.is_learner)).collect();
         }
         for (member, wait) in &mut self.links {
             self.due.extend(wait.tick(self.now_ms).map(|ms| Event::Silent { member: *member, ms }));
@@ -173,14 +161,17 @@ impl Witness {
         }
     }
 
+    /// Whether the timeline has the members that the node has.
+    fn lists_members_of(&self, node: &Node) -> bool {
+        let listed = self.members.iter().map(|peer| (peer.id, &peer.name, peer.is_learner));
+        let members = node.state().members.iter();
+        listed.eq(members.map(|member| (member.id.0, &member.name, member.is_learner)))
+    }
+
     /// Whether an entry of the timeline is true, and is the next one.
     fn take(&mut self, turn: &Turn<'_>, entry: &Entry) -> bool {
         match &entry.event {
-            Event::Members { members } => {
-                let members =
-                    members.iter().map(|peer| (peer.id, peer.name.clone(), peer.is_learner)).collect();
-                std::mem::replace(&mut self.listed_members, members) != self.listed_members
-            }
+            Event::Members { members } => std::mem::replace(&mut self.members, members.clone()) != *members,
             Event::Campaign { term, .. } => turn.effects.iter().any(|effect| {
                 let Effect::Send { message: PeerMessage::Raft(message), .. } = effect else { return false };
                 let kinds = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
@@ -228,10 +219,15 @@ impl Checks {
                 return env.fail("timeline", what);
             }
         }
-        if turn.has_tick && (!witness.due.is_empty() || witness.members != witness.listed_members) {
-            let what =
-                format!("the timeline of m{m} lacks {:?} or the members {:?}", witness.due, witness.members);
-            env.fail("timeline", what);
+        if turn.has_tick && !witness.due.is_empty() {
+            return env.fail("timeline", format!("the timeline of m{m} lacks {:?}", witness.due));
+        }
+
+        // The answer about a change of the leader needs the members, and may be requested before the next tick.
+        let changes_leader = turn.entries.iter().any(|entry| matches!(entry.event, Event::Leader { .. }));
+        let needs_members = (turn.has_tick || changes_leader) && !turn.node.is_replaying();
+        if needs_members && !witness.lists_members_of(turn.node) {
+            env.fail("timeline", format!("the timeline of m{m} has outdated members: {:?}", witness.members));
         }
     }
 }

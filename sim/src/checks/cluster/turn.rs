@@ -48,7 +48,7 @@ impl Checks {
             && run.wake_at.is_none_or(|at| at > now)
             && !has_timed_work(&process.node, now);
         if let Some(witness) = &mut run.witness {
-            witness.before_turn(env, &process.node, (now, machine.wall_ms(env)), inputs);
+            witness.before_turn(env, (now, machine.wall_ms(env)), inputs);
         }
         if let Some(monitors) = &mut run.monitors {
             monitors.on_inputs(env, m, &process.node, now, inputs);

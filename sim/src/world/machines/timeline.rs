@@ -51,7 +51,7 @@ impl Timeline {
     ) {
         let Some(observer) = &mut self.observer else { return };
         if matches!(inputs.last(), Some(Input::Tick)) {
-            observer.on_tick(node, now, wall_ms, self.busy_ns);
+            observer.on_tick(now, wall_ms, self.busy_ns);
             for probe in self.probes.extract_if(.., |probe| probe.sent_ns + probe.took_ns <= env.clock.now_ns)
             {
                 observer.on_round_trip(probe.member, (probe.took_ns / MS).cast_signed());

@@ -9,6 +9,7 @@ use holdfast_sim::checks::cluster::timeline::Witness;
 use holdfast_sim::history::{History, Reported};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::world::World;
+use serde_json::json;
 
 use super::{WorldExample, refused, valid};
 
@@ -72,8 +73,15 @@ fn notes() -> Vec<WorldExample> {
     ]
 }
 
-/// The first member learns of its removal in a turn with a tick, and adds these events to its timeline.
+/// The first member learns of its removal in a turn with a tick, and adds its members and these events to its timeline.
 fn record(w: &mut World, events: &[Event]) {
+    let members = w.machines[0].process.as_ref().expect("it runs").node.state().members.iter();
+    let members = members.map(|it| json!({ "id": it.id.0, "name": it.name, "is_learner": it.is_learner }));
+    let members = serde_json::from_value(members.collect()).expect("these are the fields of a member");
+    record_only(w, &[&[Event::Members { members }], events].concat());
+}
+
+fn record_only(w: &mut World, events: &[Event]) {
     w.checks.runs[0].witness = Some(Witness::new(Instant(0), 0, w.env.plan.election_ticks_of(0)));
     w.checks.runs[0].has_tick = true;
     let entries: Vec<Entry> = events.iter().map(|event| Entry::new(0, event.clone())).collect();
@@ -87,6 +95,7 @@ fn timelines() -> Vec<WorldExample> {
     vec![
         valid("a timeline has an event", |w| record(w, &[Event::Removed])),
         refused("timeline", "a timeline lacks an event", |w| record(w, &[])),
+        refused("timeline", "a timeline lacks the members", |w| record_only(w, &[Event::Removed])),
         refused("timeline", "a timeline has an event twice", |w| {
             record(w, &[Event::Removed, Event::Removed])
         }),
