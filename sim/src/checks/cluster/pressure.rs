@@ -95,12 +95,15 @@ impl Pressure {
     }
 }
 
-/// What a write adds to the state without containing it: a user's tables, or values that it puts again.
+/// What a write adds to the state without containing it: a user's tables, the reserve for a lease, or values that it
+/// puts again.
 fn implied_bytes(request: &Request, value_bytes_max: u64) -> u64 {
     const AUTH_BYTES: u64 = 1 << 10;
+    const LEASE_BYTES: u64 = 70;
 
     match request {
         Request::Auth(_) => AUTH_BYTES,
+        Request::LeaseGrant(_) => LEASE_BYTES,
         Request::Put(put) if put.ignore_value => value_bytes_max,
         Request::Txn(txn) => copied_count(txn) * value_bytes_max,
         _ => 0,
