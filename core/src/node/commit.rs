@@ -4,7 +4,7 @@
 use super::relief::Relief;
 use super::{Node, Turn};
 use crate::apply::{Applied, Change};
-use crate::base::{Instant, LogIndex};
+use crate::base::{Instant, LogIndex, Term};
 use crate::boundary::{FurtherOutput, Note};
 use crate::checkpoint::files::checkpoint_file;
 use crate::conf::{ConfChangeKind, ConfCommand};
@@ -65,12 +65,20 @@ impl Node {
         !awaits_compaction && !self.consensus.is_installing() && self.consensus.removed_at().is_none()
     }
 
+    /// The state contains all entries up to this one, so only those that followers may need stay in memory.
+    fn trim_log(&mut self, index: LogIndex, term: Term) {
+        let leadership = self.leadership.as_ref();
+        let is_sending_to =
+            |member| leadership.is_some_and(|leadership| leadership.snapshots.has_begun(member));
+        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state), is_sending_to);
+    }
+
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.
     fn on_applied(&mut self, turn: &mut Turn<'_>, applied: Applied, ranges: Ranges) {
         self.outputs.extend(self.machine.take_report(&applied).map(FurtherOutput::EntryApplied));
         self.trust.on_applied(&self.machine.state);
         let Applied { index, term, id, result, change } = applied;
-        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
+        self.trim_log(index, term);
         if let Some(leadership) = &mut self.leadership {
             leadership.on_lease_change(&change, id.counter, turn.now);
         }
@@ -145,7 +153,7 @@ impl Node {
         }
         self.machine.replace_state(*state);
         self.trust.on_applied(&self.machine.state);
-        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state));
+        self.trim_log(index, term);
         self.requests.reads.on_state_replaced();
         self.requests.authentication.on_state_replaced();
         self.watch.on_store_replaced(&self.machine.state.kv);

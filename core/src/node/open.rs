@@ -248,7 +248,7 @@ impl Node {
             progress_interval_ns: config.watch_progress_ns,
         };
         let mut consensus = Consensus::open(raft_config, raft_boot, seed);
-        consensus.on_applied(state.applied, state.applied_term, config.keep(&state));
+        consensus.on_applied(state.applied, state.applied_term, config.keep(&state), |_| false);
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
         let trust = Trust::new(origin, &state);

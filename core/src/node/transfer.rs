@@ -90,6 +90,11 @@ impl SnapshotSenders {
         self.by_member.remove(&member);
     }
 
+    /// Whether the state is being sent to a member, so that `cancel_needless` leaves its transfer alone.
+    pub fn has_begun(&self, member: MemberId) -> bool {
+        self.by_member.get(&member).is_some_and(|transfer| transfer.sender.is_some())
+    }
+
     /// Whether the key history is being copied. Compactions wait meanwhile, see `Checkpointing::reads_state`.
     pub fn reads_state(&self) -> bool {
         let mut senders = self.by_member.values().filter_map(|transfer| transfer.sender.as_ref());

@@ -1,6 +1,7 @@
 //! Snapshots that are sent at the wrong time or to the wrong member.
 
 use super::*;
+use crate::request::{DeleteRangeRequest, RequestOp, TxnRequest};
 
 #[test]
 fn no_snapshot_is_sent_to_a_member_removed_in_the_same_turn() {
@@ -61,6 +62,66 @@ fn briefly_disconnected_follower_receives_entries_instead_of_a_snapshot() {
     cluster.converge();
     let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
     assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
+}
+
+/// The follower seems to lack too much, and the snapshot has to wait for two long entries. Meanwhile, a delayed
+/// acknowledgement shows that the entries in memory are enough.
+#[test]
+fn entries_are_kept_until_a_snapshot_begins() {
+    let mut cluster = TestCluster::new(3, tight());
+    let leader = cluster.leader();
+    let lagging = cluster.others(leader)[0];
+    for batch in 0..30 {
+        let put = |n| PutRequest { key: format!("{batch:02}-{n}").into(), ..PutRequest::default() };
+        let success = (0..128).map(put).map(RequestOp::Put).collect();
+        cluster.call(leader, Request::Txn(TxnRequest { success, ..TxnRequest::default() })).expect("filled");
+    }
+
+    // Returns the last acknowledgement that it has held back.
+    let until_without_acks = |cluster: &mut TestCluster, condition: &dyn Fn(&TestCluster) -> bool| {
+        let mut last = None;
+        cluster.until("the leader makes progress with the other follower", |cluster| {
+            let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").inputs;
+            last = inputs.extract_if(.., |input| is_append_response(input, lagging)).last().or(last.take());
+            condition(cluster)
+        });
+        last
+    };
+    let put =
+        Request::Put(PutRequest { key: "k".into(), value: vec![0; 1_000].into(), ..Default::default() });
+    let mut acks = Vec::new();
+    for _ in 0..40 {
+        let waiter = cluster.send(leader, put.clone());
+        acks.extend(until_without_acks(&mut cluster, &|cluster| cluster.replies.contains_key(&waiter)));
+    }
+
+    let delete = |key: &'static str, end: &'static str| {
+        Request::DeleteRange(DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false })
+    };
+    // Each deletion waits for the tombstones of the one before it.
+    cluster.send(leader, delete("0", "1"));
+    let first_long = cluster.send(leader, delete("1", "2"));
+    let second_long = cluster.send(leader, delete("2", "3"));
+    until_without_acks(&mut cluster, &|cluster| cluster.machines[&leader].node.machine.is_applying());
+
+    // raft-rs returns to the last acknowledged entry, and asks for a snapshot with the next append.
+    let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").inputs;
+    inputs.push(Input::Unreachable { member: lagging });
+    cluster.send(leader, put);
+    until_without_acks(&mut cluster, &|cluster| cluster.replies.contains_key(&first_long));
+
+    cluster.machines.get_mut(&leader).expect("a running member").inputs.push(acks.swap_remove(30));
+    cluster.round();
+    until_without_acks(&mut cluster, &|cluster| cluster.replies.contains_key(&second_long));
+
+    cluster.converge();
+    let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
+    assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
+}
+
+fn is_append_response(input: &Input, member: MemberId) -> bool {
+    let Input::Peer { from, message: PeerMessage::Raft(raft) } = input else { return false };
+    *from == member && raft.get_msg_type() == MessageType::MsgAppendResponse
 }
 
 /// A member that applies slowly refuses entries that exceed its limit, and the leader sends them again. If the member
