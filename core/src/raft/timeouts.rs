@@ -53,7 +53,7 @@ impl Consensus {
 
     /// Whether this member has only some of a new cluster's first entries, and so appears to be the only voter while
     /// others lead. This happens if it lost its disk before it had published its name, and joined again.
-    fn has_partial_bootstrap(&self) -> bool {
+    pub(crate) fn has_partial_bootstrap(&self) -> bool {
         let raft = &self.raw.raft;
         let others_lead = raft.term > BOOTSTRAP_TERM.0 && raft.vote != raft.id;
         others_lead && raft.raft_log.last_term() <= BOOTSTRAP_TERM.0

@@ -192,7 +192,9 @@ impl Node {
     /// No other member can help the only voter, so it fails in a way that its supervisor notices.
     fn stop_if_alone(&mut self, cause: Cause, voters: &[MemberId]) {
         let is_replayed = self.state().applied >= self.consensus.committed();
-        if !voters.is_empty() || !is_replayed || self.trust.origin.members.get(self.id()).is_none() {
+        let knows_its_cluster =
+            self.trust.origin.members.get(self.id()).is_some() && !self.consensus.has_partial_bootstrap();
+        if !voters.is_empty() || !is_replayed || !knows_its_cluster {
             return;
         }
 
