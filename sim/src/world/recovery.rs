@@ -103,7 +103,11 @@ fn stall_ns(plan: &Plan) -> u64 {
 impl World {
     fn recovery_ns(&self) -> u64 {
         let ttl_ns = self.env.plan.duration.ttl_ns_max as f64 / (1.0 - self.env.plan.drift);
-        (ttl_ns as u64 + expiry_slack_ns(&self.env.plan) + self.env.history.bounds.backlog_ns)
+        // If a member is out for good, the quorum may need one that is still down.
+        let lacks_member = self.checks.healthy(&self.machines).count() < self.env.plan.members.len();
+        let restart_ns = if lacks_member { self.env.plan.crashes.restart_ns.1 } else { 0 };
+
+        (ttl_ns as u64 + expiry_slack_ns(&self.env.plan) + restart_ns + self.env.history.bounds.backlog_ns)
             .max(self.env.plan.duration.recovery_ns_min)
     }
 
