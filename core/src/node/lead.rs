@@ -227,6 +227,7 @@ impl Node {
             }
             self.phase.publish(turn, view, &mut self.requests.proposals);
         }
+        self.requests.repeat_next_change(turn.now, view, &self.cluster);
         self.etcd_move.take_over(turn, view, &mut self.requests.proposals);
         self.requests.send_promotions(turn, view, &self.cluster);
         if self.consensus.is_leader() {

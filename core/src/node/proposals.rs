@@ -45,6 +45,8 @@ pub(super) struct Proposals {
     /// A membership change from another member. It waits until this one, as the leader of the term, has applied the
     /// previous change and the entries of earlier terms.
     forwarded_change: Option<(Term, Bytes)>,
+    /// Whether a membership change of this member has been applied in this turn.
+    has_finished_change: bool,
     backlog: Backlog,
     /// No `Offer::DueBy` has a higher index.
     due_by_max: LogIndex,
@@ -113,6 +115,7 @@ impl Proposals {
             in_flight,
             refused: BTreeSet::new(),
             forwarded_change: None,
+            has_finished_change: false,
             backlog: Backlog::default(),
             due_by_max: LogIndex(0),
             awaits_takeover: 0,
@@ -234,8 +237,9 @@ impl Proposals {
             // The proposal was queued for the new leader, but the old one had already committed it.
             let position = self.queued.binary_search_by_key(&counter, |queued| queued.counter).ok()?;
             self.queued.remove(position)
-        });
-        queued.map(|queued| queued.waiting)
+        })?;
+        self.has_finished_change |= matches!(queued.proposal, Proposal::Conf(_));
+        Some(queued.waiting)
     }
 
     /// Forgets callers that no longer wait. Their commands are not proposed again: the client may have sent another
@@ -300,6 +304,23 @@ impl Proposals {
         let given_up = self.take_callers(|queued| is_lost(queued) && is_unsafe(queued));
         self.repeat_if(is_lost);
         given_up
+    }
+
+    /// A leader drops the membership changes that arrive during another one. So when one has been applied, this queues
+    /// the next one that is still safe. Waiting for `repeat_lost` would allow only a few in each second.
+    pub fn repeat_next_change(&mut self, state: &State, is_safe: impl Fn(&ConfChangeKind) -> bool) {
+        if !std::mem::take(&mut self.has_finished_change) || state.follows_etcd() {
+            return;
+        }
+
+        let is_next = |queued: &&Queued| match &queued.proposal {
+            Proposal::Conf(bytes) if queued.offer.is_some() && queued.waiting.caller.is_some() => {
+                ConfCommand::decode(bytes.clone()).is_ok_and(|conf| is_safe(&conf.change))
+            }
+            _ => false,
+        };
+        let next = self.in_flight.values().find(is_next).map(|queued| queued.counter);
+        self.repeat_if(|queued| Some(queued.counter) == next);
     }
 
     /// A new leader or its snapshot can shorten this member's log. An idle cluster would then never reach the indexes
@@ -530,6 +551,7 @@ impl Proposals {
             due_by_max: _,
             awaits_takeover: _,
             unrepeatable: _,
+            has_finished_change: _,
             imitates_etcd: _,
         } = self;
         held.count("queued proposals", queued.len());

@@ -50,6 +50,12 @@ impl Requests {
         self.proposals.propose_change(turn, caller, identity, change, &view.state.auth);
     }
 
+    /// After one of this member's changes has been applied, offers the next one to the leader again.
+    pub fn repeat_next_change(&mut self, now: Instant, view: &View<'_>, cluster: &ClusterView) {
+        let is_safe = |change: &_| check_strict(view, cluster, now, change).is_ok();
+        self.proposals.repeat_next_change(view.state, is_safe);
+    }
+
     /// Sends waiting promotions to the leader. If this member leads by now, it checks them itself.
     pub fn send_promotions(&mut self, turn: &mut Turn<'_>, view: &View<'_>, cluster: &ClusterView) {
         if self.pending.promotions.iter().all(|promotion| promotion.is_refused) {
