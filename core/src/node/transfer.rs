@@ -123,15 +123,16 @@ impl SnapshotSenders {
         true
     }
 
-    /// Cancels the transfers that have not begun if their members have caught up with the log. raft-rs decides after
-    /// each message, and the acknowledgement may be the next one.
+    /// Cancels the transfers that have not begun if their members have caught up with the log, or with the snapshot
+    /// that raft-rs has asked for. It decides after each message, and the acknowledgement may be the next one.
     pub fn cancel_needless(&mut self, consensus: &mut Consensus) {
         if self.by_member.is_empty() {
             return;
         }
 
         self.by_member.retain(|member, transfer| {
-            let is_needless = transfer.sender.is_none() && consensus.has_entries_for(*member);
+            let is_wanted = consensus.awaits_snapshot(*member) && !consensus.has_entries_for(*member);
+            let is_needless = transfer.sender.is_none() && !is_wanted;
             if is_needless {
                 consensus.report_snapshot(*member, false);
             }

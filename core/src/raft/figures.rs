@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, EntryType};
-use raft::{StateRole, Storage};
+use raft::{ProgressState, StateRole, Storage};
 
 use super::Consensus;
 use super::restraint::UNKNOWN_VOTE;
@@ -65,6 +65,11 @@ impl Consensus {
         let raft = &self.raw.raft;
         let index = raft.pending_conf_index;
         index > raft.raft_log.committed && raft.raft_log.match_term(index, raft.term)
+    }
+
+    /// On a leader: whether raft-rs waits until a follower has received a snapshot.
+    pub(crate) fn awaits_snapshot(&self, member: MemberId) -> bool {
+        self.raw.raft.prs().get(member.0).is_some_and(|progress| progress.state == ProgressState::Snapshot)
     }
 
     /// On a leader: the last entry of a member's log that is known to match the leader's.

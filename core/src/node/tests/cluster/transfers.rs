@@ -17,6 +17,28 @@ fn no_snapshot_is_sent_to_a_member_removed_in_the_same_turn() {
     assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
 }
 
+/// An acknowledgement in the same turn has ended raft-rs's wait. It would ask again, and the transfer would start over.
+#[test]
+fn no_snapshot_begins_for_which_raft_no_longer_waits() {
+    let mut cluster = TestCluster::new(3, tight());
+    let leader = cluster.leader();
+    let lagging = cluster.others(leader)[0];
+    cluster.disconnected.insert(lagging);
+    for _ in 0..40 {
+        cluster.put(leader, "k", &[0; 1_000]);
+    }
+
+    let consensus = &mut cluster.machines.get_mut(&leader).expect("a running member").node.consensus;
+    assert!(!consensus.has_entries_for(lagging));
+    consensus.output.needing_snapshot.push(lagging);
+    cluster.round();
+    let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
+    assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
+
+    cluster.disconnected.clear();
+    cluster.converge();
+}
+
 #[test]
 fn follower_continues_if_its_snapshot_acknowledgements_were_lost() {
     // The state fits in one chunk.
