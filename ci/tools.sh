@@ -10,7 +10,7 @@ export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 readonly etcd_version=v3.7.4 kubernetes_version=1.34.3 apiserver_version=v0.37.2
 
 # The commits whose programs and data must keep working, oldest first.
-earlier_mains=(e11c1a5 bce1413f 89f3e896 f9627500)
+earlier_mains=(e11c1a5 bce1413f 89f3e896 f9627500 e7203851)
 # shellcheck disable=SC2034 # Other scripts read it.
 readonly latest_main=${earlier_mains[-1]}
 
