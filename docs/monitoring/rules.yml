@@ -24,13 +24,18 @@ groups:
           summary: 'Member {{ $labels.instance }} of {{ $labels.job }} does not respond.'
           runbook: docs/operate/troubleshooting.md#a-member-is-down
 
-      # Half of the members are no majority.
+      # Half of the voters are no majority. A member that is down is a learner if it last reported that within a day,
+      # and a member in doubt is a voter that cannot vote.
       - alert: etcdInsufficientMembers
-        expr: avg without (instance, pod) (up{job=~".*(etcd|holdfast).*"}) <= 0.5
+        expr: |
+          avg without (instance, pod) (
+            (0 * (holdfast_disk_in_doubt{job=~".*(etcd|holdfast).*"} > 0) or up{job=~".*(etcd|holdfast).*"})
+            unless last_over_time(etcd_server_is_learner[1d]) == 1
+          ) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Only {{ $value | humanizePercentage }} of the members of {{ $labels.job }} respond, which is no majority.'
+          summary: '{{ $value | humanizePercentage }} of the voters of {{ $labels.job }} can vote, which is no majority.'
           runbook: docs/operate/troubleshooting.md#no-leader
 
       - alert: etcdNoLeader

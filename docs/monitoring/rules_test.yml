@@ -109,7 +109,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd }
             exp_annotations:
-              summary: 'Only 33.33% of the members of etcd respond, which is no majority.'
+              summary: '0% of the voters of etcd can vote, which is no majority.'
               runbook: docs/operate/troubleshooting.md#no-leader
       - alertname: etcdNoLeader
         eval_time: 1m
@@ -273,3 +273,37 @@ tests:
             exp_annotations:
               summary: 'A new generation has begun in /b, so the cluster may have lost its data.'
               runbook: docs/operate/continuous-backup.md#generations-gaps-and-checks
+
+  - name: only members that can vote count towards a majority
+    interval: 1m
+    input_series:
+      # Two of three voters run, and the learner has gone down.
+      - { series: 'up{job="etcd-a", instance="a:2379"}', values: '1+0x20' }
+      - { series: 'up{job="etcd-a", instance="b:2379"}', values: '1+0x20' }
+      - { series: 'up{job="etcd-a", instance="c:2379"}', values: '0+0x20' }
+      - { series: 'up{job="etcd-a", instance="d:2379"}', values: '1 1 0+0x18' }
+      - { series: 'etcd_server_is_learner{job="etcd-a", instance="d:2379"}', values: '1 1 stale' }
+      # One of two voters runs, and the learner too.
+      - { series: 'up{job="etcd-b", instance="a:2379"}', values: '1+0x20' }
+      - { series: 'up{job="etcd-b", instance="b:2379"}', values: '0+0x20' }
+      - { series: 'up{job="etcd-b", instance="c:2379"}', values: '1+0x20' }
+      - { series: 'etcd_server_is_learner{job="etcd-b", instance="a:2379"}', values: '1 1 0+0x18' }
+      - { series: 'etcd_server_is_learner{job="etcd-b", instance="c:2379"}', values: '1+0x20' }
+      # Two of three voters run, but one of them is in doubt.
+      - { series: 'up{job="etcd-c", instance="a:2379"}', values: '1+0x20' }
+      - { series: 'up{job="etcd-c", instance="b:2379"}', values: '1+0x20' }
+      - { series: 'up{job="etcd-c", instance="c:2379"}', values: '0+0x20' }
+      - { series: 'holdfast_disk_in_doubt{job="etcd-c", instance="a:2379"}', values: '0+0x20' }
+      - { series: 'holdfast_disk_in_doubt{job="etcd-c", instance="b:2379"}', values: '1+0x20' }
+    alert_rule_test:
+      - alertname: etcdInsufficientMembers
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd-b }
+            exp_annotations:
+              summary: '50% of the voters of etcd-b can vote, which is no majority.'
+              runbook: docs/operate/troubleshooting.md#no-leader
+          - exp_labels: { severity: critical, job: etcd-c }
+            exp_annotations:
+              summary: '33.33% of the voters of etcd-c can vote, which is no majority.'
+              runbook: docs/operate/troubleshooting.md#no-leader
