@@ -99,13 +99,6 @@ class SpreadCluster(Cluster):
         )
         return subprocess.Popen([*self.hosts[member].enter, "haproxy", "-q", "-db", "-f", settings])
 
-    def leader(self) -> int:
-        for member in self.members:
-            status = self.post(member, "maintenance/status", {}, START_S)
-            if status and status.get("leader") == status["header"]["member_id"]:
-                return member
-        raise RuntimeError(f"a healthy cluster of {self.product.name} has no leader")
-
     def measure_outage_ms(self) -> float:
         """Lets the leader die, and brings it back afterwards."""
         leader = self.leader()
