@@ -6,6 +6,7 @@ mod last_copy;
 mod other_files;
 mod random_member;
 mod rescue;
+mod returning_clients;
 mod rights;
 mod way_back;
 

@@ -13,7 +13,7 @@ use crate::holdings::Holdings;
 use crate::peer::Caller;
 use crate::permit;
 use crate::read::{Read, ReadResult};
-use crate::request::{Credentials, Identity, RangeRequest, Response, Secret};
+use crate::request::{AuthRequest, Credentials, Identity, RangeRequest, Request, Response, Secret};
 use crate::state::State;
 use crate::status::Status;
 
@@ -34,8 +34,18 @@ pub(super) struct Authentication {
 /// A request that waits for a password to be hashed or checked, or for this member to catch up.
 enum Job {
     Login(Login),
-    CatchUp(WaiterId),
+    Barrier(Barrier),
     Change { waiter: WaiterId, identity: Option<Identity>, change: AuthChange },
+}
+
+/// Why an input waits until this member has applied everything that was committed when the input arrived.
+#[derive(Clone, Copy)]
+pub(super) enum Barrier {
+    /// The request of this client needs to know whether auth is on.
+    CatchUp(WaiterId),
+    /// A token is issued only after its entry is committed. If that entry is still missing after the barrier, the token
+    /// is from another history, such as the one before a restore.
+    TokenEntry,
 }
 
 struct Login {
@@ -138,21 +148,26 @@ impl Authentication {
 
     /// Begins to catch up, if auth is off here and the token of a request names an entry that is not applied. Either
     /// this member has missed `auth enable`, or the token is from before a restore and its entry never comes. Returns
-    /// the caller for a barrier, after which the state shows which is true.
-    pub fn catch_up(&mut self, input: &Input, state: &State) -> Option<Caller> {
+    /// the job of a barrier, after which the state shows which is true.
+    pub fn catch_up(&mut self, input: &Input, state: &State) -> Option<u64> {
         let Input::Client { waiter, credentials: Credentials::Token(token), request } = input else {
             return None;
         };
         let is_due =
             !state.auth.is_enabled() && missing_entry(token, state).is_some() && needs_quorum(request);
-        is_due.then(|| Caller::Login { job: self.add_job(Job::CatchUp(*waiter)) })
+        is_due.then(|| self.add_barrier(Barrier::CatchUp(*waiter)))
     }
 
-    /// Ends `job` if `catch_up` has begun it, and returns the client that waits for it.
-    pub fn take_caught_up(&mut self, job: u64) -> Option<WaiterId> {
-        let Some(&Job::CatchUp(waiter)) = self.jobs.get(&job) else { return None };
+    /// Returns the job of a new barrier. Later barriers have higher numbers.
+    pub fn add_barrier(&mut self, barrier: Barrier) -> u64 {
+        self.add_job(Job::Barrier(barrier))
+    }
+
+    /// Ends `job` if it is a barrier.
+    pub fn take_barrier(&mut self, job: u64) -> Option<Barrier> {
+        let Some(&Job::Barrier(barrier)) = self.jobs.get(&job) else { return None };
         self.jobs.remove(&job);
-        Some(waiter)
+        Some(barrier)
     }
 
     /// The user of a simple token, without renewing the token.
@@ -163,6 +178,8 @@ impl Authentication {
     /// The entry that has to be applied before the credentials of an input can be checked, if it is not applied yet.
     pub fn needed_entry(&self, input: &Input, state: &State) -> Option<LogIndex> {
         let credentials = match input {
+            // etcd's client sends its old token with a login, which does not need one.
+            Input::Client { request: Request::Auth(AuthRequest::Authenticate { .. }), .. } => return None,
             Input::Client { credentials, .. } => credentials,
             Input::Stream { op: StreamOp::Create(_), stream } => self.streams.get(stream)?,
             _ => return None,

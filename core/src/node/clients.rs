@@ -132,11 +132,12 @@ impl Node {
         self.watch.on_op(stream, op, now, &state.kv, term);
     }
 
-    /// Continues inputs that have waited for an entry, if it has been applied or their deadline has passed.
+    /// Continues inputs that have waited for an entry, if it has been applied or is no longer expected.
     pub(super) fn resume_inputs(&mut self, turn: &mut Turn<'_>) {
         for PendingInput { until, input } in self.requests.pending.take_applied(&self.machine.state, turn.now)
         {
-            if let Some(next) = self.requests.delay_after(turn, &self.view(), until, &input) {
+            let view = &View::new(&self.config, &self.machine, &self.consensus);
+            if let Some(next) = self.requests.delay_after(turn, view, until, &input) {
                 self.requests.pending.delay(input, next);
                 continue;
             }

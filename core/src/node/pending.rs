@@ -19,6 +19,9 @@ pub(super) struct Pending {
     callers: Vec<PendingCaller>,
     /// Promotions that have to be sent to the leader.
     pub promotions: Vec<Promotion>,
+    /// The job of the latest barrier for the entry of a token that was reached. It also ends the waits that began
+    /// earlier.
+    reached_barrier: u64,
 }
 
 /// A request, or an operation on a watch stream.
@@ -32,8 +35,9 @@ pub(super) struct PendingInput {
 pub(super) enum Until {
     /// The boot record is durable.
     Booted,
-    /// The entry that issued its token is applied. After the deadline, the token is refused.
-    Applied { index: LogIndex, deadline: Instant },
+    /// The entry that issued its token is applied. After the barrier with this job, or the deadline, the token is
+    /// refused.
+    Applied { index: LogIndex, barrier: u64, deadline: Instant },
     /// The state has the version that the request needs. After the deadline, the request is refused.
     StateVersion { version: u32, deadline: Instant },
     /// A barrier has ended, so that this member knows whether auth is on.
@@ -76,10 +80,13 @@ impl Pending {
 
     /// Takes the inputs for which `state` is recent enough, or whose deadline has passed.
     pub fn take_applied(&mut self, state: &State, now: Instant) -> Vec<PendingInput> {
+        let reached_barrier = self.reached_barrier;
         self.take_inputs(|until| match until {
             Until::Booted | Until::CaughtUp => false,
             Until::Resumed => true,
-            Until::Applied { index, deadline } => index <= state.applied || deadline <= now,
+            Until::Applied { index, barrier, deadline } => {
+                index <= state.applied || barrier <= reached_barrier || deadline <= now
+            }
             Until::StateVersion { version, deadline } => version <= state.version || deadline <= now,
         })
     }
@@ -92,21 +99,30 @@ impl Pending {
         }
     }
 
+    /// Lets the inputs continue in the next turn that waited for the entry of a token when this barrier began.
+    pub fn on_barrier_reached(&mut self, barrier: u64) {
+        self.reached_barrier = self.reached_barrier.max(barrier);
+    }
+
     /// Whether an input waits only for the next turn.
     pub fn has_work(&self) -> bool {
-        self.inputs.iter().any(|pending| pending.until == Until::Resumed)
+        self.inputs.iter().any(|pending| match pending.until {
+            Until::Resumed => true,
+            Until::Applied { barrier, .. } => barrier <= self.reached_barrier,
+            Until::Booted | Until::StateVersion { .. } | Until::CaughtUp => false,
+        })
     }
 
     fn take_inputs(&mut self, is_ready: impl Fn(Until) -> bool) -> Vec<PendingInput> {
         self.inputs.extract_if(.., |pending| is_ready(pending.until)).collect()
     }
 
-    /// The entry for which the last operation on a watch stream waits, if it does.
-    pub fn entry_of_stream(&self, stream: StreamId) -> Option<LogIndex> {
+    /// The entry and the barrier for which the last operation on a watch stream waits, if it does.
+    pub fn wait_of_stream(&self, stream: StreamId) -> Option<(LogIndex, u64)> {
         let last = self.inputs.iter().rfind(|pending| is_of_stream(&pending.input, stream))?;
         match last.until {
             Until::Booted | Until::StateVersion { .. } | Until::CaughtUp | Until::Resumed => None,
-            Until::Applied { index, .. } => Some(index),
+            Until::Applied { index, barrier, .. } => Some((index, barrier)),
         }
     }
 
@@ -171,7 +187,7 @@ impl Pending {
     }
 
     pub fn add_holdings(&self, held: &mut Holdings) {
-        let Pending { inputs, callers, promotions } = self;
+        let Pending { inputs, callers, promotions, reached_barrier: _ } = self;
         held.count("delayed inputs", inputs.len());
         held.count("callers that wait for an event", callers.len());
         held.count("promotions of learners", promotions.len());

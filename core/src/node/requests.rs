@@ -3,14 +3,14 @@
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use super::authentication::{Authentication, presumed_identity};
+use super::authentication::{Authentication, Barrier, presumed_identity};
 use super::pending::{Event, Pending, Until};
 use super::proposals::{ClientCommand, Proposals};
 use super::quota::is_full;
 use super::versions::delay_for_state_version;
 use super::{ClusterView, Config, Turn, View};
 use crate::admit::{AdmitConfig, Admitted, admit, is_linearizable_read, raise_alarm};
-use crate::base::{Instant, LeaseId, MemberId, WaiterId};
+use crate::base::{Instant, LeaseId, LogIndex, MemberId, WaiterId};
 use crate::boundary::{Input, StreamOp};
 use crate::command::Action;
 use crate::holdings::Holdings;
@@ -86,36 +86,55 @@ impl Requests {
         if let Input::Stream { op: StreamOp::Close, stream } = input {
             self.pending.close_stream(*stream);
         }
-        if let Some(caller) = self.authentication.catch_up(input, view.state) {
-            let barrier = Read { caller, query: Query::Barrier, identity: None, deadline: turn.deadline };
-            self.reads.linearizable(barrier);
+        if let Some(job) = self.authentication.catch_up(input, view.state) {
+            self.begin_barrier(turn, job);
             return Some(Until::CaughtUp);
         }
-        let needed = self.authentication.needed_entry(input, view.state);
-        let index = match input {
-            // Operations of one watch stream keep their order.
-            Input::Stream { stream, .. } => needed.max(self.pending.entry_of_stream(*stream)),
-            _ => needed,
-        };
-        let until = index.map(|index| Until::Applied { index, deadline: turn.deadline });
-        until.or_else(|| delay_for_state_version(turn, view, input))
+
+        // Operations of one watch stream keep their order. They have one token, so one barrier serves all of them.
+        if let Input::Stream { stream, .. } = input
+            && let Some((index, barrier)) = self.pending.wait_of_stream(*stream)
+        {
+            return Some(Until::Applied { index, barrier, deadline: turn.deadline });
+        }
+
+        match self.authentication.needed_entry(input, view.state) {
+            Some(index) => Some(self.await_token(turn, index)),
+            None => delay_for_state_version(turn, view, input),
+        }
+    }
+
+    /// Begins to wait for the entry of a token. After a restore, that entry may never come, and a client that times out
+    /// does not log in again. So the leader is asked at the same time how far the log is committed.
+    fn await_token(&mut self, turn: &Turn<'_>, index: LogIndex) -> Until {
+        let barrier = self.authentication.add_barrier(Barrier::TokenEntry);
+        self.begin_barrier(turn, barrier);
+        Until::Applied { index, barrier, deadline: turn.deadline }
+    }
+
+    fn begin_barrier(&mut self, turn: &Turn<'_>, job: u64) {
+        let caller = Caller::Login { job };
+        self.reads.linearizable(Read {
+            caller,
+            query: Query::Barrier,
+            identity: None,
+            deadline: turn.deadline,
+        });
     }
 
     /// How long an input has to wait after its wait `ended`. A request may need both the entry of its token and a state
     /// version, and auth may have been enabled meanwhile.
     pub fn delay_after(
-        &self,
+        &mut self,
         turn: &Turn<'_>,
         view: &View<'_>,
         ended: Until,
         input: &Input,
     ) -> Option<Until> {
         match (ended, self.authentication.needed_entry(input, view.state)) {
-            (Until::StateVersion { .. }, needed) => {
-                needed.map(|index| Until::Applied { index, deadline: turn.deadline })
-            }
+            (Until::StateVersion { .. }, needed) => needed.map(|index| self.await_token(turn, index)),
             (_, None) => delay_for_state_version(turn, view, input),
-            // The entry has not come in time, so the token is refused.
+            // The entry does not exist or has not come in time, so the token is refused.
             (_, Some(_)) => None,
         }
     }
@@ -305,9 +324,14 @@ impl Requests {
     ) {
         for (caller, result) in results {
             match caller {
-                // If the barrier has timed out, the request continues with the state that this member has.
-                Caller::Login { job } => match self.authentication.take_caught_up(job) {
-                    Some(waiter) => self.pending.on_caught_up(waiter),
+                Caller::Login { job } => match self.authentication.take_barrier(job) {
+                    // If the barrier has timed out, the request continues with the state that this member has.
+                    Some(Barrier::CatchUp(waiter)) => self.pending.on_caught_up(waiter),
+                    Some(Barrier::TokenEntry) if matches!(result, ReadResult::Reached) => {
+                        self.pending.on_barrier_reached(job);
+                    }
+                    // The inputs wait until their own deadlines.
+                    Some(Barrier::TokenEntry) => {}
                     None => self.authentication.on_login_result(turn, job, result, &state.auth),
                 },
                 Caller::Integrity { round } => self.hash_results.push(HashResult::Own { round, result }),

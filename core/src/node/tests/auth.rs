@@ -120,23 +120,29 @@ fn token_contains_the_index_of_its_entry_and_invalid_tokens_are_refused() {
     assert!(world.call_as(invalid, login("u", "pw")).is_ok());
 }
 
+/// `scenarios/bugs/token_of_a_lost_cluster.toml` has followers, which may only lack the entry for a while.
 #[test]
-fn request_waits_for_the_entry_of_its_token() {
+fn token_of_an_entry_that_is_not_committed_is_refused_without_a_timeout() {
     let mut world = World::with_auth();
-    let next = world.node.state().applied.0 + 2;
-    let token = Credentials::Token(Secret::new(format!("abcdefghijklmnop.{next}")));
-    let waiter = WaiterId(500);
-    world.run(vec![Input::Client { waiter, credentials: token, request: range("a") }]);
-    assert_eq!(world.replies.get(&waiter), None);
-    world.login("u", "pw");
-    assert_eq!(world.replies.get(&waiter), None);
-    world.login("u", "pw");
-    assert_eq!(world.replies.remove(&waiter), Some(Err(Status::InvalidAuthToken)));
-    let never = Credentials::Token(Secret::new("abcdefghijklmnop.99999"));
-    world.run(vec![Input::Client { waiter, credentials: never, request: range("a") }]);
-    world.now = world.now.plus_ns(60_000_000_000);
-    world.run(vec![Input::Tick]);
-    assert_eq!(world.replies.remove(&waiter), Some(Err(Status::InvalidAuthToken)));
+    let next = world.node.state().applied.0 + 1;
+    for index in [next, 99_999, u64::MAX] {
+        let lost = Credentials::Token(Secret::new(format!("abcdefghijklmnop.{index}")));
+        for request in [range("a"), put("a"), Request::Status, Request::LeaseKeepAlive { id: LeaseId(7) }] {
+            assert_eq!(world.call_as(lost.clone(), request), Err(Status::InvalidAuthToken), "{index}");
+        }
+    }
+}
+
+#[test]
+fn watches_with_a_token_of_a_lost_cluster_are_refused_without_a_timeout() {
+    let mut world = World::with_auth();
+    let credentials = Credentials::Token(Secret::new("abcdefghijklmnop.99999"));
+    let create = || StreamOp::Create(WatchCreate { key: Bytes::from("a"), ..WatchCreate::default() });
+    let ops = [StreamOp::Open { credentials }, create(), StreamOp::Progress, create()];
+    world.run(ops.map(|op| Input::Stream { stream: StreamId(1), op }).into());
+
+    let reasons: Vec<_> = world.delivered.iter().map(|response| response.cancel_reason).collect();
+    assert_eq!(reasons, ["rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"; 2]);
 }
 
 #[test]
