@@ -326,7 +326,7 @@ fn failed_restore_reports_its_reason_and_leaves_no_files() {
     bench.write("garbage.db", &[b'x'; 5_000]);
     bench.write("copy.db", &whole[..whole.len() - 32]);
     fs::create_dir_all(bench.path().join("full/x")).expect("scratch is writable");
-    let lines: [(&str, i32, &str); 18] = [
+    let lines: [(&str, i32, &str); 19] = [
         ("status", 128, "snapshot status requires exactly one argument"),
         ("status none.db", 1, "stat none.db: no such file or directory"),
         ("status garbage.db", 1, "invalid database"),
@@ -341,6 +341,7 @@ fn failed_restore_reports_its_reason_and_leaves_no_files() {
         ("restore cut.db", 1, "cut.db is not a snapshot: it is truncated"),
         ("restore s.db --source-wal-dir=log", 1, "s.db is not the data directory of a member"),
         ("restore garbage.db --skip-hash-check", 1, "invalid database"),
+        ("restore s.db --wal-dir=full", 1, "wal-dir \"full\" exists"),
         ("restore s.db --data-dir=full", 1, "data-dir \"full\" not empty or could not be read"),
         (
             "restore s.db --name=foo",

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::checkpoint;
 use holdfast_core::lease::ttl_min_s;
-use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::{self, Layout, LayoutConfig, Resume};
 use holdfast_net::from_etcd::{DATABASE, EtcdMember, Rules, Unusable, is_segment};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -25,9 +24,10 @@ use tracing::info;
 use super::RealDisk;
 use super::data_dir::{MEMBER, Refusal, create_private, flush_directory, is_same, lock, names};
 use super::durable::FlushMethod;
-use super::restore::{perform, write_checkpoint};
+use super::restore::{perform, remove_own_segments, write_checkpoint};
 use crate::config::ServerConfig;
 use crate::host::Progress;
+use crate::logs::manual::REFUSED_MOVE;
 
 /// The data directory in which the new member directory is built, and which then contains etcd's.
 const STAGING: &str = "from-etcd.tmp";
@@ -125,13 +125,7 @@ impl EtcdDirectory {
         if staging.exists() {
             fs::remove_dir_all(&staging).map_err(Refusal::io("remove", &staging))?;
         }
-        if let Some(wal_dir) = &self.wal_dir {
-            let names = names(wal_dir).map_err(Refusal::io("read directory", wal_dir))?;
-            for name in names.iter().filter(|name| is_own_file(&format!("{}/{name}", wal::segment::DIR))) {
-                fs::remove_file(wal_dir.join(name)).map_err(Refusal::io("remove a file in", wal_dir))?;
-            }
-        }
-        Ok(())
+        self.wal_dir.as_deref().map_or(Ok(()), remove_own_segments)
     }
 
     /// Writes a complete member directory, and flushes it.

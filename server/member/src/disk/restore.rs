@@ -16,9 +16,10 @@ use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::mvcc::Record;
+use holdfast_core::recover::is_own_file;
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
-use holdfast_core::wal::{Identity, Layout, LayoutConfig, Resume};
+use holdfast_core::wal::{self, Identity, Layout, LayoutConfig, Resume};
 use holdfast_net::backup::{Checksum, ContentError, Snapshot};
 use holdfast_net::bolt::Source;
 use thiserror::Error;
@@ -36,7 +37,7 @@ pub struct RestoreOptions {
     pub snapshot: PathBuf,
     /// The new data directory. It must be empty or not exist.
     pub data_dir: PathBuf,
-    /// Directory of the log, if it is outside of `data_dir`. It must not exist.
+    /// Directory of the log, if it is outside of `data_dir`. It must be empty or not exist.
     pub wal_dir: Option<PathBuf>,
     /// The new cluster. Its `name` must be one of the members.
     pub bootstrap: Bootstrap,
@@ -127,6 +128,7 @@ impl RestoreOptions {
         let created =
             if self.data_dir.exists() { self.data_dir.join("member") } else { self.data_dir.clone() };
         let created_log = self.wal_dir.as_ref().filter(|wal_dir| !wal_dir.exists());
+        let empty_log = self.wal_dir.as_ref().filter(|wal_dir| is_empty_or_missing(wal_dir));
         let result = self.write(&state, identity).await;
         let is_foreign =
             matches!(result, Err(Failure::NotEmpty(_) | Failure::Directory(Refusal::Locked { .. })));
@@ -134,6 +136,9 @@ impl RestoreOptions {
             // The user needs to see the original error, so errors of the clean-up are ignored.
             for path in created_log.into_iter().chain([&created]) {
                 fs::remove_dir_all(path).ok();
+            }
+            if let Some(wal_dir) = empty_log {
+                remove_own_segments(wal_dir).ok();
             }
         }
         result
@@ -216,8 +221,18 @@ pub(super) async fn perform(disk: &mut RealDisk, ops: Vec<DiskOp>) -> io::Result
     Ok(())
 }
 
+/// Removes the files that this program has created in a `--wal-dir`.
+pub(super) fn remove_own_segments(wal_dir: &Path) -> Result<(), Refusal> {
+    let names = names(wal_dir).map_err(Refusal::io("read directory", wal_dir))?;
+    for name in names.iter().filter(|name| is_own_file(&format!("{}/{name}", wal::segment::DIR))) {
+        fs::remove_file(wal_dir.join(name)).map_err(Refusal::io("remove a file in", wal_dir))?;
+    }
+    Ok(())
+}
+
 /// Whether the directory is missing, or would be empty had etcd used it. The top of a file system has `lost+found`.
-fn is_empty_or_missing(path: &Path) -> bool {
+#[doc(hidden)]
+pub fn is_empty_or_missing(path: &Path) -> bool {
     names(path).is_ok_and(|names| names.iter().all(|name| name == "lost+found" || is_set_aside(name)))
 }
 

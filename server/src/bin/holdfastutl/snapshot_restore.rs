@@ -16,7 +16,7 @@ use holdfast_ctl::exit::{CommandResult, Exit};
 use holdfast_ctl::output::print_error_line;
 use holdfast_net::backup::Snapshot;
 use holdfast_server::config::{self, ClusterError, ClusterSettings, ReadContext, ServerConfig};
-use holdfast_server::disk::restore::RestoreOptions;
+use holdfast_server::disk::restore::{RestoreOptions, is_empty_or_missing};
 use serde_json::{Value, json};
 
 use crate::{archive_restore, rescue, snapshot_file};
@@ -274,8 +274,9 @@ fn wal_dir(parsed: &ParsedArgs) -> Result<Option<PathBuf>, Exit> {
     let directory = parsed.get(WAL_DIR);
     match directory.as_str() {
         "" => Ok(None),
-        path if Path::new(path).exists() => Err(Exit::error(format!("wal-dir {directory:?} exists"))),
-        _ => Ok(Some(PathBuf::from(directory))),
+        // etcdutl also refuses an empty directory, and thus the top of a disk.
+        path if is_empty_or_missing(Path::new(path)) => Ok(Some(PathBuf::from(directory))),
+        _ => Err(Exit::error(format!("wal-dir {directory:?} exists"))),
     }
 }
 

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use holdfast_core::checkpoint;
+use holdfast_core::recover::is_own_file;
 use holdfast_core::wal::watermark;
 use holdfast_net::from_etcd;
 
@@ -98,13 +99,13 @@ fn check_is_new(dir: &Path, wal_dir: Option<&Path>) -> Result<(), Refusal> {
     Err(Refusal::MissingLog { dir: dir.to_owned(), log, proof })
 }
 
-/// A file that exists only after the member has had a log. A first start that has failed leaves none of them.
+/// A file that exists only after the member has had a log, or a restore has begun. A first start that has failed leaves
+/// none of them.
 fn proof_of_data(dir: &Path) -> Option<PathBuf> {
     let member = dir.join(MEMBER);
     let checkpoints = member.join(checkpoint::files::DIR);
-    let is_checkpoint = |name: &String| {
-        matches!(checkpoint::files::file_kind(name), checkpoint::files::FileKind::Checkpoint { .. })
-    };
+    // An interrupted restore leaves only an unfinished checkpoint. A first start there would create an empty cluster.
+    let is_checkpoint = |name: &String| is_own_file(&format!("{}/{name}", checkpoint::files::DIR));
     let checkpoint = names(&checkpoints).unwrap_or_default().into_iter().find(is_checkpoint);
     let record =
         [watermark::FILE, SIZE_FILE].into_iter().map(|name| member.join(name)).find(|path| path.exists());

@@ -56,6 +56,16 @@ fn etcd_database_next_to_a_log_is_ignored() {
 }
 
 #[test]
+fn directory_of_an_interrupted_restore_is_not_a_new_member() {
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
+    let opened = DataDir::open(dir.path(), None).expect("the directory is empty");
+    fs::write(opened.member.join("ckpt/0000000000000009.tmp"), b"").expect("the directory is writable");
+    drop(opened);
+    let refusal = DataDir::open(dir.path(), None).expect_err("the restore has not written its log");
+    assert!(matches!(refusal, Refusal::MissingLog { .. }), "{refusal}");
+}
+
+#[test]
 fn second_process_is_refused_until_the_first_ends() {
     let dir = tempfile::tempdir().expect("a temporary directory is created");
     let first = DataDir::open(dir.path(), None).expect("the directory is empty");
