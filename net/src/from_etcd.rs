@@ -34,6 +34,8 @@ use holdfast_core::node::Node;
 use holdfast_core::peer::PeerMessage;
 use holdfast_etcd_files::directory::messages::RaftMessage;
 #[doc(hidden)]
+pub use holdfast_etcd_files::directory::remedy_for_version;
+#[doc(hidden)]
 pub use holdfast_etcd_files::directory::{Checked, EARLIEST, messages, supported_version, write};
 pub use holdfast_etcd_files::directory::{DATABASE, EtcdMember, Rules, UnknownEntry, Unusable, is_segment};
 use snapshot::Snapshots;
@@ -176,7 +178,11 @@ impl EtcdPeers {
     /// Stops this member, which must not skip anything that etcd sends.
     fn give_up(&self, from: MemberId, why: &Unusable) {
         if self.follows(from) {
-            let why = format!("cannot follow member {from:x}, which runs etcd: {why}");
+            let why = format!(
+                "cannot follow member {from:x}, which runs etcd: {why}; first return this member to etcd with \
+                 `holdfastutl to-etcd`, or take it out of the cluster if it has only joined for a trial; {}",
+                why.remedy()
+            );
             self.shared.report(PeerEvent::Unsupported { why });
         }
     }

@@ -5,6 +5,7 @@ mod crashes;
 mod history;
 mod mixed;
 mod pasts;
+mod remedies;
 mod rolling;
 mod way_back;
 
@@ -244,6 +245,7 @@ async fn damaged_and_foreign_files_are_refused() {
     changed[value_at] = b'b';
     std::fs::write(&segment, changed).expect("it is writable");
     assert_refused(&mut server, "0000000000000000.wal is damaged at byte");
+    assert_refused(&mut server, "replace it with a new member of etcd");
     std::fs::remove_file(&segment).expect("it exists");
     assert_refused(&mut server, "if etcd has run with --wal-dir, pass that flag");
     std::fs::write(&segment, bytes).expect("it is writable");

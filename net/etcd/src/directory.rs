@@ -13,6 +13,7 @@ mod log;
 mod membership;
 pub mod messages;
 pub mod proposal;
+mod remedy;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,8 @@ use holdfast_core::state::State;
 use holdfast_core::wal::{Entry, EntryKind, HardState, Identity};
 pub use log::is_segment;
 use prost::Message;
+#[doc(hidden)]
+pub use remedy::remedy_for_version;
 use serde_json::Value;
 use tail::{Summary, Tail};
 use thiserror::Error;
@@ -66,7 +69,7 @@ pub enum Unusable {
     Read { path: PathBuf, error: io::Error },
     #[error("{}: {error}", path.display())]
     Database { path: PathBuf, error: ContentError },
-    #[error("{} has no log of etcd; if etcd has run with --wal-dir, pass that flag", .0.display())]
+    #[error("{} has no log of etcd", .0.display())]
     NoLog(PathBuf),
     #[error("{} is damaged at byte {offset}", path.display())]
     DamagedLog { path: PathBuf, offset: u64 },
@@ -77,13 +80,11 @@ pub enum Unusable {
     #[error("its cluster has the version {0}, and only {EARLIEST} to {ours} are \
         supported", ours = ClusterVersion::OURS)]
     Version(String),
-    #[error("it has not applied any entry; run etcd with it until it serves clients")]
+    #[error("it has not applied any entry")]
     Empty,
-    #[error(
-        "it contains keys of the v2 API, which Holdfast does not have; move the other keys with a backup"
-    )]
+    #[error("it contains keys of the v2 API, which Holdfast does not have")]
     V2Keys,
-    #[error("its database lists other voters or learners than its Raft has; move the data with a backup")]
+    #[error("its database lists other voters or learners than its Raft has")]
     OtherMembers,
     #[error("member {0:x} has been removed from its cluster")]
     Removed(MemberId),

@@ -3,7 +3,7 @@
 use std::fs;
 
 use holdfast_api::go::humanize;
-use holdfast_net::from_etcd::{Checked, Client, DATABASE, EtcdMember, RequestError};
+use holdfast_net::from_etcd::{Checked, Client, DATABASE, EtcdMember, RequestError, remedy_for_version};
 
 use crate::config::ServerConfig;
 use crate::config::report::Report;
@@ -57,7 +57,8 @@ fn check_sizes(config: &ServerConfig, database_bytes: u64, report: &mut Report) 
     let needed_bytes = 5 * database_bytes;
     if let Some(free_bytes) = free.ok().filter(|free_bytes| *free_bytes < needed_bytes) {
         report.refuse(format!(
-            "--data-dir: the disk has {} free, but Holdfast needs about {} for a database of {size}",
+            "--data-dir: the disk has {} free, but Holdfast needs about {} for a database of {size}; add space, or \
+             compact the history and defragment one member at a time",
             humanize::bytes(free_bytes),
             humanize::bytes(needed_bytes)
         ));
@@ -74,9 +75,8 @@ fn check_version(config: &ServerConfig, report: &mut Report) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(RequestError::from).and_then(|runtime| runtime.block_on(request)) {
         Ok(_) => {}
-        Err(error @ RequestError::Version(_)) => {
-            report.refuse(format!("the member at {url} cannot move: {error}"))
-        }
+        Err(ref error @ RequestError::Version(ref version)) => report
+            .refuse(format!("the member at {url} cannot move: {error}; {}", remedy_for_version(version))),
         Err(error) => {
             report.warnings.push(format!("the release of the etcd at {url} is not checked: {error}"))
         }

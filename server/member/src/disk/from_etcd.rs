@@ -49,13 +49,22 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum NotConverted {
-    #[error("--from-etcd: the data of etcd in {} cannot be used, and is not changed: {why}", dir.display())]
+    #[error(
+        "--from-etcd: the data of etcd in {} cannot be used, and is not changed: {why}; {}; see {REFUSED_MOVE}",
+        dir.display(), why.remedy()
+    )]
     Unusable { dir: PathBuf, why: Unusable },
     #[error(
         "--from-etcd: {} is a symbolic link; set --data-dir and --wal-dir to the directories themselves",
         .0.display()
     )]
     Link(PathBuf),
+    #[error(
+        "--from-etcd: cannot atomically exchange {}: {error}; etcd can continue with its files; while it is stopped, \
+         copy the whole data directory to one local file system, and set --data-dir to the copy; see {REFUSED_MOVE}",
+        member.display()
+    )]
+    Exchange { member: PathBuf, error: io::Error },
     #[error("--from-etcd: {0}; etcd can continue with its files")]
     Directory(#[from] Refusal),
 }
@@ -107,15 +116,15 @@ impl EtcdDirectory {
         let staged = self.dir.join(STAGING).join(MEMBER);
         let current = self.dir.join(MEMBER);
         self.clean_up()?;
-        let exchanged = self
-            .write(&staged, member, progress)
-            .await
-            .and_then(|()| exchange(&staged, &current).map_err(Refusal::io("atomically exchange", &current)));
+        let written = self.write(&staged, member, progress).await.map_err(NotConverted::from);
+        let exchanged = written.and_then(|()| {
+            exchange(&staged, &current).map_err(|error| NotConverted::Exchange { member: current, error })
+        });
         if exchanged.is_err() {
             // The operator needs to see the first error, and a full disk needs its space back.
             self.clean_up().ok();
         }
-        Ok(exchanged?)
+        exchanged
     }
 
     /// Removes what an attempt has written before the exchange.
@@ -177,7 +186,7 @@ pub(crate) fn check_exchange(dir: &Path) -> Result<(), NotConverted> {
         (Ok(one), Ok(other)) => exchange(one.path(), other.path()),
         _ => Ok(()),
     };
-    Ok(exchanged.map_err(Refusal::io("atomically exchange", &member))?)
+    exchanged.map_err(|error| NotConverted::Exchange { member, error })
 }
 
 /// The rules by which an etcd with these flags applies entries.

@@ -15,4 +15,6 @@ pub const MISSING_DIRECTORY: &str = "docs/operate/troubleshooting.md#a-directory
 pub const MOVE_FROM_ETCD: &str = "docs/operate/migration.md#move-from-etcd";
 pub const NO_SPACE: &str = "docs/operate/troubleshooting.md#no-space";
 pub const OLD_DIRECTORY: &str = "docs/operate/troubleshooting.md#the-data-directory-is-empty-or-old";
+#[cfg(not(madsim))]
+pub const REFUSED_MOVE: &str = "docs/operate/migration.md#if-a-member-is-refused";
 pub const WRONG_LOG: &str = "docs/operate/troubleshooting.md#the-log-is-not-the-right-one";
