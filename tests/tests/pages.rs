@@ -2,6 +2,7 @@
 
 mod commands;
 mod example;
+mod plans;
 mod references;
 
 use std::collections::BTreeSet;

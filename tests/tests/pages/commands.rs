@@ -19,8 +19,8 @@ const EXAMPLE_WITHIN: Duration = Duration::from_secs(60);
 
 /// The programs that a page may use besides ours; both Linux and macOS have them. A page's `PATH` has only those that
 /// it names, so a program that is not listed here fails on every machine, and not only on those that lack it.
-const PROGRAMS: [&str; 26] = [
-    "awk", "bash", "cat", "chmod", "cp", "curl", "cut", "env", "false", "grep", "gzip", "head", "ls",
+const PROGRAMS: [&str; 27] = [
+    "awk", "bash", "cat", "chmod", "cp", "curl", "cut", "date", "env", "false", "grep", "gzip", "head", "ls",
     "mkdir", "mv", "openssl", "rm", "sed", "seq", "sh", "sleep", "sort", "tail", "tr", "true", "wc",
 ];
 
@@ -34,27 +34,27 @@ const ADDRESS_FLAGS: [(&str, &str); 5] = [
 ];
 
 // Headings of sections whose examples need a cluster of their own.
-const STANDBY: &str = "A standby in another region";
+pub(super) const STANDBY: &str = "A standby in another region";
 const WHY_LEADER: &str = "Why did we lose the leader?";
 const WHY_LEASE: &str = "Why did this lease expire?";
 
 /// A page with what its examples need.
-struct Page {
+pub(super) struct Page {
     name: &'static str,
-    examples: Vec<Example>,
+    pub examples: Vec<Example>,
     numbers: Numbers,
     /// The reference etcd, if the page starts one.
-    etcd: Option<PathBuf>,
+    pub etcd: Option<PathBuf>,
 }
 
 impl Page {
     /// `name`: the path from `docs`.
-    fn new(name: &'static str) -> Page {
+    pub fn new(name: &'static str) -> Page {
         Page::sections(name, |_| true)
     }
 
     /// The sections of a page whose headings are selected, for a page with examples that do not build on each other.
-    fn sections(name: &'static str, is_selected: impl Fn(&str) -> bool) -> Page {
+    pub fn sections(name: &'static str, is_selected: impl Fn(&str) -> bool) -> Page {
         let text = text_of(name);
         let sections = text.split("\n## ").filter(|section| section.lines().next().is_some_and(&is_selected));
         let examples: Vec<Example> = sections.flat_map(examples).collect();
@@ -63,12 +63,12 @@ impl Page {
     }
 
     /// Runs the first `count` examples of another page before those of this one.
-    fn after(mut self, other: &'static str, count: usize) -> Page {
+    pub fn after(mut self, other: &'static str, count: usize) -> Page {
         self.examples.splice(..0, Page::new(other).examples.into_iter().take(count));
         self
     }
 
-    fn check(&self) {
+    pub fn check(&self) {
         let Some(programs) = self.programs() else { return };
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let bin = scratch.path().join("bin");

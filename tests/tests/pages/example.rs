@@ -1,6 +1,7 @@
 //! The examples of a page, and the comparison of what they show with what they print.
 
 /// A `sh` block of a page, and the `text` blocks that follow it. A block that is marked `sh untested` is no example.
+#[derive(Clone)]
 pub struct Example {
     pub script: String,
     shown: Vec<String>,
@@ -42,6 +43,11 @@ pub fn examples(text: &str) -> Vec<Example> {
 }
 
 impl Example {
+    /// The same commands, which may print anything and fail.
+    pub fn unchecked(&self) -> Example {
+        Example { script: format!("{{\n{}}} >> unchecked.log 2>&1; true\n", self.script), shown: Vec::new() }
+    }
+
     /// Checks that each line that the page shows has its own line in `output`, in any order, and that the page shows
     /// every error. If the page shows nothing, the script must have succeeded.
     pub fn check(&self, output: &str, has_succeeded: bool, numbers: Numbers) -> Result<(), String> {
