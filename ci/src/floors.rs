@@ -27,11 +27,12 @@ const CORE: Floors = &[
     &["auth", "checkpoint", "lease", "members", "mvcc", "raft", "seen"],
     &["ledger", "request", "state"],
     &["check", "command", "introduction", "range"],
-    &["conf", "peer", "permit", "txn"],
+    &["conf", "peer", "permit", "txn", "verdict"],
     &["entry_report", "etcd_peer", "snapshot"],
     &["backup", "boundary"],
     &["apply", "options", "past", "read"],
     &["admit", "recover", "watch"],
+    &["trust"],
     &["node"],
     &["to_etcd"],
 ];

@@ -14,6 +14,7 @@
 
 mod codec;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
@@ -45,8 +46,14 @@ pub struct Introduction {
     pub(crate) is_warned: bool,
     /// This run has forced or restored a cluster, which has neither writes nor other members yet.
     pub(crate) is_unused_founder: bool,
+    /// If it turns out to lack a run, it recovers like a member that lacks the end of its log.
+    pub(crate) may_skip_runs: bool,
+    /// Its data has other client URLs for it than this process.
+    pub(crate) has_moved: bool,
+    /// If it has begun its history by force: the last entry that it has taken over from the one before.
+    pub(crate) fork: Option<Position>,
     pub(crate) of_receiver: Recollection,
-    /// These two describe its log: see `node::trust::log_comparison`.
+    /// These two describe its log: see `trust::log_comparison`.
     pub(crate) samples: Vec<(Position, RequestId)>,
     pub(crate) fingerprints: Vec<(Position, u64)>,
     /// The first runs of the members that it has seen.
@@ -76,6 +83,8 @@ pub(crate) struct Recollection {
     pub is_removed: bool,
     /// The run of the other whose log differs from this member's, or 0.
     pub diverged_run: u64,
+    /// The run of the other that has to stop because a second one is alive, or 0.
+    pub duplicate_run: u64,
 }
 
 /// Why two members must not exchange messages.
@@ -86,8 +95,15 @@ pub enum Objection {
     OtherHistory,
     /// Their data began alike, but has developed apart.
     Diverged,
-    /// This one of the two has an empty or older directory.
+    /// This one of the two has an empty directory, or an older one with which it cannot recover.
     Outdated(MemberId),
+}
+
+impl Objection {
+    /// Whether the two have different histories, so that nothing shows which one is right.
+    pub fn is_foreign(self) -> bool {
+        matches!(self, Objection::OtherHistory | Objection::Diverged)
+    }
 }
 
 impl Introduction {
@@ -111,6 +127,9 @@ impl Introduction {
         if self.is_stranger_to(other) && other.is_stranger_to(self) {
             return Err(Objection::Diverged);
         }
+        if self.has_served_elsewhere(other) || other.has_served_elsewhere(self) {
+            return Err(Objection::Diverged);
+        }
         self.check_not_outdated(other)?;
         other.check_not_outdated(self)
     }
@@ -125,24 +144,67 @@ impl Introduction {
         !self.runs.may_include(published) || self.runs.began_otherwise(sighting)
     }
 
-    /// Checks that the sender has had the run that the witness has in its log.
+    /// Whether the sender has served clients from another directory than the one with which the witness has known it.
+    /// A cluster that has removed the witness remembers too little of it for the two to be strangers both ways.
+    pub(crate) fn has_served_elsewhere(&self, witness: &Introduction) -> bool {
+        self.runs.have_served() && self.runs.began_otherwise(witness.of_receiver.sighting)
+    }
+
+    /// Checks that the sender has had the run that the witness has in its log, or can do without it.
     fn check_not_outdated(&self, witness: &Introduction) -> Result<(), Objection> {
-        let published = witness.of_receiver.published;
-        let runs = &self.runs;
-        if runs.may_include(published) {
+        if !self.lacks_run_known_to(witness) || self.is_older_copy_for(witness) {
             return Ok(());
         }
 
-        let has_served_since = runs.published == runs.current()
-            || (runs.may_include(runs.published)
-                && boot_record_of(runs.published) >= boot_record_of(published));
+        // The word of a stranger does not make a directory outdated that has served clients.
+        let is_stranger = self.runs.have_served() && !self.shares_a_run_with(witness);
+        let has_diverged = is_stranger || self.has_gone_further_than(witness);
+        Err(if has_diverged { Objection::Diverged } else { Objection::Outdated(self.from) })
+    }
+
+    /// Whether the log of the witness has a run of the sender that the sender's directory has not had.
+    pub(crate) fn lacks_run_known_to(&self, witness: &Introduction) -> bool {
+        !self.runs.may_include(witness.of_receiver.published)
+    }
+
+    /// Whether the sender lacks such a run only because it is an earlier copy of the right directory, and will recover.
+    pub(crate) fn is_older_copy_for(&self, witness: &Introduction) -> bool {
+        self.lacks_run_known_to(witness)
+            && self.may_skip_runs
+            && self.runs.have_served()
+            && !self.has_gone_further_than(witness)
+            && self.shares_a_run_with(witness)
+    }
+
+    /// Whether a sender that lacks a run has something of its own in its place.
+    fn has_gone_further_than(&self, witness: &Introduction) -> bool {
+        let runs = &self.runs;
+        let missed = witness.of_receiver.published;
+        let has_served_since = runs.current_has_served()
+            || (runs.may_include(runs.published) && boot_record_of(runs.published) >= boot_record_of(missed));
+
         // A member that has gone back to etcd and moved again has forgotten its runs, but is not an older copy.
-        let has_later_commits = self.committed > witness.last;
-        Err(if has_served_since || has_later_commits {
-            Objection::Diverged
-        } else {
-            Objection::Outdated(self.from)
-        })
+        has_served_since || self.committed > witness.last
+    }
+
+    /// Whether both know the same run of any member, and each has the directory with which the other has known it.
+    /// Epochs are partly random, so that shows a common past, which equal ids do not. The order does not matter.
+    pub(crate) fn shares_a_run_with(&self, other: &Introduction) -> bool {
+        let began_otherwise = self.runs.began_otherwise(other.of_receiver.sighting)
+            || other.runs.began_otherwise(self.of_receiver.sighting);
+        !began_otherwise && !self.known_runs(other.from).is_disjoint(&other.known_runs(self.from))
+    }
+
+    /// All runs that this introduction to `receiver` names, each with its member.
+    fn known_runs(&self, receiver: MemberId) -> BTreeSet<(MemberId, u64)> {
+        let Recollection { published, sighting, .. } = self.of_receiver;
+        let own = self.runs.epochs.iter().copied().chain([self.runs.first, self.runs.published]);
+        let own = own.map(|run| (self.from, run));
+        let of_receiver = [published, sighting.first_run, sighting.run].map(|run| (receiver, run));
+        let sampled = self.samples.iter().map(|(_, request)| (request.member, request.epoch));
+
+        let all = own.chain(of_receiver).chain(sampled).chain(self.first_runs.iter().copied());
+        all.filter(|(member, run)| *member != HistoryId::FOUNDER && *run != 0).collect()
     }
 
     /// Whether the sender's log lacks something that `other` has seen in it.
@@ -167,6 +229,16 @@ impl Introduction {
 impl Runs {
     pub fn current(&self) -> u64 {
         self.epochs.last().copied().unwrap_or(0)
+    }
+
+    /// Whether the log has a proposal of the current run.
+    pub fn current_has_served(&self) -> bool {
+        self.published == self.current()
+    }
+
+    /// Whether the log has a proposal of one of these runs.
+    fn have_served(&self) -> bool {
+        self.published != 0 && self.may_include(self.published)
     }
 
     /// False only if it is certain that the directory has not had this run.

@@ -2,15 +2,18 @@
 //!
 //! The file is replaced as a whole. An older version of it is still true, and only knows less.
 //!
-//! Shape (`codec`): `magic u64 | len u32 | crc u32`, and then `len` bytes with the fields of [`Ledger`].
+//! Shape (`codec`): `magic u64 | len u32 | crc u32`, and then `len` bytes with the fields of [`Ledger`]. The
+//! last two are omitted if they are empty, and earlier releases ignore them.
 
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::base::{Lsn, MemberId};
+use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::disk::DiskOp;
+use crate::raft::Position;
+use crate::wal::frame::{EPOCH_RANDOM_BITS, boot_record_of};
 
 /// Path of the file in the member directory.
 pub const FILE: &str = "ledger";
@@ -29,6 +32,22 @@ pub struct Ledger {
     pub(crate) first_run: u64,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) sightings: BTreeMap<MemberId, Sighting>,
+    pub(crate) skip: Skip,
+    /// If this member has forced a new cluster: the last entry that it has taken over from the old one.
+    pub(crate) fork: Option<Position>,
+}
+
+/// The frames that an older copy has left out when it counts for the others.
+///
+/// The cluster drops proposals whose epoch is lower than the last of their member, and an epoch begins with the number
+/// of its run's first frame. So a copy that lacks later runs counts its frames from beyond those. Its log keeps the
+/// plain numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Skip {
+    /// The first frame of the run that has skipped last.
+    pub since: Lsn,
+    /// The number that is added to this frame and to all later ones.
+    pub frames: u64,
 }
 
 /// A member may have forgotten votes or entries.
@@ -43,13 +62,18 @@ pub struct Doubt {
 
 /// Why a member doubts its log. A later cause is more serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
+#[non_exhaustive]
+pub enum Cause {
+    /// A majority of the voters lacks an entry that another member knows to be committed. One of them has lost it, but
+    /// nothing shows which.
+    MissingCommit,
     /// Almost always a power failure, but a disk that has lost a sector leaves the same bytes.
-    TornAppend = 1,
+    TornAppend,
     /// The file may have recorded a doubt.
     DamagedLedger,
     /// Another member has seen it with a longer log.
     OlderLog,
+    /// The last append is neither whole nor torn, so it may have been acknowledged.
     DamagedAppend,
     /// Its cluster has gone on with another directory of this member.
     Outdated,
@@ -109,6 +133,12 @@ impl Ledger {
         for (member, sighting) in &self.sightings {
             sighting.encode(e.u64(member.0));
         }
+        if self.skip != Skip::default() || self.fork.is_some() {
+            e.u64(self.skip.since.0).u64(self.skip.frames);
+        }
+        if let Some(fork) = self.fork {
+            e.u64(fork.term.0).u64(fork.index.0);
+        }
 
         let mut file = BytesMut::new();
         Encoder(&mut file).u64(MAGIC).u32(body.len() as u32).u32(crc32c::crc32c(&body));
@@ -130,7 +160,47 @@ impl Ledger {
         for _ in 0..d.list_len()? {
             ledger.sightings.insert(MemberId(d.u64()?), Sighting::decode(d)?);
         }
+        if !d.0.is_empty() {
+            ledger.skip = Skip { since: Lsn(d.u64()?), frames: d.u64()?.min(Skip::FRAMES_MAX) };
+        }
+        if !d.0.is_empty() {
+            ledger.fork = Some(Position { term: Term(d.u64()?), index: LogIndex(d.u64()?) });
+        }
         Ok(ledger)
+    }
+}
+
+impl Skip {
+    /// Room for the later runs that only an absent member knows of.
+    const MARGIN_FRAMES: u64 = 1 << 32;
+    /// Half of the frames that an epoch can name.
+    const FRAMES_MAX: u64 = 1 << (u64::BITS - EPOCH_RANDOM_BITS - 1);
+
+    /// The skip of a member that has lost its ledger. Its log still has `published`, the last of its epochs that the
+    /// cluster knows, and only a skip can have put that so far beyond the frame `boot`.
+    pub fn implied_by(published: u64, boot: Lsn) -> Skip {
+        let mut skip = Skip::default();
+        let known = boot_record_of(published);
+        if known > boot && known.0 >= Skip::MARGIN_FRAMES {
+            skip.pass(known, boot);
+        }
+        skip
+    }
+
+    /// Makes the run that began at the frame `boot` count from beyond the frame `known`, unless it does already.
+    pub fn pass(&mut self, known: Lsn, boot: Lsn) {
+        if self.since != boot || self.frame(boot) <= known {
+            let frames = known.0.max(self.frames).saturating_add(Skip::MARGIN_FRAMES);
+            *self = Skip { since: boot, frames: frames.min(Skip::FRAMES_MAX) };
+        }
+    }
+
+    pub fn frame(self, frame: Lsn) -> Lsn {
+        Lsn(frame.0 + self.frames)
+    }
+
+    pub fn epoch(self, run: u64) -> u64 {
+        run.saturating_add(self.frames << EPOCH_RANDOM_BITS)
     }
 }
 
@@ -142,28 +212,27 @@ impl Doubt {
 }
 
 impl Cause {
-    pub fn text(self) -> &'static str {
-        match self {
-            Cause::TornAppend => "the last write of its log is incomplete",
-            Cause::DamagedLedger => "its file member/ledger is damaged",
-            Cause::OlderLog => "its data is older than another member has seen it",
-            Cause::DamagedAppend => "the last write of its log is damaged",
-            Cause::Outdated => "its cluster has refused this data directory",
-        }
-    }
-
-    pub fn encode(cause: Option<Cause>, e: &mut Encoder<'_>) {
-        e.u8(cause.map_or(0, |cause| cause as u8));
+    pub(crate) fn encode(cause: Option<Cause>, e: &mut Encoder<'_>) {
+        e.u8(match cause {
+            None => 0,
+            Some(Cause::TornAppend) => 1,
+            Some(Cause::DamagedLedger) => 2,
+            Some(Cause::OlderLog) => 3,
+            Some(Cause::DamagedAppend) => 4,
+            Some(Cause::Outdated) => 5,
+            Some(Cause::MissingCommit) => 6,
+        });
     }
 
     /// A cause that only a later release knows counts as the most serious one.
-    pub fn decode(d: &mut Decoder) -> Result<Option<Cause>, DecodeError> {
+    pub(crate) fn decode(d: &mut Decoder) -> Result<Option<Cause>, DecodeError> {
         Ok(match d.u8()? {
             0 => None,
             1 => Some(Cause::TornAppend),
             2 => Some(Cause::DamagedLedger),
             3 => Some(Cause::OlderLog),
             4 => Some(Cause::DamagedAppend),
+            6 => Some(Cause::MissingCommit),
             _ => Some(Cause::Outdated),
         })
     }

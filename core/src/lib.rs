@@ -89,6 +89,7 @@ pub mod quotas;
 pub mod recover;
 pub mod request;
 pub mod status;
+pub mod verdict;
 pub mod wal;
 
 // Holdfast's own server and tools use these modules. Programs that use them keep working, but new ones do not need
@@ -159,3 +160,4 @@ mod kv_fixture;
 #[cfg(test)]
 mod memory_disk;
 mod options;
+mod trust;

@@ -12,6 +12,7 @@ use crate::raft::Consensus;
 use crate::request::{Credentials, Secret};
 use crate::sizes::Sizes;
 use crate::state::State;
+use crate::trust::Trust;
 use crate::watch::WatchHub;
 use crate::work::{self, TurnWork};
 use auto_compaction::AutoCompactor;
@@ -48,7 +49,6 @@ mod leases;
 mod log_repair;
 mod memory;
 mod open;
-mod origin;
 mod peers;
 mod pending;
 mod prefix_quotas;
@@ -67,6 +67,7 @@ mod versions;
 mod view;
 
 pub use crate::boundary::PastSize;
+pub use crate::trust::{MajorityRuns, Remains, Report};
 pub use auto_compaction::{AutoCompaction, REVISION_INTERVAL_NS};
 #[doc(hidden)]
 pub use disk_race::LogProgress;
@@ -76,7 +77,6 @@ pub(crate) use open::resume;
 pub use open::{Boot, BootError, Config, Start};
 #[doc(hidden)]
 pub use transfer::transfer_id;
-pub use trust::MajorityRuns;
 
 #[cfg(test)]
 mod tests;
@@ -98,7 +98,7 @@ pub struct Node {
     watch: WatchHub,
     checkpoint: Checkpointing,
     log_repair: Option<log_repair::LogRepair>,
-    trust: trust::Trust,
+    trust: Trust,
     integrity: Integrity,
     auto_compactor: Option<AutoCompactor>,
     etcd_move: EtcdMove,
@@ -426,6 +426,7 @@ impl Node {
         self.watch.assert_invariants(&state.kv);
         self.checkpoint.assert_invariants(state);
         self.integrity.assert_invariants(state);
+        self.trust.assert_invariants(self.own());
         self.memory.promises.assert_invariants();
         self.prefix_quotas.promises.assert_invariants();
         if let Some(compactor) = &self.auto_compactor {
@@ -433,8 +434,14 @@ impl Node {
         }
     }
 
-    /// Identifies this run of the process in the ids of its proposals. Rises with each restart.
+    /// Identifies this run of the process in its log. Rises with each restart.
     pub fn epoch(&self) -> u64 {
+        self.trust.run()
+    }
+
+    /// Identifies this run in the ids of its proposals. It equals [`epoch`](Node::epoch) unless the member has ever
+    /// recovered from a copy that lacked a run.
+    pub fn proposal_epoch(&self) -> u64 {
         self.requests.epoch()
     }
 

@@ -37,9 +37,14 @@ impl HistoryId {
     /// The low bits are from a hash. The others count the forced starts, because the epochs of a member must rise.
     const HASH_BITS: u32 = 48;
 
+    /// The number of restores and forced starts that have led to this history.
+    pub fn count(self) -> u64 {
+        self.0 >> Self::HASH_BITS
+    }
+
     /// The request that begins the next history. `hash` covers the whole state with which it begins.
     pub fn next(self, hash: u64) -> RequestId {
-        let count = (self.0 >> Self::HASH_BITS) + 1;
+        let count = self.count() + 1;
         let epoch = count << Self::HASH_BITS | hash >> (u64::BITS - Self::HASH_BITS);
         RequestId { member: Self::FOUNDER, epoch, counter: 1 }
     }

@@ -41,9 +41,13 @@ use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Member;
 #[doc(hidden)]
 pub use introductions::{Greeting, Introductions, Meeting};
+#[doc(hidden)]
+pub use members::request_members_as;
 pub use members::{MemberList, request_members};
 pub use metrics::PeerMetrics;
 pub use outbox::{Outbox, Outboxes, PostResult};
+#[doc(hidden)]
+pub use presence::probe_as;
 pub use presence::{Presence, WaitingHost, probe};
 #[doc(hidden)]
 pub use round_trips::RoundTrips;

@@ -10,6 +10,8 @@ use holdfast_tests::cluster::{ProcessCluster, STEADY, status};
 use holdfast_tests::process::{Program, Server, built};
 use holdfast_tests::wait::{until, until_logged};
 
+use crate::whole_volumes::{copy_of, put_back};
+
 const VALUE: &str = "an-acknowledged-value";
 
 /// The roles of three stopped members, of which only the first two have `VALUE`.
@@ -84,7 +86,11 @@ async fn member_with_a_damaged_last_write_waits_for_its_copy_even_without_its_le
     cluster.members[bad].kill();
     fs::remove_file(cluster.members[bad].directory().join("member/ledger")).expect("it has the doubt");
     cluster.members[bad].spawn();
-    until_status_has(&cluster.members[bad], "the last write of its log is damaged").await;
+    until_status_has(
+        &cluster.members[bad],
+        &format!("in the log of {} is damaged", cluster.members[bad].name()),
+    )
+    .await;
 
     cluster.members[intact].spawn();
     assert!(has_value(&mut cluster.members[bad]).await);
@@ -157,10 +163,7 @@ async fn grow_cluster() -> (ProcessCluster, PathBuf) {
     let mut cluster = ProcessCluster::start(Program::holdfast(), 1, STEADY);
     let first = &mut cluster.members[0];
     first.terminate();
-    let copy = first.directory().with_extension("copy");
-    assert!(
-        Command::new("cp").arg("-a").args([first.directory(), &copy]).status().expect("it runs").success()
-    );
+    let copy = copy_of(first);
     first.spawn();
     first.wait_ready();
 
@@ -184,6 +187,7 @@ fn assert_refused(member: &mut Server) {
         let remedy =
             "keep this directory; see docs/operate/troubleshooting.md#the-data-directory-is-empty-or-old";
         assert!(member.log_tail().contains(remedy), "{}", member.log_tail());
+        assert!(member.log_tail().contains("`holdfastctl member replace`"), "{}", member.log_tail());
         assert!(!accept_loss(member, &["--yes"]).status.success());
     }
 }
@@ -192,11 +196,12 @@ fn assert_refused(member: &mut Server) {
 async fn first_member_of_a_grown_cluster_does_not_found_it_again() {
     let (mut cluster, copy) = grow_cluster().await;
     let first = &mut cluster.members[0];
+    put(first).await;
     first.terminate();
     fs::remove_dir_all(first.directory()).expect("the directory exists");
     assert_refused(first);
 
-    fs::remove_dir_all(first.directory()).expect("the directory exists");
-    fs::rename(copy, first.directory()).expect("the copy exists");
-    assert_refused(first);
+    put_back(first, &copy);
+    first.spawn();
+    assert!(has_value(first).await);
 }

@@ -67,6 +67,7 @@ mod tcp_gateway;
 mod tls;
 mod traces;
 mod waiting;
+mod whole_volumes;
 
 /// Tests start in the order of their names, so this one runs beside all others.
 #[test]

@@ -2,14 +2,15 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 use holdfast_tests::client::Client;
-use holdfast_tests::cluster::{STEADY, status};
+use holdfast_tests::cluster::STEADY;
 use holdfast_tests::process::{Program, Server, built, http_get, run_ctl};
 use holdfast_tests::wait::{until, until_logged};
 
-fn three_hosts(scratch: &tempfile::TempDir) -> [Server; 3] {
+use crate::whole_volumes::{copy_of, id_of, put_back};
+
+pub fn three_hosts(scratch: &tempfile::TempDir) -> [Server; 3] {
     let file = scratch.path().join("members");
     let mut hosts =
         ["a", "b", "c"].map(|name| Server::new(Program::holdfast(), &scratch.path().join(name), name));
@@ -75,17 +76,15 @@ async fn empty_hosts_wait_for_a_silent_one_and_a_lost_member_is_replaced() {
 }
 
 #[tokio::test]
-async fn member_with_an_old_copy_of_its_data_is_replaced() {
+async fn member_with_an_old_copy_of_its_data_recovers_under_its_id() {
     let scratch = tempfile::tempdir().expect("a scratch directory");
     let mut hosts = three_hosts(&scratch);
     hosts.iter_mut().for_each(Server::spawn);
     hosts.iter_mut().for_each(Server::wait_ready);
     let host = &mut hosts[0];
+    let id = id_of(host).await;
     host.terminate();
-    let copy = scratch.path().join("copy");
-    assert!(
-        Command::new("cp").arg("-Rp").args([host.directory(), &copy]).status().expect("cp runs").success()
-    );
+    let copy = copy_of(host);
     // After two runs, the log shows that the copy is old, whichever member leads.
     for _ in 0..2 {
         host.spawn();
@@ -93,14 +92,11 @@ async fn member_with_an_old_copy_of_its_data_is_replaced() {
         Client::new(&host.endpoint()).put("colour", "blue").await.expect("there is a leader");
         host.terminate();
     }
-    fs::remove_dir_all(host.directory()).expect("scratch is writable");
-    fs::rename(copy, host.directory()).expect("scratch is writable");
-    host.spawn();
-    until_logged(host, &["has outdated data"]).await;
-    until("it has been removed", async || host.has_ended()).await;
+    put_back(host, &copy);
     host.spawn();
     until_it_votes_and_has_the_colour(host).await;
-    assert!(host.directory().join("removed/member").exists());
+    assert_eq!(id_of(host).await, id);
+    assert!(!host.directory().join("removed").exists());
 }
 
 #[tokio::test]
@@ -121,8 +117,7 @@ async fn initial_member_that_may_have_lost_its_disk_returns_under_a_new_id() {
     hosts[2].set_flags(&[STEADY, &[&flag("members")]].concat());
     hosts[2].spawn();
     until_it_votes_and_has_the_colour(&hosts[2]).await;
-    let id =
-        status(&hosts[2].endpoint()).await.expect("it serves").header.expect("it has a header").member_id;
+    let id = id_of(&hosts[2]).await;
     assert!(!initial.contains(&format!("{id:x}")), "{id:x} in {initial}");
 }
 

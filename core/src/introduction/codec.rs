@@ -31,7 +31,8 @@ impl Introduction {
         Cause::encode(self.doubt, e.u64(self.applied.0).bool(self.has_leader));
         e.bool(self.is_warned).bool(self.is_unused_founder);
 
-        let Recollection { published, sighting, acknowledged, is_removed, diverged_run } = self.of_receiver;
+        let Recollection { published, sighting, acknowledged, is_removed, diverged_run, duplicate_run } =
+            self.of_receiver;
         sighting.encode(e.u64(published));
         encode_position(e, acknowledged);
         e.bool(is_removed);
@@ -57,6 +58,8 @@ impl Introduction {
         for (index, voter) in &self.coming_voters {
             e.u64(index.0).u64(voter.0);
         }
+        e.u64(duplicate_run).bool(self.may_skip_runs).bool(self.has_moved);
+        encode_position(e.bool(self.fork.is_some()), self.fork.unwrap_or_default());
         buffer.freeze()
     }
 
@@ -90,11 +93,15 @@ impl Introduction {
                 acknowledged: decode_position(d)?,
                 is_removed: d.bool()?,
                 diverged_run: 0,
+                duplicate_run: 0,
             },
             samples: decode_later_list(d, |d| Ok((decode_position(d)?, decode_request(d)?)))?,
             fingerprints: decode_later_list(d, |d| Ok((decode_position(d)?, d.u64()?)))?,
             first_runs: decode_later_list(d, |d| Ok((MemberId(d.u64()?), d.u64()?)))?,
             coming_voters: Vec::new(),
+            may_skip_runs: false,
+            has_moved: false,
+            fork: None,
         };
 
         introduction.fingerprints.truncate(FINGERPRINTS_MAX);
@@ -102,6 +109,13 @@ impl Introduction {
             introduction.of_receiver.diverged_run = d.u64()?;
         }
         introduction.coming_voters = decode_later_list(d, |d| Ok((LogIndex(d.u64()?), MemberId(d.u64()?))))?;
+        if !d.0.is_empty() {
+            introduction.of_receiver.duplicate_run = d.u64()?;
+            introduction.may_skip_runs = d.bool()?;
+            introduction.has_moved = d.bool()?;
+            let has_fork = d.bool()?;
+            introduction.fork = Some(decode_position(d)?).filter(|_| has_fork);
+        }
         Ok(introduction)
     }
 }

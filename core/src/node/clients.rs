@@ -84,7 +84,7 @@ impl Node {
             Admitted::HandOver => self.hand_over(turn, caller),
             Admitted::MoveLeader { target } => self.move_leader(turn, caller, target),
             Admitted::Status => {
-                let status = self.status(turn);
+                let status = self.status();
                 turn.reply(caller, Ok(Response::Status(status)));
             }
             Admitted::Defragment => {

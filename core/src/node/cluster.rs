@@ -29,6 +29,8 @@ pub(super) struct ClusterView {
     connections: BTreeMap<MemberId, Connection>,
     /// Members that missed a message from this one, and when. A later message from the member removes its entry.
     unreachable: BTreeMap<MemberId, Loss>,
+    /// Members that are connected, but have no vote until they have recovered. `trust` knows them.
+    pub in_doubt: Vec<MemberId>,
     /// Removed members that are still connected, until they have been sent the commit of their removal.
     pub leaving: Vec<MemberId>,
     /// The current leader with its term. The same member can lead two terms in succession, and lose requests in
@@ -65,6 +67,7 @@ impl ClusterView {
             silence_ns: config.election_timeout_ns(),
             connections: BTreeMap::new(),
             unreachable: BTreeMap::new(),
+            in_doubt: Vec::new(),
             leaving: Vec::new(),
             leader: None,
             leader_since: Instant(0),
@@ -98,6 +101,15 @@ impl ClusterView {
     pub fn connected_since(&self, member: MemberId, now: Instant) -> Option<Instant> {
         let connection = self.connections.get(&member)?;
         (now.since_ns(connection.last_message) <= self.silence_ns).then_some(connection.since)
+    }
+
+    /// The members to which there is a connection.
+    pub fn connected(&self, now: Instant) -> Vec<MemberId> {
+        self.connections
+            .keys()
+            .copied()
+            .filter(|member| self.connected_since(*member, now).is_some())
+            .collect()
     }
 
     /// A message to `member` was lost.
@@ -134,13 +146,16 @@ impl ClusterView {
         std::mem::replace(&mut self.leader, leader).map(|(before, _)| before)
     }
 
-    /// The voter that should lead next: one that responds to heartbeats, and of those the one connected for longest.
+    /// The voter that should lead next: one that responds to heartbeats and can vote, and of those the one connected
+    /// for longest.
     pub fn successor<'a>(&self, voters: impl Iterator<Item = &'a Member>, now: Instant) -> Option<MemberId> {
         let others = voters.map(|voter| voter.id).filter(|id| *id != self.id);
         // A member that stopped a moment ago still counts as connected, but has missed its last heartbeats.
         let is_silent = |id| {
             let silent_ns = now.since_ns(self.connections[&id].last_message);
-            self.is_unreachable(id) || silent_ns > PING_TICKS * self.heartbeat_ns
+            self.is_unreachable(id)
+                || self.in_doubt.contains(&id)
+                || silent_ns > PING_TICKS * self.heartbeat_ns
         };
         let connected = others.filter_map(|id| {
             let since = self.connected_since(id, now)?;

@@ -9,6 +9,7 @@ use crate::boundary::{FurtherOutput, Note};
 use crate::checkpoint::files::checkpoint_file;
 use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::txn::Ranges;
+use crate::verdict::Reason;
 
 /// How long a removed member continues to send messages, from which the others learn that its removal is committed.
 const LEAVE_NS: u64 = 1_000_000_000;
@@ -184,9 +185,9 @@ impl Node {
 
     /// Stops this member if the state contains a proposal of a later run of it: the disk was replaced by an older one,
     /// and the other members would drop its new proposals as repeats.
-    pub(super) fn detect_newer_run(&self, turn: &mut Turn<'_>) {
+    pub(super) fn detect_newer_run(&mut self, turn: &mut Turn<'_>) {
         if self.machine.state.seen.epoch(self.config.id()) > self.requests.epoch() {
-            turn.halt_for_lost_disk("a later run of this member has proposed entries in the log");
+            self.halt_for_loss(turn, Reason::LaterRun { witness: None });
         }
     }
 
@@ -229,7 +230,7 @@ impl Node {
             LEAVE_NS
         };
         if since_ns >= leave_ns && (self.consensus.is_dispensable() || since_ns >= timeout_ns) {
-            turn.halt("the member has been permanently removed from the cluster".to_owned());
+            turn.halt(Reason::Removed.to_string());
         }
     }
 }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use raft::StateRole;
 
 use super::LogProgress;
+use super::Node;
 use super::log_repair::LogRepair;
-use super::{Node, Turn};
 use crate::base::{Instant, MemberId, StreamId, WaiterId};
 use crate::cluster_version::ClusterVersion;
 use crate::read::MemoryUse;
@@ -91,7 +91,7 @@ pub const DISK_STALLED: &str = "the disk does not return a write of the log: it 
 
 impl Node {
     /// The Status response of the Maintenance service.
-    pub(super) fn status(&self, turn: &Turn<'_>) -> StatusResponse {
+    pub(super) fn status(&self) -> StatusResponse {
         let mut errors = Vec::new();
         if self.consensus.leader().is_none() {
             errors.push(Status::NoLeader.text().to_owned());
@@ -100,7 +100,7 @@ impl Node {
             errors.push(DISK_STALLED.to_owned());
         }
         errors.extend(self.etcd_move.problem().map(str::to_owned));
-        errors.extend(self.trust_problems(turn));
+        errors.extend(self.trust_problems());
         errors.extend(self.log_repair.map(LogRepair::problem));
         // etcd lists each alarm in the text format of protobuf.
         for (member, alarm) in &self.machine.state.alarms {

@@ -31,11 +31,11 @@ impl Node {
             FurtherInput::PeerEnded(member) => self.consensus.on_ended(member, Evidence::ClosedPort),
             FurtherInput::PeerDisconnected(member) => self.consensus.on_ended(member, Evidence::NoAnswer),
             FurtherInput::Ledger(contents) => self.on_ledger(contents),
-            FurtherInput::LedgerStored => self.trust.on_ledger_stored(),
+            FurtherInput::LedgerStored => self.on_ledger_stored(),
             FurtherInput::Introduced(introduction) => self.on_introduced(*introduction),
-            FurtherInput::AwaitObjections { wait_ns } => self.await_objections(wait_ns),
+            FurtherInput::AwaitObjections { wait_ns } => self.trust.await_objections(wait_ns),
             FurtherInput::MistakenForAnother(introduction) => self.on_mistaken_for_another(*introduction),
-            FurtherInput::LossAccepted(id) => self.on_loss_accepted(id),
+            FurtherInput::LossAccepted(id) => self.trust.on_loss_accepted(id),
             FurtherInput::DamagedLog(through) => {
                 self.log_repair = Some(LogRepair::new(through, self.consensus.last_index()));
             }

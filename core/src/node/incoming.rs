@@ -299,7 +299,7 @@ impl Checkpointing {
         match consensus.step_snapshot(incoming.from, *announcement, &conf_state(&state.members)) {
             Ok(true) => {}
             Ok(false) => return,
-            Err(error) => return turn.refuse(incoming.from, error),
+            Err(error) => return turn.note(Note::PeerRefused { from: incoming.from, what: error.what() }),
         }
         self.writing = Writing::Incoming(incoming);
     }

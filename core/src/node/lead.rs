@@ -101,6 +101,10 @@ impl Node {
         if target == self.config.id() {
             return turn.reply(caller, Ok(Response::MoveLeader));
         }
+        // Writes would wait for an election timeout, and the transfer would then fail.
+        if self.cluster.in_doubt.contains(&target) && !self.consensus.is_responding(target) {
+            return turn.reply(caller, Err(Status::Unhealthy));
+        }
         self.consensus.transfer_leader(target);
         let timeout = (turn.deadline, Status::TimeoutLeaderTransfer);
         self.requests.pending.wait(caller, Event::Leads(target), Ok(Response::MoveLeader), Some(timeout));
@@ -129,8 +133,9 @@ impl Node {
         self.requests.pending.wait(caller, Event::AnotherLeads, Ok(Response::MoveLeader), Some(timeout));
     }
 
-    /// On each tick: if Raft has abandoned the transfer of a handover, tries the next voter. Each is tried once.
-    pub(super) fn continue_handover(&mut self, turn: &Turn<'_>) {
+    /// On each tick: if Raft has abandoned the transfer of a handover, tries the next voter. Each is tried once, and
+    /// the handover fails when none is left.
+    pub(super) fn continue_handover(&mut self, turn: &mut Turn<'_>) {
         if self.requests.pending.is_awaited(Event::AnotherLeads)
             && self.consensus.is_leader()
             && !self.consensus.is_transferring()
@@ -141,6 +146,8 @@ impl Node {
             if let Some(successor) = self.cluster.successor(untried, turn.now) {
                 tried_successors.insert(successor);
                 self.consensus.transfer_leader(successor);
+            } else {
+                self.requests.pending.fail(turn, Event::AnotherLeads, Status::Unhealthy);
             }
         }
     }

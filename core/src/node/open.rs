@@ -7,10 +7,8 @@ use raft::eraftpb::ConfState;
 
 use super::auto_compaction::{AutoCompaction, AutoCompactor};
 use super::integrity::{Integrity, IntegrityChecks};
-use super::origin::Origin;
 use super::publish::Phase;
 use super::replay::Replay;
-use super::trust::Trust;
 use super::{Checkpointing, ClusterView, Node, Requests, StateMachine};
 use crate::admit::AdmitConfig;
 use crate::apply::members_after;
@@ -22,11 +20,12 @@ use crate::command::{Action, Command, CommandHeader};
 use crate::conf::{ConfChangeKind, ConfCommand, conf_state};
 use crate::members::Bootstrap;
 use crate::options::Options;
-use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, RaftBoot, RaftConfig};
+use crate::raft::{BOOTSTRAP_TERM, Consensus, Keep, LogStart, Position, RaftBoot, RaftConfig};
 use crate::recover::Found;
 use crate::seen::HistoryId;
 use crate::sizes::Sizes;
 use crate::state::{FIRST_STATE_VERSION, Fnv, STATE_VERSION, State};
+use crate::trust::{Origin, Settings, Trust};
 use crate::wal::{self, FrameWriter, Identity};
 use crate::watch::{WatchConfig, WatchHub};
 use crate::work::TurnWork;
@@ -112,6 +111,17 @@ impl Config {
         let Limits { log_tail_bytes_max, log_lag_bytes_max, .. } = self.limits;
         let tail_bytes_max = log_tail_bytes_max.min(SHORT_TAIL_BYTES.max(2 * state.kv.bytes()));
         Keep { tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
+    }
+
+    fn trust_settings(&self, run: u64) -> Settings {
+        Settings {
+            id: self.id(),
+            name: self.name.clone(),
+            client_urls: self.client_urls.clone(),
+            run,
+            heartbeat_ns: self.heartbeat_ns,
+            election_ticks: u64::from(self.election_ticks),
+        }
     }
 
     pub(super) fn election_timeout_ns(&self) -> u64 {
@@ -211,7 +221,7 @@ impl Node {
         let mut node = Node::open(config, boot, seed, now)?;
 
         if options.omits_cautious_start {
-            node.omit_cautious_start();
+            node.trust.omit_cautious_start();
         }
         options.inputs().for_each(|input| node.pass(input));
         Ok(node)
@@ -220,12 +230,13 @@ impl Node {
     /// Like [`open_with`](Node::open_with), with [`Options::minimal`].
     pub fn open(config: Config, boot: Boot, seed: u64, now: Instant) -> Result<Node, BootError> {
         let id = config.identity.member_id;
-        let was_restarted = !matches!(boot, Boot::Fresh(_));
-        let checkpoint_index = match &boot {
-            Boot::Fresh(_) => LogIndex(0),
-            Boot::Existing(found, _) | Boot::ForceNewCluster(found) => found.checkpoint_index(),
+        let found = match &boot {
+            Boot::Fresh(_) => None,
+            Boot::Existing(found, _) | Boot::ForceNewCluster(found) => Some(&**found),
         };
-        let mut origin = Origin::of(&boot);
+        let was_restarted = found.is_some();
+        let checkpoint_index = found.map_or(LogIndex(0), Found::checkpoint_index);
+        let mut origin = Origin::of(found);
         let (state, raft_boot) = start_from(boot, id, seed, &mut origin)?;
         origin.read_log(&state, &raft_boot.entries);
         if state.members.is_removed(id) {
@@ -251,7 +262,7 @@ impl Node {
         consensus.on_applied(state.applied, state.applied_term, config.keep(&state), |_| false);
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
-        let trust = Trust::new(origin, &state);
+        let trust = Trust::new(config.trust_settings(epoch), origin, &state);
         Ok(Node {
             phase: Phase::Starting { proposed_at: None },
             requests: Requests::new(&config, epoch, &consensus, seed),
@@ -440,6 +451,8 @@ fn force_new_cluster(
     if !changes.is_empty() {
         changes.insert(0, (wal::EntryKind::Normal, begin_history(id, origin.history(state), boot).encode()));
         origin.former_members = members.iter().cloned().collect();
+        let (index, term) = boot.entries.last().map_or(boot.truncated, |entry| (entry.index, entry.term));
+        origin.fork = Some(Position { term, index });
     }
     let kept = boot.entries.len();
     let last = boot.entries.last().map_or(boot.truncated.0, |entry| entry.index);

@@ -1,8 +1,11 @@
 //! Passes the messages of other members to the parts that they concern.
 
 use super::{Node, Turn, View};
-use crate::base::MemberId;
+use crate::base::{LogIndex, MemberId};
+use crate::boundary::Note;
 use crate::peer::{Caller, PeerMessage};
+use crate::raft::MessageError;
+use crate::verdict::Reason;
 
 impl Node {
     /// Messages to `member` may have been lost.
@@ -17,10 +20,21 @@ impl Node {
         self.consensus.report_unreachable(member);
     }
 
+    /// Drops a message that no correct member sends. If it shows that this member has lost entries, the member stops.
+    fn on_invalid_message(&mut self, turn: &mut Turn<'_>, from: MemberId, error: MessageError) {
+        match error {
+            MessageError::Lie(what) => turn.note(Note::PeerRefused { from, what }),
+            MessageError::LostEntries { commit, last } => {
+                let reason = Reason::LostEntries { committed: LogIndex(commit), last: LogIndex(last) };
+                self.halt_for_loss(turn, reason);
+            }
+        }
+    }
+
     pub(super) fn on_peer(&mut self, turn: &mut Turn<'_>, from: MemberId, message: PeerMessage) {
         if from == self.config.id()
             || self.machine.state.members.is_removed(from)
-            || self.has_other_history(from)
+            || self.trust.has_other_history(self.own(), from)
         {
             return;
         }
@@ -35,7 +49,7 @@ impl Node {
                     && self.consensus.is_valid(from, &message) => {}
             PeerMessage::Raft(message) => {
                 if let Err(error) = self.consensus.step(from, *message) {
-                    turn.refuse(from, error);
+                    self.on_invalid_message(turn, from, error);
                 }
             }
             PeerMessage::Ping => {

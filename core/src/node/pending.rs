@@ -158,6 +158,13 @@ impl Pending {
         self.callers.len() < before
     }
 
+    /// Responds to the callers that wait for an event that will not come.
+    pub fn fail(&mut self, turn: &mut Turn<'_>, event: Event, status: Status) {
+        for PendingCaller { caller, .. } in self.callers.extract_if(.., |pending| pending.event == event) {
+            turn.reply(caller, Err(status));
+        }
+    }
+
     /// Responds to the callers whose time has passed.
     pub fn expire(&mut self, turn: &mut Turn<'_>) {
         let now = turn.now;

@@ -210,6 +210,11 @@ impl Proposals {
         })
     }
 
+    /// Whether a proposal has got an id in this run.
+    pub fn has_begun(&self) -> bool {
+        self.counter > 0
+    }
+
     /// The counter that the next proposal will get.
     pub fn next_counter(&self) -> u64 {
         self.counter + 1

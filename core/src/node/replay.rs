@@ -51,6 +51,13 @@ impl Replay {
         index <= self.committed
     }
 
+    /// Gives the run of the reported size the epoch by which the state knows it.
+    pub fn rename_reported_run(&mut self, public_epoch: impl Fn(u64) -> u64) {
+        if let Some(reported) = &mut self.reported_size {
+            reported.epoch = public_epoch(reported.epoch);
+        }
+    }
+
     /// Whether entries of earlier runs are being applied.
     pub fn is_applying(&self) -> bool {
         matches!(self.stage, Stage::Applying { .. })

@@ -1,9 +1,8 @@
 //! The turn in progress: its time and its effects.
 
 use crate::base::{Instant, MemberId, WaiterId};
-use crate::boundary::{Effect, Note, OUTDATED_DATA};
+use crate::boundary::{Effect, Note};
 use crate::peer::{Caller, DataHash, PeerMessage, PeerResponse};
-use crate::raft::MessageError;
 use crate::read::ReadResult;
 use crate::request::Response;
 use crate::sizes::Sizes;
@@ -64,21 +63,6 @@ impl<'a> Turn<'a> {
     pub fn halt(&mut self, why: String) {
         self.is_halted = true;
         self.effects.push(Effect::Halt { why });
-    }
-
-    /// Drops a message that no correct member sends. If it shows that this member has lost entries, the member stops.
-    pub fn refuse(&mut self, from: MemberId, error: MessageError) {
-        match error {
-            MessageError::Lie(what) => self.note(Note::PeerRefused { from, what }),
-            MessageError::LostEntries { commit, last } => self.halt_for_lost_disk(&format!(
-                "the cluster relies on this member for entry {commit}, but its log ends at {last}"
-            )),
-        }
-    }
-
-    /// Stops this member, because its data is older than the cluster knows it to be.
-    pub fn halt_for_lost_disk(&mut self, why: &str) {
-        self.halt(format!("{why}: {OUTDATED_DATA}"));
     }
 }
 

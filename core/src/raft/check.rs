@@ -23,6 +23,16 @@ pub enum MessageError {
     LostEntries { commit: u64, last: u64 },
 }
 
+impl MessageError {
+    /// What the message contains, for the log.
+    pub(crate) fn what(self) -> &'static str {
+        match self {
+            MessageError::Lie(what) => what,
+            MessageError::LostEntries { .. } => "a commit index beyond the end of the log",
+        }
+    }
+}
+
 /// The state of the receiver of a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Receiver {

@@ -1,4 +1,4 @@
-//! Keeps a member from counting in Raft while it may have forgotten votes or entries. `node::trust` decides when.
+//! Keeps a member from counting in Raft while it may have forgotten votes or entries. `trust` decides when.
 //!
 //! For Raft, all of this is a loss of messages, so it cannot break a guarantee.
 
@@ -23,15 +23,27 @@ pub(crate) struct Position {
 pub(crate) struct Restraint {
     /// It takes no part in Raft.
     pub is_absent: bool,
+    /// It may have voted in this term, so it gives no further vote there, and refuses the leaders of earlier terms.
+    pub voted_in: Term,
     /// It may have acknowledged entries up to here, so it votes as if it still had them.
     pub promised: Position,
     /// Another member has a log up to here, so it supports no candidate with an older one.
     pub preferred: Position,
 }
 
+impl Restraint {
+    pub const ABSENT: Restraint = Restraint {
+        is_absent: true,
+        voted_in: Term(0),
+        promised: Position { term: Term(0), index: LogIndex(0) },
+        preferred: Position { term: Term(0), index: LogIndex(0) },
+    };
+}
+
 impl Consensus {
     pub(crate) fn restrain(&mut self, restraint: Restraint) {
         self.restraint = restraint;
+        self.assume_vote_in(restraint.voted_in);
 
         let takes_part = self.role() != StateRole::Follower || self.leader().is_some();
         if restraint.is_absent && takes_part && !self.detached {
@@ -39,18 +51,20 @@ impl Consensus {
         }
     }
 
-    /// Gives up all votes up to `term`, and refuses the leaders of earlier terms.
-    pub(crate) fn assume_vote_in(&mut self, term: Term) {
-        if term <= BOOTSTRAP_TERM || term < self.term() || self.detached {
+    fn assume_vote_in(&mut self, term: Term) {
+        if !self.may_vote_in(term) {
             return;
         }
 
         if term > self.term() {
             self.become_follower(term);
         }
-        if self.raw.raft.vote == INVALID_ID {
-            self.raw.raft.vote = UNKNOWN_VOTE;
-        }
+        self.raw.raft.vote = UNKNOWN_VOTE;
+    }
+
+    fn may_vote_in(&self, term: Term) -> bool {
+        let is_open = term > self.term() || (term == self.term() && self.raw.raft.vote == INVALID_ID);
+        is_open && term > BOOTSTRAP_TERM && !self.detached
     }
 
     fn become_follower(&mut self, term: Term) {
@@ -109,8 +123,8 @@ impl Consensus {
         self.is_absent() || self.last_position() < self.restraint.promised
     }
 
-    /// Whether the disk has this member's term and vote, and a log that is as up to date as `position`.
-    pub(crate) fn has_stored(&self, position: Position) -> bool {
+    /// Whether the disk rules out a further vote in `term`, and has a log that is as up to date as `position`.
+    pub(crate) fn has_stored(&self, term: Term, position: Position) -> bool {
         let raft = &self.raw.raft;
         let framed = &self.raw.store().hard;
         let has_vote = framed.term == raft.term && framed.vote == raft.vote && self.is_vote_durable();
@@ -118,7 +132,7 @@ impl Consensus {
         // Under steady writes, the end of the log is never durable, but applied entries are.
         let is_idle = self.is_settled() && !self.raw.has_ready();
         let durable = if is_idle { self.last_index() } else { LogIndex(raft.raft_log.applied) };
-        has_vote && self.position_of(durable).unwrap_or_default() >= position
+        has_vote && !self.may_vote_in(term) && self.position_of(durable).unwrap_or_default() >= position
     }
 
     pub(crate) fn last_position(&self) -> Position {

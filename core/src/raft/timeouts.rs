@@ -1,6 +1,7 @@
 //! Ticks, and the elections that they start.
 
 use super::{BOOTSTRAP_TERM, Consensus, mix};
+use crate::base::MemberId;
 
 impl Consensus {
     /// One heartbeat interval has passed.
@@ -36,6 +37,12 @@ impl Consensus {
             let heard = self.raw.raft.prs().iter().filter(|(_, progress)| progress.recent_active);
             self.counted_followers.extend(heard.map(|(id, _)| *id));
         }
+    }
+
+    /// On a leader: whether `member` has lately responded to an append or a heartbeat.
+    pub(crate) fn is_responding(&self, member: MemberId) -> bool {
+        let is_active = self.raw.raft.prs().get(member.0).is_some_and(|progress| progress.recent_active);
+        is_active || self.counted_followers.contains(&member.0)
     }
 
     /// Starts an election of the only voter as soon as its log is durable. No other member can be elected, so there is

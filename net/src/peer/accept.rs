@@ -73,14 +73,13 @@ impl PeerService {
         let greeting =
             self.shared.introductions.meet(from, introduction).await.map_err(Status::unavailable)?;
 
-        // A removal means nothing in another history.
-        let is_foreign = matches!(greeting.objection, Some(Objection::OtherHistory | Objection::Diverged));
-        if self.shared.is_removed(from) && !is_foreign {
+        if self.shared.is_removed(from) && !greeting.is_stranger {
             report(SENDER_REMOVED);
             return Err(Status::failed_precondition(REMOVED));
         }
 
-        let why = greeting.objection.map(|objection| objection.to_string()).inspect(|why| report(why));
+        let objection = greeting.objection.or(greeting.is_stranger.then_some(Objection::Diverged));
+        let why = objection.map(|objection| objection.to_string()).inspect(|why| report(why));
         let unreachable = why.map(|why| Unreachable { url: String::new(), why });
         Ok(PeerFrame { unreachable, ..self.shared.hello(from, hello.kind, greeting.introduction) })
     }
@@ -144,9 +143,15 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(Box::pin(Frames(response_frames))))
     }
 
-    async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
+    async fn members(&self, request: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
+        let mut introduction = None;
+        if let Some(asker) = members::asker_of(&request) {
+            let greeting = self.shared.introductions.meet(asker, None).await;
+            introduction = greeting.map_err(Status::unavailable)?.introduction;
+        }
+
         let roster = self.shared.roster.borrow();
-        let members = members::encode(&roster.members);
+        let members = [members::encode(&roster.members), introduction.unwrap_or_default()].concat().into();
         let removed = roster.removed.iter().map(|id| id.0).collect();
         let cluster_id = self.shared.identity.cluster_id.0;
         Ok(Response::new(MembersResponse { cluster_id, members, removed }))

@@ -35,6 +35,8 @@ pub struct Meeting {
 pub struct Greeting {
     pub introduction: Option<Bytes>,
     pub objection: Option<Objection>,
+    /// Whether the id of that member was removed, but nothing shows that it belongs to this history.
+    pub is_stranger: bool,
 }
 
 impl Introductions {

@@ -1,5 +1,8 @@
 //! The list of members, requested from another member. A joining member requests it over gRPC rather than from
 //! `/members`, so that the simulated transport carries it too.
+//!
+//! A member that has data names itself in the request. An introduction then follows the list, and shows whether that
+//! list belongs to its own history.
 
 use std::time::Duration;
 
@@ -8,13 +11,18 @@ use holdfast_api::proto::holdfast::peer_client::PeerClient;
 use holdfast_api::proto::holdfast::{MembersRequest, MembersResponse};
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
+use holdfast_core::introduction::Introduction;
 use holdfast_core::peer::{decode_member, encode_member};
 use holdfast_core::request::Member;
 use tokio::time::timeout;
+use tonic::Request;
 
 use super::transport::PeerTransport;
 #[cfg(not(madsim))]
 use crate::from_etcd::{Client, RequestError, is_etcd};
+
+/// The metadata with the id of the member that asks, in hexadecimal. Earlier releases neither send nor read it.
+const ASKER_KEY: &str = "holdfast-asking-member";
 
 /// The members of a cluster, as one of them reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +37,28 @@ pub struct MemberList {
 }
 
 impl MemberList {
-    pub(super) fn decode(response: MembersResponse) -> Result<MemberList, String> {
-        let members = decode(response.members).map_err(|error| error.0.to_owned())?;
+    pub(super) fn decode(response: MembersResponse) -> Result<(MemberList, Option<Introduction>), String> {
+        let (members, introduction) = decode(response.members).map_err(|error| error.0.to_owned())?;
         let removed = response.removed.into_iter().map(MemberId).collect();
-        Ok(MemberList { cluster_id: ClusterId(response.cluster_id), members, removed, has_etcd: false })
+        let cluster_id = ClusterId(response.cluster_id);
+        Ok((MemberList { cluster_id, members, removed, has_etcd: false }, introduction))
     }
+}
+
+/// A request for the list, and for an introduction to `asker`.
+pub(super) fn request_of(asker: Option<MemberId>) -> Request<MembersRequest> {
+    let mut request = Request::new(MembersRequest {});
+    if let Some(asker) = asker {
+        request
+            .metadata_mut()
+            .insert(ASKER_KEY, format!("{asker:x}").parse().expect("it consists of digits"));
+    }
+    request
+}
+
+pub(super) fn asker_of(request: &Request<MembersRequest>) -> Option<MemberId> {
+    let id = request.metadata().get(ASKER_KEY)?.to_str().ok()?;
+    u64::from_str_radix(id, 16).ok().map(MemberId)
 }
 
 /// Requests the list of members from the member at `url`. The timeout `time_limit` begins when the addresses of its
@@ -43,18 +68,30 @@ pub async fn request_members(
     url: &str,
     time_limit: Duration,
 ) -> Result<MemberList, String> {
+    request_members_as(None, transport, url, time_limit).await.map(|(list, _)| list)
+}
+
+/// Like `request_members`. Also returns the introduction of that member to `asker`, if it sends one.
+#[doc(hidden)]
+pub async fn request_members_as(
+    asker: Option<MemberId>,
+    transport: &PeerTransport,
+    url: &str,
+    time_limit: Duration,
+) -> Result<(MemberList, Option<Introduction>), String> {
     let target = transport.look_up(url).await?;
     let request = async {
         let channel = transport.connect(&target).await?;
-        let response = PeerClient::new(channel).members(MembersRequest {}).await;
+        let response = PeerClient::new(channel).members(request_of(asker)).await;
         MemberList::decode(response.map_err(|status| super::dial::reason(&status))?.into_inner())
     };
     #[cfg(not(madsim))]
     let request = async {
         match request.await {
-            Err(_) if is_etcd(transport, url).await => {
-                request_from_etcd(transport, url).await.map_err(|error| error.to_string())
-            }
+            Err(_) if is_etcd(transport, url).await => request_from_etcd(transport, url)
+                .await
+                .map(|list| (list, None))
+                .map_err(|error| error.to_string()),
             result => result,
         }
     };
@@ -78,12 +115,13 @@ pub fn encode(members: &[Member]) -> Bytes {
     buffer.freeze()
 }
 
-fn decode(bytes: Bytes) -> Result<Vec<Member>, DecodeError> {
+fn decode(bytes: Bytes) -> Result<(Vec<Member>, Option<Introduction>), DecodeError> {
     let mut d = Decoder(bytes);
     let len = d.list_len()?;
     let members = (0..len).map(|_| decode_member(&mut d)).collect::<Result<_, _>>()?;
-    d.finish()?;
-    Ok(members)
+
+    let introduction = Some(d.0).filter(|rest| !rest.is_empty()).map(Introduction::decode).transpose()?;
+    Ok((members, introduction))
 }
 
 #[cfg(test)]
@@ -100,7 +138,10 @@ mod tests {
             ..Member::default()
         };
         let members = vec![member(1, "one"), member(2, "")];
-        assert_eq!(decode(encode(&members)), Ok(members));
+        assert_eq!(decode(encode(&members)), Ok((members.clone(), None)));
+
+        let introduced = [encode(&members), Introduction::default().encode()].concat();
+        assert_eq!(decode(introduced.into()), Ok((members, Some(Introduction::default()))));
         assert!(decode(Bytes::from_static(b"\x02\0\0\0")).is_err());
     }
 }

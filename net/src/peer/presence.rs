@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use holdfast_api::proto::holdfast::MembersRequest;
 use holdfast_api::proto::holdfast::peer_client::PeerClient;
 use holdfast_core::base::MemberId;
+use holdfast_core::introduction::Introduction;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use super::{MemberList, PeerTransport, dial};
+use super::{MemberList, PeerTransport, dial, members};
 
 /// The metadata with the name of a waiting host. With an old DNS record, another host may respond than was meant.
 const EMPTY_KEY: &str = "holdfast-empty-host-bin";
@@ -37,23 +37,37 @@ pub enum Presence {
 
 /// Asks the host `name` at `url`.
 pub async fn probe(transport: &PeerTransport, name: &str, url: &str) -> Presence {
+    probe_as(None, transport, name, url).await.0
+}
+
+/// Like `probe`. Also returns the introduction of the host's member to `asker`, if it sends one.
+#[doc(hidden)]
+pub async fn probe_as(
+    asker: Option<MemberId>,
+    transport: &PeerTransport,
+    name: &str,
+    url: &str,
+) -> (Presence, Option<Introduction>) {
     let has_name = |status: &Status, key| {
         let reported = status.metadata().get_bin(key).and_then(|value| value.to_bytes().ok());
         reported.is_some_and(|reported| reported == name)
     };
     let request = async {
         let channel = transport.connect(&transport.look_up(url).await?).await?;
-        match PeerClient::new(channel).members(MembersRequest {}).await {
-            Ok(response) => MemberList::decode(response.into_inner()).map(Presence::Member),
-            Err(status) if has_name(&status, EMPTY_KEY) => Ok(Presence::Empty),
+        match PeerClient::new(channel).members(members::request_of(asker)).await {
+            Ok(response) => MemberList::decode(response.into_inner())
+                .map(|(list, introduction)| (Presence::Member(list), introduction)),
+            Err(status) if has_name(&status, EMPTY_KEY) => Ok((Presence::Empty, None)),
             Err(status) if has_name(&status, OUTDATED_KEY) => {
-                Ok(lost_member(&status).map_or(Presence::Outdated, Presence::Lost))
+                Ok((lost_member(&status).map_or(Presence::Outdated, Presence::Lost), None))
             }
             Err(status) => Err(dial::reason(&status)),
         }
     };
     let response = timeout(PROBE_TIMEOUT, request).await;
-    response.unwrap_or_else(|_| Err("no response in time".to_owned())).unwrap_or_else(Presence::Silent)
+    response
+        .unwrap_or_else(|_| Err("no response in time".to_owned()))
+        .unwrap_or_else(|why| (Presence::Silent(why), None))
 }
 
 fn lost_member(status: &Status) -> Option<MemberId> {

@@ -26,6 +26,7 @@ pub mod streams;
 mod timeline;
 mod traced_waits;
 mod usage;
+mod verdict_log;
 
 #[doc(hidden)]
 pub use crate::host::worker;

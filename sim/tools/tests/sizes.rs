@@ -21,7 +21,7 @@ const CONSTANTS: [(&str, &[&str]); 12] = [
     ),
     (
         "It bounds what members tell and keep of each other.",
-        &["DISTANCE_MAX", "EARLIER_RUNS_MAX", "FINGERPRINTS_MAX", "UNKNOWN_MEMBERS_MAX"],
+        &["DISTANCE_MAX", "EARLIER_RUNS_MAX", "FINGERPRINTS_MAX", "PROCESSES_MAX", "UNKNOWN_MEMBERS_MAX"],
     ),
     ("It describes how memory is allocated.", &["BATCH_BYTES", "STEP_BYTES_MAX", "STEP_BYTES_MIN"]),
     (

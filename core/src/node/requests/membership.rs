@@ -141,8 +141,11 @@ pub(super) fn check_strict(
 
     let others = view.state.members.iter().map(|member| member.id);
     // A member whose connection has broken may be down or not. So it counts as connected, but not for long enough.
-    // For its own removal that does not matter, since only the others have to be healthy.
-    let is_doubtful = |id| cluster.is_unreachable(id) && *change != ConfChangeKind::Remove(id);
+    // So does one that cannot vote. For its own removal that does not matter, since only the others have to be healthy.
+    let is_doubtful = |id| {
+        (cluster.is_unreachable(id) || cluster.in_doubt.contains(&id))
+            && *change != ConfChangeKind::Remove(id)
+    };
     let connected_since =
         |id| cluster.connected_since(id, now).map(|since| if is_doubtful(id) { now } else { since });
     let since: BTreeMap<MemberId, Instant> =

@@ -21,8 +21,8 @@ const LAG_MAX: u64 = 5000;
 /// Source: etcd 3.7.4 server/etcdserver/api/rafthttp/probing_status.go, which logs a larger difference between members.
 const CLOCKS_APART_MAX_MS: i64 = 1000;
 
-/// How the sentence of a member ends that doubts its log.
-const MAY_LACK_WRITES: &str = "so it may lack acknowledged writes";
+/// A part of the sentence of each member that doubts its log.
+const MAY_LACK_WRITES: &str = "may lack acknowledged writes";
 
 /// The kinds of problems that a member describes itself, each with the beginning of its sentences in a status.
 const DESCRIBED: [(&str, &str); 3] = [
@@ -76,19 +76,26 @@ fn no_leader(overview: &Overview) -> Option<Problem> {
     let count = voters().count();
     let running = voters().filter(|view| view.report.is_ok()).count();
     let majority = count / 2 + 1;
-    let is_reason =
-        |error: &String| error.ends_with(MAY_LACK_WRITES) || described_kind(error) == Some("history");
-    let has_own_reason =
-        |view: &MemberView| view.report.as_ref().is_ok_and(|it| it.status.errors.iter().any(is_reason));
+    let reports = |view: &MemberView, is_meant: fn(&str) -> bool| {
+        view.report.as_ref().is_ok_and(|it| it.status.errors.iter().any(|error| is_meant(error)))
+    };
+    let in_doubt = voters().filter(|view| reports(view, |error| error.contains(MAY_LACK_WRITES))).count();
+    let has_refusal = voters().any(|view| reports(view, |error| described_kind(error) == Some("history")));
+
     let advice = if running < majority {
         format!(
             "{running} of {count} voting members respond, and {majority} must. Start the others, with their data \
-             directories."
+             directories. If that data is lost for good, see docs/operate/clustering.md#after-the-loss-of-a-majority."
         )
-    } else if voters().any(has_own_reason) {
-        "Enough members respond, but not all of them count, for the reasons below. If one waits for a member that is \
-         gone for good, see `holdfastutl accept-loss`."
+    } else if has_refusal {
+        "Enough members respond, but some refuse each other. They name the reasons and the next step below."
             .to_owned()
+    } else if in_doubt > 0 {
+        format!(
+            "{running} of {count} voting members respond, but only {} can vote, and {majority} must. The others name \
+             the reasons and the next step below.",
+            running - in_doubt
+        )
     } else {
         "Enough members respond, so an election is in progress, or the connections between them fail or are too slow: \
          their logs name the URLs that fail. A slow disk or an expired certificate has the same effect."

@@ -10,16 +10,18 @@ use std::path::Path;
 
 use bytes::Bytes;
 use holdfast_core::Options;
+use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Limits;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::checkpoint::{self, Checkpoints};
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::lease::ttl_min_s;
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{BootError, Config, Node, PastSize};
+use holdfast_core::node::{BootError, Config, Node, PastSize, Remains};
 use holdfast_core::recover::{self, EarlierRuns, Found, Loss, RecoverError, Recovered};
 use holdfast_core::request::Member;
 use holdfast_core::state::STATE_VERSION;
+use holdfast_core::verdict::Verdict;
 use holdfast_core::wal::seal::Tail;
 use holdfast_core::wal::{Dropped, Identity, Layout, watermark};
 use holdfast_incident::recording::Opening;
@@ -34,6 +36,7 @@ use crate::disk::read_ahead::ReadAhead;
 pub use crate::host::Progress;
 use crate::logs::manual::{DAMAGED_FILES, WRONG_LOG};
 use crate::member::run::Host;
+use crate::peers::forced::Responder;
 use crate::peers::join::{self, FirstStart, Joined};
 #[cfg(not(madsim))]
 use crate::peers::{discovery, names, srv};
@@ -130,14 +133,22 @@ pub enum Stored {
 }
 
 impl Stored {
-    /// `None`: a host of the `--members-file` reports that this member has been removed.
+    /// `None`: the hosts of the `--members-file` show that its own history has removed this member.
     pub async fn unless_removed(
         self,
         settings: &ClusterSettings,
         transport: &PeerTransport,
     ) -> Option<Stored> {
         let (Some(file), Some(own)) = (&settings.members_file, self.identity()) else { return Some(self) };
-        (!members_file::is_removed(file, settings, own, transport).await).then_some(self)
+        let reports = members_file::reports(file, settings, own, transport).await;
+
+        let verdict = match &self {
+            Stored::Member(opened) => Some(opened.node.verdict_before_start(&reports)),
+            Stored::Nothing(_) => Remains::new(own.member_id, None).verdict(&reports),
+        };
+        let Some(Verdict::SetAside(grounds)) = verdict else { return Some(self) };
+        warn!(reason = %grounds.reason, "this host sets its data aside, and joins as a new member");
+        None
     }
 
     /// `None`: the directory has no log.
@@ -225,7 +236,13 @@ pub(super) async fn open_with<D: Disk, C>(
     let recovered = match stored {
         Stored::Member(opened) => {
             let former = opened.node.former_members().to_vec();
-            let running = forced::running_members(&config.cluster, opened.identity, &former, transport).await;
+            let responders =
+                forced::responding_members(&config.cluster, opened.identity, &former, transport).await;
+
+            let counts = |other: &&Responder| {
+                other.introduction.as_ref().is_none_or(|it| opened.node.counts_as_running(it))
+            };
+            let running: Vec<MemberId> = responders.iter().filter(counts).map(|other| other.id).collect();
             opened.node.check_forced_start(&running).map_err(join::Refusal::MajorityRuns)?;
             return Ok(*opened);
         }

@@ -11,6 +11,7 @@ use ahash::HashMap;
 use holdfast_core::base::{Instant, LogIndex, WaiterId};
 use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, Input, Note};
 use holdfast_core::node::{AutoCompaction, PastSize};
+use holdfast_core::verdict::Verdict;
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 use holdfast_net::core_handle::{CoreHandle, Inbound, Inbox, ReplyBatch};
 use holdfast_net::peer::PeerEvent;
@@ -158,6 +159,11 @@ impl<C: MemberClock> CoreLoop<C> {
         }
     }
 
+    /// Has the verdict of the node once the loop has ended.
+    pub(super) fn last_verdict(&self) -> tokio::sync::watch::Receiver<Verdict> {
+        self.recovery.last_verdict.subscribe()
+    }
+
     /// Runs until `Event::Stop`. Callers that are still waiting then receive `Status::Stopped`.
     /// Errors: the node halted or the disk failed. Nothing was acknowledged after that.
     pub async fn run(mut self) -> Result<(), ExitReason> {
@@ -165,6 +171,7 @@ impl<C: MemberClock> CoreLoop<C> {
         if let (Err(reason), Some(timeline)) = (&ended, &mut self.node.timeline) {
             timeline.fail(reason.to_string());
         }
+        self.recovery.on_end(&self.node);
         ended
     }
 
@@ -253,7 +260,7 @@ impl<C: MemberClock> CoreLoop<C> {
                 self.node.pass(round_trip);
             }
             self.parts.peers.update_members(&self.node);
-            self.recovery.renew_introductions(&self.node);
+            self.recovery.on_tick(&self.node, now);
             self.contact.on_tick(now, self.was_leader_known, &mut self.parts.journal);
             self.next_tick.0 += self.parts.tick_ns;
             if now.0 > self.next_tick.0 + self.parts.tick_ns && self.parts.metrics.raft.is_leader.get() == 1 {
@@ -409,7 +416,7 @@ impl<C: MemberClock> CoreLoop<C> {
             }
             Effect::Note(note) => self.on_note(&note),
             Effect::Halt { .. } if self.is_removed => return Err(ExitReason::Removed),
-            Effect::Halt { why } => return Err(ExitReason::of_halt(why)),
+            Effect::Halt { why } => return Err(ExitReason::of_halt(why, self.node.verdict())),
         }
         Ok(())
     }

@@ -6,13 +6,14 @@
 use holdfast_api::file_owner::{FileOwner, HEAD_LEN};
 use holdfast_core::boundary::Limits;
 use holdfast_core::checkpoint::Fault;
-use holdfast_core::node::BootError;
+use holdfast_core::node::{BootError, Remains};
 use holdfast_core::recover::{Listed, Loss, ReadWith, RecoverError, Recovered, is_own_file};
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{HeaderError, Identity, Why, watermark};
 
 use super::boot::StartError;
 use crate::disk::Disk;
+use crate::disk::ledger_writer::read_ledger;
 pub use crate::peers::members_file::damaged::{ForeignData, wait_for_removal};
 
 /// Whether a start was refused for a wrong checksum, a missing or shortened file, or a log that ends too early.
@@ -58,6 +59,11 @@ pub fn proven_owner(disk: &impl Disk) -> Option<Identity> {
     let mut owners = heads.filter_map(|head| FileOwner::of(&head));
     let FileOwner::Member(first) = owners.next()? else { return None };
     owners.all(|owner| owner == FileOwner::Member(first)).then_some(first)
+}
+
+/// What the files of the member `owner` still show of its history.
+pub fn remains(owner: Identity, disk: &impl Disk) -> Remains {
+    Remains::new(owner.member_id, read_ledger(disk))
 }
 
 #[cfg(all(test, not(madsim)))]

@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::{FurtherInput, FurtherOutput};
+use holdfast_core::verdict::Verdict;
+use holdfast_core::{FurtherInput, FurtherOutput, Instant};
 use holdfast_net::peer::{Greeting, Introductions, Meeting};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use super::observed_node::ObservedNode;
+use super::verdict_log::VerdictLog;
 use crate::config::{ServerConfig, Url};
 use crate::metrics::DiskMetrics;
 
@@ -29,6 +31,9 @@ pub struct RecoveryQueues {
     pub inputs: mpsc::UnboundedReceiver<FurtherInput>,
     pub ledger: mpsc::UnboundedSender<Bytes>,
     pub metrics: DiskMetrics,
+    pub verdicts: VerdictLog,
+    /// Receives the last verdict when the core loop ends.
+    pub last_verdict: watch::Sender<Verdict>,
 }
 
 impl RecoveryQueues {
@@ -52,11 +57,18 @@ impl RecoveryQueues {
         }
     }
 
-    /// On each tick: renews the introductions that the probes of connections carry.
-    pub fn renew_introductions(&self, node: &ObservedNode) {
+    /// Renews the introductions that the probes of connections carry, and reports the verdict.
+    pub fn on_tick(&mut self, node: &ObservedNode, now: Instant) {
         let others = node.state().members.iter().map(|member| member.id).filter(|id| *id != node.id());
         self.introductions.publish(others.map(|id| (id, node.introduction(id).encode())).collect());
+
         self.metrics.in_doubt.set(i64::from(node.is_in_doubt()));
+        self.metrics.others_in_doubt.set(node.members_in_doubt().collect());
+        self.verdicts.follow(node.verdict(), now);
+    }
+
+    pub fn on_end(&self, node: &ObservedNode) {
+        self.last_verdict.send_replace(node.verdict().clone());
     }
 
     pub fn on_output(&self, output: &FurtherOutput) {
@@ -65,11 +77,6 @@ impl RecoveryQueues {
                 // The writer ends only after the core loop.
                 self.ledger.send(contents.clone()).ok();
             }
-            FurtherOutput::Doubting(reason) => warn!(
-                reason,
-                "this member does not count in the cluster yet; if a member is gone for good, see `holdfastutl \
-                 accept-loss`"
-            ),
             FurtherOutput::DoubtEnded { is_proved: true, .. } => {
                 info!("this member has all that it may have acknowledged, and counts in the cluster again");
             }
@@ -119,11 +126,13 @@ fn meet(node: &mut ObservedNode, Meeting { member, introduction, is_misdirected,
     }
 
     let objection = introduction.as_ref().and_then(|other| node.judge(other).err());
+    let is_removed = node.state().members.is_removed(member);
+    let is_stranger = is_removed && introduction.as_ref().is_some_and(|other| !node.confirms_removal(other));
     let own = node.introduction(member).encode();
     if let Some(other) = introduction {
         node.pass(FurtherInput::Introduced(Box::new(other)));
     }
 
     // The connection may have ended.
-    reply.send(Greeting { introduction: Some(own), objection }).ok();
+    reply.send(Greeting { introduction: Some(own), objection, is_stranger }).ok();
 }

@@ -7,10 +7,11 @@ use futures_util::future::join;
 use holdfast_api::clock::WallClock;
 use holdfast_api::server_info::SLOW_FLUSH_KEY;
 use holdfast_core::Options;
-use holdfast_core::boundary::{Limits, OUTDATED_DATA};
+use holdfast_core::boundary::Limits;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::node::{AutoCompaction, Node};
 use holdfast_core::request;
+use holdfast_core::verdict::Verdict;
 use holdfast_core::wal::Identity;
 use holdfast_core::wal::LayoutConfig;
 use holdfast_incident::event::Run;
@@ -26,6 +27,7 @@ use tokio::time::Instant as Clock;
 use super::memory::MemoryKeeper;
 use super::options::node_options;
 use super::recovery::RecoveryQueues;
+use super::verdict_log::VerdictLog;
 use crate::config::ServerConfig;
 use crate::disk::Disk;
 use crate::disk::checkpoint_writer::CheckpointWriter;
@@ -142,6 +144,7 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     let assembled = assemble(config, limits, host, stored).await?;
     let Assembled { core_handle, identity, metrics, events, published, core, writers, guards, links } =
         assembled;
+    let last_verdict = core.last_verdict();
     let Writers { log, spares, watermark, checkpoints } = writers;
     let Guards { ledger, scrubber, scrub_requests } = guards;
     let reads_back = Arc::clone(&scrubber.has_found_damage);
@@ -172,8 +175,10 @@ pub async fn start_from<D: Disk, C: MemberClock>(
     .map_err(StartError::Thread)?;
     let mut core = worker::start("core", move || core.run()).map_err(StartError::Thread)?;
     if let Some(reconciler) = reconciler {
-        core = worker::start_with_sockets("members-file", move || reconcile(reconciler, identity, core))
-            .map_err(StartError::Thread)?;
+        core = worker::start_with_sockets("members-file", move || {
+            reconcile(reconciler, identity, core, last_verdict)
+        })
+        .map_err(StartError::Thread)?;
     }
     Ok(Member { core_handle, identity, metrics, events, core, watermark, published })
 }
@@ -184,6 +189,7 @@ async fn reconcile(
     reconciler: Reconciler,
     identity: Identity,
     mut core: Worker<Result<(), ExitReason>>,
+    last_verdict: watch::Receiver<Verdict>,
 ) -> Result<(), ExitReason> {
     let ended = tokio::select! {
         biased;
@@ -191,10 +197,10 @@ async fn reconcile(
         () = reconciler.run() => core.ended.await,
     };
     let result = ended.expect("the core loop does not panic");
-    if let Err(ExitReason::Halted(why)) = &result
-        && let Some(reason) = why.strip_suffix(&format!(": {OUTDATED_DATA}"))
-    {
-        tracing::warn!(reason, "this member has outdated data, and waits to be replaced");
+
+    let verdict = last_verdict.borrow().clone();
+    if let Some(grounds) = verdict.grounds().filter(|_| verdict.allows_replacement()) {
+        tracing::warn!(reason = %grounds.reason, "this member has outdated data, and waits to be replaced");
         if reconciler.wait_for_removal(identity).await {
             return Err(ExitReason::Removed);
         }
@@ -316,7 +322,15 @@ fn new_guards<D: Disk>(
     };
 
     let (introductions, meetings) = Introductions::new();
-    let queues = RecoveryQueues { introductions, meetings, inputs: input_queue, ledger: contents, metrics };
+    let queues = RecoveryQueues {
+        introductions,
+        meetings,
+        inputs: input_queue,
+        ledger: contents,
+        metrics,
+        verdicts: VerdictLog::default(),
+        last_verdict: watch::Sender::default(),
+    };
     (Guards { ledger, scrubber, scrub_requests }, queues)
 }
 

@@ -65,7 +65,7 @@ impl TracedWaits {
 
         for output in outputs {
             if let FurtherOutput::EntryApplied(entry) = output
-                && (entry.header.id.member, entry.header.id.epoch) == (node.id(), node.epoch())
+                && (entry.header.id.member, entry.header.id.epoch) == (node.id(), node.proposal_epoch())
                 && let Some(waiter) = self.proposed.remove(&entry.header.id.counter)
             {
                 self.on_applied(waiter, entry.index);

@@ -4,7 +4,9 @@ mod slow_flushes;
 
 use std::time::Duration;
 
+use holdfast_core::base::MemberId;
 use prometheus::{Histogram, IntCounter, IntGauge};
+use tokio::sync::watch;
 
 use super::Registrar;
 use slow_flushes::SlowFlushes;
@@ -20,6 +22,7 @@ pub struct DiskMetrics {
     pub damaged_checkpoints: IntCounter,
     pub(crate) damaged_logs: IntCounter,
     pub(crate) in_doubt: IntGauge,
+    pub(crate) others_in_doubt: MembersInDoubt,
     pub(crate) slow_flushes: SlowFlushes,
     commit_seconds: Histogram,
     snapshot_seconds: Histogram,
@@ -27,6 +30,21 @@ pub struct DiskMetrics {
     save_fsync_seconds: Histogram,
     pub defrag_seconds: Histogram,
     pub defrags: IntGauge,
+}
+
+/// The other members that run, but have no vote. Each of them exports its own doubt, so this is in no metric.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MembersInDoubt(watch::Sender<Vec<MemberId>>);
+
+impl MembersInDoubt {
+    pub fn set(&self, members: Vec<MemberId>) {
+        self.0.send_replace(members);
+    }
+
+    #[cfg(not(madsim))]
+    pub fn contains(&self, member: MemberId) -> bool {
+        self.0.borrow().contains(&member)
+    }
 }
 
 impl DiskMetrics {
@@ -41,6 +59,7 @@ impl DiskMetrics {
 
     pub(super) fn new(registrar: &Registrar<'_>) -> DiskMetrics {
         DiskMetrics {
+            others_in_doubt: MembersInDoubt::default(),
             slow_flushes: SlowFlushes::default(),
             wal_fsync_seconds: registrar.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",

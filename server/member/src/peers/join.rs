@@ -81,7 +81,8 @@ pub enum Refusal {
     Mismatch { members: String, why: String },
     #[error(
         "member {0:x} has already been bootstrapped: its data directory was lost or replaced; mount its disk, or \
-         correct --data-dir; if the data is gone, see {OLD_DIRECTORY}"
+         correct --data-dir; if the data is gone, run `holdfastctl member replace` while a majority runs; see \
+         {OLD_DIRECTORY}"
     )]
     AlreadyStarted(MemberId),
     #[error(

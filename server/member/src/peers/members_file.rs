@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_core::base::MemberId;
+use holdfast_core::node::Report;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_net::core_handle::CoreHandle;
-use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe};
+use holdfast_net::peer::{PeerTransport, Presence, WaitingHost, probe_as};
 use thiserror::Error;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -130,7 +131,7 @@ impl Applicant<'_> {
     async fn round(&mut self) -> Result<FirstStart, Obstacle> {
         let name = &self.settings.name;
         let hosts = read(self.file, self.settings)?;
-        let seen = ask_all(hosts.clone(), name, self.transport).await;
+        let seen = ask_all(hosts.clone(), name, None, self.transport).await;
         self.is_unused |= rules::is_before_founding(&seen);
         let first_start = rules::first_start(name, &self.settings.initial_cluster_token, &seen)?;
         if rules::lists(&seen).next().is_none() {
@@ -143,16 +144,17 @@ impl Applicant<'_> {
     }
 }
 
-/// Whether another member reports that this one has been removed.
-pub async fn is_removed(
+/// What each other host says about the member `own`. The core decides what follows from that.
+pub async fn reports(
     file: &Path,
     settings: &ClusterSettings,
     own: Identity,
     transport: &PeerTransport,
-) -> bool {
+) -> Vec<Report> {
     // A member with data must be able to start without the file.
-    let seen = ask_all(read(file, settings).unwrap_or_default(), &settings.name, transport).await;
-    rules::lists(&seen).any(|list| list.cluster_id == own.cluster_id && list.removed.contains(&own.member_id))
+    let hosts = read(file, settings).unwrap_or_default();
+    let seen = ask_all(hosts, &settings.name, Some(own.member_id), transport).await;
+    rules::reports(&settings.name, own, &seen)
 }
 
 /// The work of a host that has a member.
@@ -182,11 +184,12 @@ impl Reconciler {
     }
 
     /// Asks for the removal of this member, which has stopped with outdated data. Returns false if the process shuts
-    /// down before that.
+    /// down before that. Its next start decides whether it sets the data aside.
     pub async fn wait_for_removal(&self, own: Identity) -> bool {
         let rounds = async {
             while !self.core_handle.is_closing() {
-                if is_removed(&self.file, &self.settings, own, &self.port.transport).await {
+                let reports = reports(&self.file, &self.settings, own, &self.port.transport).await;
+                if reports.iter().any(|report| report.lists_as_removed) {
                     return true;
                 }
                 sleep(PAUSE).await;
@@ -212,7 +215,7 @@ impl Reconciler {
         };
         let unlisted = members.iter().filter(|member| !hosts.iter().any(|host| host.runs(member)));
         let unlisted = unlisted.map(Host::of).collect();
-        let ask = |hosts| ask_all(hosts, &self.settings.name, &self.port.transport);
+        let ask = |hosts| ask_all(hosts, &self.settings.name, None, &self.port.transport);
         let (listed, unlisted) = tokio::join!(ask(hosts), ask(unlisted));
         let own = self.core_handle.identity();
         let Some(change) = rules::next_change(own.member_id, &members, &listed, &unlisted)? else {
@@ -229,16 +232,22 @@ impl Reconciler {
     }
 }
 
-/// Asks all hosts but the one with `own_name`, which counts as silent.
-async fn ask_all(hosts: Vec<Host>, own_name: &str, transport: &PeerTransport) -> Vec<Seen> {
+/// Asks all hosts but the one with `own_name`, which counts as silent. `asker`: the member whose data this host has.
+async fn ask_all(
+    hosts: Vec<Host>,
+    own_name: &str,
+    asker: Option<MemberId>,
+    transport: &PeerTransport,
+) -> Vec<Seen> {
     let ask = |host: Host| async move {
         let mut presence = Presence::Silent(String::new());
+        let mut introduction = None;
         for url in &host.urls {
             if host.name != own_name && matches!(presence, Presence::Silent(_)) {
-                presence = probe(transport, &host.name, url).await;
+                (presence, introduction) = probe_as(asker, transport, &host.name, url).await;
             }
         }
-        Seen { host, presence }
+        Seen { host, presence, introduction }
     };
     join_all(hosts.into_iter().map(ask)).await
 }

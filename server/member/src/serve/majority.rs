@@ -4,26 +4,30 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use holdfast_core::base::MemberId;
 use holdfast_core::request::{Request, Response};
 use holdfast_net::core_handle::CoreHandle;
 use prometheus::IntGaugeVec;
 use prometheus::core::Collector as _;
 
 use crate::host::supervisor;
+use crate::metrics::Metrics;
 
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs until it is dropped. `active_peers`: the metric of the connections to other members.
-pub async fn report(core_handle: CoreHandle, active_peers: IntGaugeVec) {
+/// Runs until it is dropped.
+pub async fn report(core_handle: CoreHandle, metrics: Metrics) {
     let own = core_handle.identity().member_id;
     let mut was_needed = false;
     while supervisor::has_service_manager() {
         let listed = core_handle.call_as_root(Request::MemberList { linearizable: false }).await;
         if let Ok(Response::MemberList { members, .. }) = listed {
-            let connected = connected(&active_peers);
+            let connected = connected(&metrics.peers.active);
+            let can_vote = |id: &MemberId| {
+                connected.contains(&format!("{id:x}")) && !metrics.disk.others_in_doubt.contains(*id)
+            };
             let voters = || members.iter().filter(|member| !member.is_learner).map(|member| member.id);
-            let others_up =
-                voters().filter(|id| *id != own && connected.contains(&format!("{id:x}"))).count();
+            let others_up = voters().filter(|id| *id != own && can_vote(id)).count();
             let is_needed = voters().any(|id| id == own) && is_needed(voters().count(), others_up);
             if is_needed != was_needed && supervisor::notify_needed(is_needed).is_ok() {
                 was_needed = is_needed;

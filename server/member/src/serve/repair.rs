@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::boundary::Limits;
+use holdfast_core::node::Remains;
 use holdfast_core::wal::Identity;
 use holdfast_net::listen::{Options, StandIn};
 use thiserror::Error;
@@ -41,6 +42,7 @@ pub struct Repair<'a> {
     file: &'a Path,
     directory: DataDir,
     identity: Identity,
+    remains: Remains,
     refusal: ServeError,
 }
 
@@ -88,7 +90,14 @@ impl<'a> Repair<'a> {
             return Err(not_replaced(refusal, Obstacle::NoOwner));
         };
         match directory.check_repair(identity.member_id) {
-            Ok(()) => Ok(Repair { config, file, directory, identity, refusal }),
+            Ok(()) => Ok(Repair {
+                config,
+                file,
+                directory,
+                identity,
+                remains: damage::remains(identity, &disk),
+                refusal,
+            }),
             Err(limit) => Err(not_replaced(refusal, limit.into())),
         }
     }
@@ -103,7 +112,8 @@ impl<'a> Repair<'a> {
             "this member has damaged data, and waits to be replaced"
         );
         if let Err(foreign) =
-            damage::wait_for_removal(self.file, &self.config.cluster, self.identity, port).await
+            damage::wait_for_removal(self.file, &self.config.cluster, (self.identity, &self.remains), port)
+                .await
         {
             return Err(not_replaced(self.refusal, foreign.into()));
         }

@@ -69,9 +69,8 @@ impl Supervisor for Process {
         self.start_limit = None;
         supervisor::notify_ready();
 
-        let active_peers = member.metrics.peers.active.clone();
         self.reports.push(tokio::spawn(supervisor::feed_watchdog(member.core_handle.clone())));
-        self.reports.push(tokio::spawn(majority::report(member.core_handle.clone(), active_peers)));
+        self.reports.push(tokio::spawn(majority::report(member.core_handle.clone(), member.metrics.clone())));
     }
 
     fn on_stopping(&mut self) {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use holdfast_core::boundary::{Limits, OUTDATED_DATA};
+use holdfast_core::boundary::Limits;
 use holdfast_core::node::BootError;
 use holdfast_core::wal::{LayoutConfig, watermark};
 use holdfast_member::config::{ClusterState, ReadContext, ServerConfig, StartAction, parse};
@@ -307,7 +307,9 @@ impl SimMember {
                     self.is_removed.store(!self.has_members_file(), Ordering::Relaxed);
                     self.kill(false);
                 }
-                Ok(Err(ExitReason::Halted(why))) if self.is_wiped() && why.ends_with(OUTDATED_DATA) => self.kill(false),
+                Ok(Err(ExitReason::Halted(why))) if self.is_wiped() && why.contains("member replace") => {
+                    self.kill(false);
+                }
                 ended => self.end(&format!("ended by itself: {ended:?}")),
             },
             served = served => self.fail(format!("closed its client port: {served:?}")),
@@ -324,9 +326,14 @@ impl SimMember {
                 else {
                     return Err(error);
                 };
-                damage::wait_for_removal(file, settings, own, &host.peer_listener)
-                    .await
-                    .map_err(|_| error)?;
+                damage::wait_for_removal(
+                    file,
+                    settings,
+                    (own, &damage::remains(own, &host.disk)),
+                    &host.peer_listener,
+                )
+                .await
+                .map_err(|_| error)?;
                 None
             }
             stored => stored?.unless_removed(&self.config.cluster, &self.transport).await,

@@ -64,6 +64,10 @@ impl Checks {
             }
         }
         connections.sure.retain(|_, (_, last)| now.since_ns(*last) <= silence_ns);
+        // A member in doubt has no vote, so a majority must be reachable without it.
+        for member in machines[m].process.iter().flat_map(|process| process.node.members_in_doubt()) {
+            connections.sure.remove(&member);
+        }
         for input in inputs {
             if let Input::Client {
                 waiter,

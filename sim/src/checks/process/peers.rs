@@ -23,7 +23,7 @@ pub struct Peers {
     leader_since: Instant,
     /// When the open puts have arrived.
     puts: BTreeMap<WaiterId, Instant>,
-    /// The last handover that has arrived while another voter was connected.
+    /// The last handover that has arrived in this turn while another voter was connected.
     possible_handover: Option<WaiterId>,
     /// If a handover is the only input of this turn, the voters that are silent while another one responds.
     bad_successors: Vec<MemberId>,
@@ -193,6 +193,8 @@ impl Monitor for Peers {
     fn on_end(&mut self, after: &After<'_>) -> Verdict {
         let turn = after.turn;
         self.has_taken_turn = true;
+        // In a later turn, a handover fails because the voters have declined it.
+        self.possible_handover = None;
         self.bad_successors.clear();
         self.ticks += u64::from(turn.has_tick);
         let is_due = turn.has_tick && self.ticks.is_multiple_of(PING_TICKS) && after.is_booted;

@@ -61,7 +61,10 @@ impl Monitor for PreVotes {
         }
 
         let has_held_messages = after.turn.node.queues().messages > 0;
-        let may_abstain = after.has_doubted || after.env.plan.settings.begins_with_etcd;
+        // guarantees.md: when a whole cluster starts, its members wait a while for a voter that is late.
+        let waits_for_voter =
+            after.env.plan.settings.cautious_starts && after.turn.node.verdict().grounds().is_some();
+        let may_abstain = after.has_doubted || waits_for_voter || after.env.plan.settings.begins_with_etcd;
         if let Some((candidate, log_end)) = open.filter(|_| !has_held_messages && !may_abstain) {
             require!("no_progress", log_end < after.newest_log, "ignores the candidate {candidate:x}");
         }

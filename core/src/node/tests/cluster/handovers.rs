@@ -92,7 +92,7 @@ fn handover_reaches_the_one_voter_that_does_not_differ_from_etcd() {
 }
 
 #[test]
-fn handover_tries_each_voter_once() {
+fn handover_tries_each_voter_once_and_then_fails() {
     let mut cluster = TestCluster::new(3, Limits::default());
     let leader = cluster.leader();
     for member in cluster.others(leader) {
@@ -103,7 +103,5 @@ fn handover_tries_each_voter_once() {
     let handover = cluster.send(leader, Request::HandOver);
     cluster.rounds(2_500);
     assert!(!cluster.machines[&leader].node.consensus.is_transferring());
-
-    cluster.until("a response", |cluster| cluster.replies.contains_key(&handover));
-    assert_eq!(cluster.replies[&handover], Err(Status::TimeoutLeaderTransfer));
+    assert_eq!(cluster.replies[&handover], Err(Status::Unhealthy));
 }

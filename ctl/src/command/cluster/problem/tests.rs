@@ -262,6 +262,20 @@ fn a_problem_that_a_member_describes_is_shown_once_with_its_sentence() {
 }
 
 #[test]
+fn member_in_doubt_does_not_count_for_the_majority() {
+    let doubt =
+        "this member waits for m3: its data is old, so m2 may lack acknowledged writes; start m3".to_owned();
+    let leaderless = |id, errors| probe(id, Ok(pb::StatusResponse { leader: 0, errors, ..status(id) }));
+    let probes = [leaderless(1, vec![]), leaderless(2, vec![doubt]), probe(3, Err("down".to_owned()))];
+
+    let problems = look(vec![member(1, "m1"), member(2, "m2"), member(3, "m3")], &probes).problems;
+    assert!(
+        problems[0].text.contains("2 of 3 voting members respond, but only 1 can vote, and 2 must"),
+        "{problems:?}"
+    );
+}
+
+#[test]
 fn each_file_with_a_certificate_that_expires_soon_is_reported_once() {
     let days = [("--cert-file", 5), ("--peer-cert-file", -1), ("--trusted-ca-file", 90)];
     let file_ends_s = days.map(|(flag, days)| (flag.to_owned(), NOW_S + days * DAY_S)).into();

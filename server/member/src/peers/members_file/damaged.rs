@@ -4,12 +4,14 @@
 use std::path::Path;
 
 use holdfast_core::base::ClusterId;
+use holdfast_core::node::Remains;
+use holdfast_core::verdict::Verdict;
 use holdfast_core::wal::Identity;
-use holdfast_net::peer::WaitingHost;
+use holdfast_net::peer::{MemberList, WaitingHost};
 use thiserror::Error;
 use tokio::time::sleep;
 
-use super::rules::{Seen, lists};
+use super::rules::{Seen, lists, reports};
 use super::{PAUSE, ask_all, read};
 use crate::config::ClusterSettings;
 use crate::peers::listener::PeerListener;
@@ -29,13 +31,15 @@ pub enum ForeignData {
     Member(String),
     #[error("its files belong to cluster {0:x}, which is not that of the other hosts")]
     Cluster(ClusterId),
+    #[error("its files have the IDs of the other hosts' cluster, but another history")]
+    History,
 }
 
-/// Waits until the cluster has removed the member `own`.
+/// Waits until the cluster has removed the member `own`, whose files are `remains`.
 pub async fn wait_for_removal(
     file: &Path,
     settings: &ClusterSettings,
-    own: Identity,
+    (own, remains): (Identity, &Remains),
     port: &PeerListener,
 ) -> Result<(), ForeignData> {
     let mut known = Standing::Unknown;
@@ -49,9 +53,9 @@ pub async fn wait_for_removal(
 
         let news = async move {
             loop {
-                let seen =
-                    ask_all(read(file, settings).unwrap_or_default(), &settings.name, &port.transport).await;
-                match standing(&settings.name, own, &seen) {
+                let hosts = read(file, settings).unwrap_or_default();
+                let seen = ask_all(hosts, &settings.name, Some(own.member_id), &port.transport).await;
+                match standing(&settings.name, own, remains, &seen) {
                     Ok(found) if found == known || found == Standing::Unknown => sleep(PAUSE).await,
                     news => return news,
                 }
@@ -66,15 +70,27 @@ pub async fn wait_for_removal(
 }
 
 /// `seen`: all hosts of the file, including this one, which has the name `name`.
-pub(super) fn standing(name: &str, own: Identity, seen: &[Seen]) -> Result<Standing, ForeignData> {
-    let of_cluster = || lists(seen).filter(|list| list.cluster_id == own.cluster_id);
-    if of_cluster().next().is_none() && lists(seen).next().is_some() {
+pub(super) fn standing(
+    name: &str,
+    own: Identity,
+    remains: &Remains,
+    seen: &[Seen],
+) -> Result<Standing, ForeignData> {
+    let has_cluster_id = |list: &&MemberList| list.cluster_id == own.cluster_id;
+    if !lists(seen).any(|list| has_cluster_id(&list)) && lists(seen).next().is_some() {
         return Err(ForeignData::Cluster(own.cluster_id));
     }
-    if of_cluster().any(|list| list.removed.contains(&own.member_id)) {
-        return Ok(Standing::Removed);
+
+    let reports = reports(name, own, seen);
+    match remains.verdict(&reports) {
+        Some(Verdict::SetAside(_)) => return Ok(Standing::Removed),
+        Some(_) => return Err(ForeignData::History),
+        None => {}
     }
 
+    let related: Vec<Seen> =
+        seen.iter().filter(|seen| !remains.is_stranger(&seen.report(own))).cloned().collect();
+    let of_cluster = || lists(&related).filter(has_cluster_id);
     let is_here = |member| seen.iter().any(|seen| seen.host.name == name && seen.host.runs(member));
     match of_cluster().flat_map(|list| &list.members).find(|member| member.id == own.member_id) {
         Some(member) if is_here(member) => Ok(Standing::AtThisHost),

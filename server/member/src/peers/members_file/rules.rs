@@ -6,7 +6,9 @@
 use std::fmt;
 
 use holdfast_core::base::MemberId;
+use holdfast_core::introduction::Introduction;
 use holdfast_core::members::Bootstrap;
+use holdfast_core::node::Report;
 use holdfast_core::request::{Member, Request};
 use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
@@ -20,6 +22,8 @@ use crate::peers::join::{FirstStart, has_started};
 pub struct Seen {
     pub host: Host,
     pub presence: Presence,
+    /// Of its member, to the one whose data the asking host has.
+    pub introduction: Option<Introduction>,
 }
 
 /// What has to happen first.
@@ -163,7 +167,24 @@ pub fn lists(seen: &[Seen]) -> impl Iterator<Item = &MemberList> {
     })
 }
 
+/// The reports of all hosts but `name` about the member `own`.
+pub fn reports(name: &str, own: Identity, seen: &[Seen]) -> Vec<Report> {
+    seen.iter().filter(|seen| seen.host.name != name).map(|seen| seen.report(own)).collect()
+}
+
 impl Seen {
+    /// A host with another cluster id has nothing to report.
+    pub fn report(&self, own: Identity) -> Report {
+        let mut report = Report::default();
+        if let Presence::Member(list) = &self.presence
+            && list.cluster_id == own.cluster_id
+        {
+            report.introduction.clone_from(&self.introduction);
+            report.lists_as_removed = list.removed.contains(&own.member_id);
+        }
+        report
+    }
+
     /// Whether the response proves that a cluster has been created.
     fn shows_cluster(&self) -> bool {
         matches!(self.presence, Presence::Member(_) | Presence::Outdated | Presence::Lost(_))

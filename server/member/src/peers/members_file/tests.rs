@@ -1,6 +1,6 @@
 use holdfast_core::base::{ClusterId, MemberId};
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::Start;
+use holdfast_core::node::{Remains, Start};
 use holdfast_core::request::Member;
 use holdfast_core::wal::Identity;
 use holdfast_net::peer::{MemberList, Presence};
@@ -44,7 +44,7 @@ fn seen(words: &str) -> Vec<Seen> {
     };
     (0..)
         .zip(words.split(' '))
-        .map(|(number, word)| Seen { host: host(number), presence: presence(word) })
+        .map(|(number, word)| Seen { host: host(number), presence: presence(word), introduction: None })
         .collect()
 }
 
@@ -158,14 +158,20 @@ fn leader_removes_only_lost_members_and_stopped_ones_that_are_not_listed() {
 fn damaged_host_asks_only_for_the_removal_of_its_own_member() {
     for (cluster, member, hosts, expected) in [
         (7, 3, "VVV VVV silent", Ok(Standing::AtThisHost)),
-        (7, 3, "VVV VV- silent", Ok(Standing::Removed)),
+        (7, 3, "VV- VV- silent", Ok(Standing::Removed)),
+        // Without a ledger to compare, one host of two is not believed.
+        (7, 3, "VVV VV- silent", Ok(Standing::AtThisHost)),
         (7, 3, "empty lost-9 silent", Ok(Standing::Unknown)),
         (7, 9, "VVV VVV silent", Ok(Standing::Unknown)),
         (7, 2, "VVV silent silent", Err(ForeignData::Member("http://m1:2380".to_owned()))),
         (8, 3, "VV- VV- silent", Err(ForeignData::Cluster(ClusterId(8)))),
     ] {
         let own = Identity { cluster_id: ClusterId(cluster), member_id: MemberId(member) };
-        assert_eq!(standing("m2", own, &seen(hosts)), expected, "{own:?} with {hosts}");
+        assert_eq!(
+            standing("m2", own, &Remains::new(own.member_id, None), &seen(hosts)),
+            expected,
+            "{own:?} with {hosts}"
+        );
     }
 }
 

@@ -6,13 +6,13 @@
 //! - *Samples* are the requests in single entries. They serve as long as both members have these entries in memory.
 //! - *Fingerprints* cover the requests in all entries up to one. They follow from the state, so they need no entries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
+use super::{Own, Trust};
 use crate::base::LogIndex;
 use crate::command::Command;
 use crate::conf::ConfCommand;
 use crate::introduction::Introduction;
-use crate::node::Node;
 use crate::raft::{Payload, Position};
 use crate::seen::RequestId;
 use crate::state::State;
@@ -28,15 +28,45 @@ pub(super) struct Fingerprints {
 }
 
 impl Fingerprints {
-    pub fn record(&mut self, state: &State) {
+    /// Returns whether the state has applied a request since the last call.
+    pub fn record(&mut self, state: &State) -> bool {
+        let has_new_request = self.recent.front() != Some(&state.seen.fingerprint());
         let follows_last = state.applied.0 == self.applied.0 + 1;
         self.recent.truncate(if follows_last { DISTANCE_MAX as usize - 1 } else { 0 });
         self.recent.push_front(state.seen.fingerprint());
         self.applied = state.applied;
+        has_new_request
+    }
+
+    /// Those of the applied entry, of the committed one and of the last one. At a start, all three may differ.
+    pub fn describe(&self, own: Own<'_>) -> Vec<(Position, u64)> {
+        let describe = |index| Some((own.consensus.position_of(index)?, self.at(own, index)?));
+        let indexes =
+            BTreeSet::from([own.state.applied, own.consensus.committed(), own.consensus.last_index()]);
+        indexes.into_iter().filter_map(describe).collect()
+    }
+
+    fn at(&self, own: Own<'_>, index: LogIndex) -> Option<u64> {
+        let Fingerprints { applied, recent } = self;
+        if index.0.abs_diff(applied.0) > DISTANCE_MAX {
+            return None;
+        }
+        if index <= *applied {
+            return recent.get((applied.0 - index.0) as usize).copied();
+        }
+
+        let mut seen = own.state.seen.clone();
+        for unapplied in applied.0 + 1..=index.0 {
+            let position = own.consensus.position_of(LogIndex(unapplied))?;
+            if let Some(request) = request_in(own.consensus.payload_at(position)?) {
+                seen.admit(request);
+            }
+        }
+        Some(seen.fingerprint())
     }
 }
 
-impl Node {
+impl Own<'_> {
     /// The last entry, and earlier ones at distances that double, since the log of the receiver may be shorter.
     pub(super) fn samples(&self) -> Vec<(Position, RequestId)> {
         let end = self.consensus.last_index().0 + 1;
@@ -45,22 +75,22 @@ impl Node {
         positions.filter_map(|position| Some((position, self.request_at(position)?))).collect()
     }
 
-    /// Those of the applied entry and of the last one.
-    pub(super) fn fingerprints(&self) -> Vec<(Position, u64)> {
-        let describe = |index| Some((self.consensus.position_of(index)?, self.fingerprint_at(index)?));
-        [self.state().applied, self.consensus.last_index()].into_iter().filter_map(describe).collect()
+    fn request_at(&self, position: Position) -> Option<RequestId> {
+        request_in(self.consensus.payload_at(position)?)
     }
+}
 
+impl Trust {
     /// Whether this member's log proves that the sender has another one.
-    pub(super) fn log_differs_from(&self, other: &Introduction) -> bool {
-        if self.history().and(other.history).is_none() {
+    pub(super) fn log_differs_from(&self, own: Own<'_>, other: &Introduction) -> bool {
+        if self.history(own).and(other.history).is_none() {
             return false;
         }
 
-        let consensus = &self.consensus;
+        let consensus = own.consensus;
         let committed_by_both = consensus.committed().min(other.committed.index);
         let has_other_term = other.committed.index <= committed_by_both
-            && consensus.position_of(other.committed.index).is_some_and(|own| own != other.committed);
+            && consensus.position_of(other.committed.index).is_some_and(|mine| mine != other.committed);
 
         // A leader has all entries of its term.
         let exceeds_leader = consensus.is_leader()
@@ -70,38 +100,16 @@ impl Node {
         let has_other_request = other
             .samples
             .iter()
-            .any(|(position, request)| self.request_at(*position).is_some_and(|own| own != *request));
+            .any(|(position, request)| own.request_at(*position).is_some_and(|mine| mine != *request));
 
         let has_other_fingerprint = other.fingerprints.iter().any(|(position, fingerprint)| {
             let must_be_equal = position.index <= committed_by_both
                 || consensus.position_of(position.index) == Some(*position);
-            must_be_equal && self.fingerprint_at(position.index).is_some_and(|own| own != *fingerprint)
+            must_be_equal
+                && self.fingerprints.at(own, position.index).is_some_and(|mine| mine != *fingerprint)
         });
 
         has_other_term || exceeds_leader || has_other_request || has_other_fingerprint
-    }
-
-    fn request_at(&self, position: Position) -> Option<RequestId> {
-        request_in(self.consensus.payload_at(position)?)
-    }
-
-    fn fingerprint_at(&self, index: LogIndex) -> Option<u64> {
-        let Fingerprints { applied, recent } = &self.trust.fingerprints;
-        if index.0.abs_diff(applied.0) > DISTANCE_MAX {
-            return None;
-        }
-        if index <= *applied {
-            return recent.get((applied.0 - index.0) as usize).copied();
-        }
-
-        let mut seen = self.state().seen.clone();
-        for unapplied in applied.0 + 1..=index.0 {
-            let position = self.consensus.position_of(LogIndex(unapplied))?;
-            if let Some(request) = request_in(self.consensus.payload_at(position)?) {
-                seen.admit(request);
-            }
-        }
-        Some(seen.fingerprint())
     }
 }
 

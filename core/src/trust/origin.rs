@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Boot;
+use super::Trust;
 use crate::apply::members_after;
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::command::{Action, Command};
 use crate::members::{Member, Members};
+use crate::raft::Position;
+use crate::recover::{Found, Loss};
 use crate::seen::HistoryId;
 use crate::state::State;
 use crate::wal::layout::Runs;
@@ -15,7 +17,7 @@ use crate::wal::{Entry, EntryKind};
 
 /// The past of a member. It does not change during a run.
 #[derive(Default)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     pub earlier_runs: Runs,
     pub tail: Tail,
     /// The end of the log, and the members there.
@@ -23,6 +25,10 @@ pub(super) struct Origin {
     pub members: Members,
     /// If this run forces a new cluster: the members of the old one.
     pub former_members: Vec<Member>,
+    /// In that case: the last entry of the old cluster in this log.
+    pub fork: Option<Position>,
+    /// The last entry that is not empty. If the log has none after the state, that of the state.
+    pub last_request: Position,
     /// Whether nothing has been written since a restore.
     pub is_restored: bool,
     /// The newest run of each member that has begun in the log.
@@ -30,13 +36,11 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Takes what recovery knows of the files. `read_log` adds the rest.
-    pub fn of(boot: &Boot) -> Origin {
-        match boot {
-            Boot::Fresh(_) => {
-                Origin { earlier_runs: Runs { since: Lsn(1), epochs: Vec::new() }, ..Origin::default() }
-            }
-            Boot::Existing(found, _) | Boot::ForceNewCluster(found) => Origin {
+    /// Takes what recovery knows of the files, if there are any. `read_log` adds the rest.
+    pub fn of(found: Option<&Found>) -> Origin {
+        match found {
+            None => Origin { earlier_runs: Runs { since: Lsn(1), epochs: Vec::new() }, ..Origin::default() },
+            Some(found) => Origin {
                 earlier_runs: found.log.resume.runs.clone(),
                 tail: found.log.tail(),
                 ..Origin::default()
@@ -47,6 +51,11 @@ impl Origin {
     /// Reads the entries that follow `state`, whether or not they are committed.
     pub fn read_log(&mut self, state: &State, entries: &[Entry]) {
         self.last_index = entries.last().map_or(state.applied, |entry| entry.index);
+        let last_request = entries.iter().rfind(|entry| !entry.data.is_empty());
+        self.last_request = match last_request {
+            Some(entry) => Position { term: entry.term, index: entry.index },
+            None => Position { term: state.applied_term, index: state.applied },
+        };
         self.members = members_after(state, entries);
         self.is_restored = state.seen.epoch(HistoryId::FOUNDER) > 0
             && entries.is_empty()
@@ -70,5 +79,22 @@ impl Origin {
 
     pub fn history(&self, state: &State) -> HistoryId {
         HistoryId(self.published_run(state, HistoryId::FOUNDER))
+    }
+}
+
+impl Trust {
+    /// Refuses a directory that belongs to another member than the one with this name and these client URLs.
+    pub fn check_owner(&self) -> Result<(), Loss> {
+        let members = &self.origin.members;
+        let settings = &self.settings;
+        let is_meant =
+            |member: &Member| member.name == settings.name && member.client_urls == settings.client_urls;
+        let is_another =
+            members.get(settings.id).is_some_and(|own| own.is_started() && own.name != settings.name);
+
+        if is_another && members.iter().any(is_meant) {
+            return Err(Loss::OtherOwner { owner: settings.id, name: settings.name.clone() });
+        }
+        Ok(())
     }
 }

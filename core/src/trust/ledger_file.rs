@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::base::MemberId;
-use crate::ledger::{Cause, Ledger};
+use crate::ledger::{Cause, Ledger, Skip};
 
 /// The time between two writes if only the logs of the others have grown.
 const PAUSE_NS: u64 = 10_000_000_000;
@@ -19,8 +19,7 @@ pub(super) struct LedgerFile {
 
 impl LedgerFile {
     /// `first_run`: the epoch of the first run, if the log still has it.
-    pub fn new(found: Option<Ledger>, owner: MemberId, first_run: Option<u64>) -> LedgerFile {
-        let found = found.unwrap_or_default();
+    pub fn new(found: Ledger, owner: MemberId, first_run: Option<u64>) -> LedgerFile {
         // These two fields are no reason for a write, so a member without others has no file.
         let current = Ledger { owner, first_run: first_run.unwrap_or(found.first_run), ..found };
         LedgerFile { stored: current.clone(), current, ..LedgerFile::default() }
@@ -36,6 +35,15 @@ impl LedgerFile {
         self.current.cause() > self.stored.cause()
     }
 
+    /// The skip that is in force: the one on the disk.
+    pub fn skip(&self) -> Skip {
+        self.stored.skip
+    }
+
+    pub fn has_unstored_skip(&self) -> bool {
+        self.current.skip != self.stored.skip
+    }
+
     /// Whether the disk has the doubt, if there is one, with its current sentence for the operator.
     pub fn has_stored_explanation(&self) -> bool {
         self.current.doubt.is_none() || self.current.doubt == self.stored.doubt
@@ -47,8 +55,10 @@ impl LedgerFile {
             return None;
         }
 
-        let is_urgent =
-            self.current.doubt != self.stored.doubt || !runs(&self.current).eq(runs(&self.stored));
+        let is_urgent = self.current.doubt != self.stored.doubt
+            || self.has_unstored_skip()
+            || self.current.fork != self.stored.fork
+            || !runs(&self.current).eq(runs(&self.stored));
         if !is_urgent && running_ns - self.written_at_ns < PAUSE_NS {
             return None;
         }
@@ -60,6 +70,11 @@ impl LedgerFile {
         if let Some(written) = self.writing.take() {
             self.stored = written;
         }
+    }
+
+    pub fn assert_invariants(&self) {
+        assert_eq!(self.current.owner, self.stored.owner, "a ledger keeps its owner");
+        assert!(self.current.skip.frames >= self.stored.skip.frames, "the epochs of a member never fall");
     }
 }
 

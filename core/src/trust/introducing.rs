@@ -1,0 +1,191 @@
+//! What this member tells the others, and what it learns from their introductions.
+
+use super::{Own, Peer, Processes, Refusal, Trust};
+use crate::base::{LogIndex, Lsn, MemberId};
+use crate::introduction::{Introduction, Objection, Recollection, Runs};
+use crate::ledger::{Cause, Sighting};
+use crate::raft::BOOTSTRAP_TERM;
+use crate::seen::HistoryId;
+use crate::wal::frame::boot_record_of;
+
+/// Limit for the members whose introductions are kept although the state does not contain them.
+const UNKNOWN_MEMBERS_MAX: usize = 64;
+
+/// The number of its earlier runs that a member names once it serves clients.
+const EARLIER_RUNS_MAX: usize = 16;
+
+impl Trust {
+    /// What this member tells the member `to` about both of them.
+    pub fn introduction(&self, own: Own<'_>, to: MemberId) -> Introduction {
+        let Own { state, consensus, .. } = own;
+        let listed = self.origin.members.get(self.settings.id).filter(|member| member.is_started());
+
+        Introduction {
+            from: self.settings.id,
+            history: self.history(own),
+            runs: self.runs(own),
+            frame: self.ledger.skip().frame(consensus.durable_frame()),
+            term: consensus.term(),
+            last: consensus.last_position(),
+            committed: consensus.position_of(consensus.committed()).unwrap_or_default(),
+            voters: state.members.voters().map(|voter| voter.id).collect(),
+            coming_voters: own.coming_voters(),
+            applied: state.applied,
+            has_leader: consensus.hears_leader(),
+            doubt: self.ledger.current.cause(),
+            is_warned: self.ledger.has_stored(Cause::OlderLog) || self.has_caught_up(own),
+            is_unused_founder: self.is_unused_founder(own),
+            may_skip_runs: self.is_enabled && !own.has_proposed,
+            has_moved: listed.is_some_and(|member| member.client_urls != self.settings.client_urls),
+            fork: self.ledger.current.fork,
+            of_receiver: self.recollection(own, to),
+            samples: own.samples(),
+            fingerprints: self.fingerprints.describe(own),
+            first_runs: self.ledger.current.first_runs(),
+        }
+    }
+
+    fn recollection(&self, own: Own<'_>, of: MemberId) -> Recollection {
+        let Own { state, consensus, .. } = own;
+        let matched = consensus.matched(of).filter(|_| consensus.is_leader());
+        let diverged =
+            self.refusals.get(&of).filter(|refusal| self.log_differs_from(own, &refusal.introduction));
+        let is_former = self.origin.former_members.iter().any(|former| former.id == of);
+
+        Recollection {
+            published: self.origin.published_run(state, of),
+            sighting: self.ledger.current.sightings.get(&of).copied().unwrap_or_default(),
+            acknowledged: matched.and_then(|index| consensus.position_of(index)).unwrap_or_default(),
+            is_removed: state.members.is_removed(of) || is_former,
+            diverged_run: diverged.map_or(0, |refusal| refusal.introduction.runs.current()),
+            duplicate_run: self.duplicate_run(of).unwrap_or(0),
+        }
+    }
+
+    /// Decides whether this member may exchange messages with the sender of an introduction.
+    pub fn judge(&self, own: Own<'_>, other: &Introduction) -> Result<(), Objection> {
+        self.introduction(own, other.from).compare(other)?;
+
+        // Often, only the member with the longer log can see a difference.
+        let is_told = other.of_receiver.diverged_run == self.public_epoch(self.settings.run);
+        if is_told || self.log_differs_from(own, other) { Err(Objection::Diverged) } else { Ok(()) }
+    }
+
+    /// A joining member passes through the earlier histories of the log, until it reaches its own addition.
+    pub(super) fn history(&self, own: Own<'_>) -> Option<HistoryId> {
+        let Own { state, consensus, .. } = own;
+        let id = self.settings.id;
+        let is_member = self.origin.members.get(id).or(state.members.get(id)).is_some();
+        let history = self.origin.history(state);
+        let has_followed = state.applied_term > BOOTSTRAP_TERM
+            || (consensus.last_position().term > BOOTSTRAP_TERM && !consensus.is_installing());
+
+        (is_member && (has_followed || history != HistoryId::default())).then_some(history)
+    }
+
+    /// The runs before a skip are not named, so the others cannot miss one of them.
+    fn runs(&self, own: Own<'_>) -> Runs {
+        let earlier = &self.origin.earlier_runs;
+        let skip = self.ledger.skip();
+        let omitted = if own.is_serving { earlier.epochs.len().saturating_sub(EARLIER_RUNS_MAX) } else { 0 };
+        let since = if omitted > 0 { boot_record_of(earlier.epochs[omitted]) } else { earlier.since };
+        let since = since.max(skip.since).min(boot_record_of(self.settings.run));
+
+        let all = earlier.epochs.iter().copied().chain([self.settings.run]);
+        Runs {
+            first: self.ledger.current.first_run,
+            since: skip.frame(since),
+            epochs: all.filter(|run| boot_record_of(*run) >= since).map(|run| skip.epoch(run)).collect(),
+            published: self.origin.published_run(own.state, self.settings.id),
+        }
+    }
+
+    /// Returns an index if the sender has lost entries that it has acknowledged: it has kept those up to there.
+    pub fn on_introduced(&mut self, own: Own<'_>, other: Introduction) -> Option<LogIndex> {
+        let from = other.from;
+        let is_member = own.state.members.get(from).is_some();
+        let is_kept = self.peers.contains_key(&from) || self.refusals.contains_key(&from);
+        let is_full = self.peers.len() + self.refusals.len() >= UNKNOWN_MEMBERS_MAX;
+        if !self.is_enabled || from == self.settings.id || (is_full && !is_member && !is_kept) {
+            return None;
+        }
+
+        self.has_news = true;
+        if let Err(objection) = self.judge(own, &other) {
+            self.refusals.insert(from, Refusal { objection, introduction: other, tick: self.ticks });
+            return None;
+        }
+        self.refusals.remove(&from);
+        self.recall_first_runs(&other);
+
+        let mine = self.introduction(own, from);
+        self.doubt_if_behind(own, &mine, &other);
+        // A run at another address may be a copy. Its original must not seem to lack what this one writes.
+        let is_unconfirmed = other.has_moved && !other.runs.current_has_served();
+        if is_member && !is_unconfirmed {
+            self.update_sighting(own, &mine, &other);
+        }
+
+        let has_forgotten =
+            other.is_warned && other.doubt.is_some() && other.last < mine.of_receiver.acknowledged;
+        let kept = (is_member && has_forgotten).then_some(other.committed.index);
+        self.accept(&mine, other);
+        kept
+    }
+
+    fn accept(&mut self, mine: &Introduction, other: Introduction) {
+        let hearing = self.hearing();
+        let peer = self.peers.entry(other.from).or_insert_with(|| Peer {
+            latest: other.clone(),
+            latest_tick: hearing.tick,
+            was_led_at_first: other.has_leader,
+            is_provisional: true,
+            processes: Processes::default(),
+        });
+        peer.processes.on_heard(&other, hearing);
+
+        // A copy at another address does not speak for a member that runs at its own.
+        if !other.has_moved || !peer.processes.has_unmoved() {
+            peer.is_provisional = mine.history.and(other.history).is_none();
+            peer.latest = other;
+            peer.latest_tick = hearing.tick;
+        }
+    }
+
+    /// A member without a ledger could not tell its cluster from another one with the same ids, and would connect the
+    /// two. So it takes the first runs of all members from the first one that it accepts.
+    fn recall_first_runs(&mut self, other: &Introduction) {
+        let ledger = &mut self.ledger.current;
+        if ledger.first_run != 0 {
+            return;
+        }
+
+        ledger.first_run = other.of_receiver.sighting.first_run;
+        for &(member, first_run) in &other.first_runs {
+            if member != ledger.owner && self.origin.members.get(member).is_some() {
+                let sighting = Sighting { first_run, run: first_run, frame: Lsn(1) };
+                ledger.sightings.entry(member).or_insert(sighting);
+            }
+        }
+    }
+
+    /// Evidence that the other member has lost something is kept until that one is warned.
+    fn update_sighting(&mut self, own: Own<'_>, mine: &Introduction, other: &Introduction) {
+        // Before its first election, a member has nothing to forget. And one that follows etcd may go back to it.
+        let is_binding = other.term > BOOTSTRAP_TERM && !own.state.follows_etcd();
+        let is_evidence = other.runs.end_before(mine.of_receiver.sighting) && !other.is_warned;
+
+        if let Some(mut sighting) = other.sighting().filter(|_| is_binding && !is_evidence) {
+            if sighting.first_run == 0 {
+                sighting.first_run = mine.of_receiver.sighting.first_run;
+            }
+            self.ledger.current.sightings.insert(other.from, sighting);
+        }
+    }
+
+    /// Whether `from` was accepted before this member had a history, and turns out to have another one.
+    pub fn has_other_history(&self, own: Own<'_>, from: MemberId) -> bool {
+        let Some(peer) = self.peers.get(&from).filter(|peer| peer.is_provisional) else { return false };
+        peer.latest.history.zip(self.history(own)).is_some_and(|(others, own)| others != own)
+    }
+}

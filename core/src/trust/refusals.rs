@@ -1,0 +1,170 @@
+//! Decides which side stops when members refuse each other.
+
+use super::{Own, Trust};
+use crate::base::MemberId;
+use crate::introduction::{Introduction, Objection};
+use crate::ledger::Cause;
+use crate::verdict::{Grounds, Reason, Refused, Remedy};
+
+/// How long a refusal counts. A member that is refused tries again in less than half of this time.
+const REFUSAL_NS: u64 = 12_000_000_000;
+
+/// Election timeouts without a leader after which a member gives way to a forced cluster.
+const LEADERLESS_ELECTIONS: u64 = 5;
+
+/// The last introduction of a member with which this one exchanges no messages.
+pub(super) struct Refusal {
+    pub objection: Objection,
+    pub introduction: Introduction,
+    pub tick: u64,
+}
+
+impl Trust {
+    /// Forgets old refusals, and prolongs the wait of a lone member that another cluster claims. A single other member
+    /// does not prove which data is right, so that start only waits.
+    pub(super) fn review_refusals(&mut self, own: Own<'_>) {
+        let oldest_tick = self.ticks.saturating_sub(self.ticks_in(REFUSAL_NS));
+        self.refusals.retain(|_, refusal| refusal.tick >= oldest_tick);
+
+        if self.awaits_objections() && self.grounds_of_claim(own).is_some() {
+            self.objection_ticks = self.ticks + self.settings.election_ticks;
+        }
+    }
+
+    /// Why the refusals make this member stop, if they do.
+    pub(super) fn grounds_of_refusals(&mut self, own: Own<'_>) -> Option<Grounds> {
+        if self.refusals.is_empty() {
+            return None;
+        }
+
+        let witness = self.refusal_by(|refusal| refusal.objection == Objection::Outdated(self.settings.id));
+        let later_run = witness.map(|witness| Reason::LaterRun { witness: Some(self.named(own, witness)) });
+        if let Some(reason) = later_run.or_else(|| self.outvoted_founder(own)) {
+            // The next run may meet only members that know less, or none.
+            self.begin_doubt(Cause::Outdated);
+            self.ledger.current.doubt.iter_mut().for_each(|doubt| doubt.explanation = reason.to_string());
+            return Some(Grounds::new(reason, Remedy::Replace));
+        }
+
+        if let Some(witness) = self.refusal_by(|refusal| self.is_displaced_for(own, &refusal.introduction)) {
+            let reason = Reason::Duplicate { witness: self.named(own, witness) };
+            return Some(Grounds::new(reason, Remedy::EndCopy));
+        }
+        if let Some(forced) = self.forced_cluster(own) {
+            let by = self.named(own, forced);
+            let has_more = !self.is_contained_in(own, &self.refusals[&forced].introduction);
+            let remedy = if has_more { Remedy::Choose(by.clone()) } else { Remedy::Rejoin };
+            return Some(Grounds::new(Reason::ForcedOut { by }, remedy));
+        }
+
+        let reason = self.outvoted_by_claimants(own).or_else(|| self.outvoted_by_own_voters(own))?;
+        let lists_this_member = |Refusal { introduction: other, .. }: &Refusal| {
+            let is_learner = other.of_receiver.published != 0 && !other.of_receiver.is_removed;
+            other.has_leader && (is_learner || other.voters.contains(&self.settings.id))
+        };
+        let is_listed = self.refusal_by(lists_this_member).is_some();
+        Some(Grounds::new(reason, if is_listed { Remedy::Replace } else { Remedy::Rejoin }))
+    }
+
+    fn refusal_by(&self, is_meant: impl Fn(&Refusal) -> bool) -> Option<MemberId> {
+        self.refusals.iter().find(|(_, refusal)| is_meant(refusal)).map(|(member, _)| *member)
+    }
+
+    /// A member that has begun a cluster of one gives way to a working cluster that still lists it. If an operator has
+    /// begun its history, it does so only as long as that loses nothing.
+    fn outvoted_founder(&self, own: Own<'_>) -> Option<Reason> {
+        self.refusals.values().find_map(|refusal| {
+            let voters = &refusal.introduction.voters;
+            // A member that was forced has the data that its operator wants, so strangers may only stop this run.
+            let is_forced_beside_strangers = !self.origin.former_members.is_empty()
+                && !self
+                    .introduction(own, refusal.introduction.from)
+                    .shares_a_run_with(&refusal.introduction);
+            let is_founder = (self.is_unused_founder(own) && !is_forced_beside_strangers)
+                || self.has_founded_again(own, refusal);
+            self.outvoted_by(own, voters).filter(|_| is_founder && voters.contains(&self.settings.id))
+        })
+    }
+
+    /// The voters of this data may be fewer than those of the others, because it is from before the cluster grew, or
+    /// from an earlier cluster that had shrunk. The side with fewer machines gives way. But it may have the right data,
+    /// so nothing is stored, and it starts as usual when the others have been stopped.
+    fn outvoted_by_claimants(&self, own: Own<'_>) -> Option<Reason> {
+        let own_voters = self.all_voters(own);
+        let own_side_count = own_voters.len() - self.foreign_among(&own_voters).count();
+
+        self.refusals.values().find_map(|refusal| {
+            let other = &refusal.introduction;
+            let working_count =
+                self.foreign_among(&other.voters).filter(|it| it.introduction.has_leader).count();
+            let gives_way = self.is_claimed_by(own, refusal)
+                || (working_count > own_side_count && self.has_served_with(own, refusal));
+            self.outvoted_by(own, &other.voters).filter(|_| gives_way)
+        })
+    }
+
+    /// Whether a cluster without a restore or a forced start has this member as a voter that has run there. One that
+    /// this member's history has removed is the one that is out of date.
+    fn has_served_with(&self, own: Own<'_>, refusal: &Refusal) -> bool {
+        let other = &refusal.introduction;
+        let is_voter_there = other.voters.contains(&self.settings.id) && other.of_receiver.published != 0;
+        let is_removed_here =
+            self.origin.members.is_removed(other.from) || own.state.members.is_removed(other.from);
+        let is_former_member = is_removed_here && self.introduction(own, other.from).shares_a_run_with(other);
+
+        refusal.objection == Objection::Diverged && is_voter_there && !is_former_member
+    }
+
+    /// Members that return after a forced start must not form a second cluster beside one that is in use.
+    fn forced_cluster(&self, own: Own<'_>) -> Option<MemberId> {
+        let leaderless_ticks = self.ticks - self.led_at_tick;
+        let is_leaderless = leaderless_ticks >= LEADERLESS_ELECTIONS * self.settings.election_ticks;
+        let is_starting = !own.is_serving && !self.peers.values().any(|peer| peer.latest.has_leader);
+        if !is_leaderless && !is_starting {
+            return None;
+        }
+
+        self.refusal_by(|Refusal { objection, introduction, .. }| {
+            let is_in_use = introduction.has_leader && !introduction.is_unused_founder;
+            *objection == Objection::OtherHistory && is_in_use && self.is_forced_out_by(own, introduction)
+        })
+    }
+
+    /// Until the others have a leader, they may be the next to be restored.
+    fn outvoted_by_own_voters(&self, own: Own<'_>) -> Option<Reason> {
+        let voters: Vec<MemberId> = own.state.members.voters().map(|voter| voter.id).collect();
+        // During a replay, the voters are those of an earlier time.
+        self.outvoted_by(own, &voters).filter(|_| own.is_replayed())
+    }
+
+    /// `None` unless a majority of these voters has another history, and a leader.
+    fn outvoted_by(&self, own: Own<'_>, voters: &[MemberId]) -> Option<Reason> {
+        let working: Vec<&Refusal> =
+            self.foreign_among(voters).filter(|refusal| refusal.introduction.has_leader).collect();
+        if 2 * working.len() <= voters.len() {
+            return None;
+        }
+
+        let by = self.all_named(own, working.iter().map(|refusal| refusal.introduction.from));
+        Some(Reason::Outvoted { by, objection: working[0].objection })
+    }
+
+    pub(super) fn foreign_among(&self, members: &[MemberId]) -> impl Iterator<Item = &Refusal> {
+        let refusals = members.iter().filter_map(|member| self.refusals.get(member));
+        refusals.filter(|refusal| refusal.objection.is_foreign())
+    }
+
+    /// The refusals that the status reports. An error there makes a member look unhealthy, so one with a leader only
+    /// reports a second cluster.
+    pub fn refused(&self, own: Own<'_>) -> impl Iterator<Item = Refused> {
+        let matters = move |refusal: &&Refusal| {
+            !own.consensus.hears_leader()
+                || refusal.introduction.has_leader
+                || self.is_claimed_by(own, refusal)
+        };
+        self.refusals.values().filter(matters).map(move |refusal| Refused {
+            member: self.named(own, refusal.introduction.from),
+            objection: refusal.objection,
+        })
+    }
+}
