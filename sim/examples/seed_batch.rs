@@ -5,6 +5,7 @@
 use std::panic::catch_unwind;
 use std::process::ExitCode;
 
+use holdfast_sim::bad_member::Combination;
 use holdfast_sim::plan::Profile;
 use holdfast_sim::rng::derive;
 use holdfast_sim::run::{TEST_SEEDS, run_seed};
@@ -28,6 +29,14 @@ fn main() -> ExitCode {
     for seed in seeds {
         if catch_unwind(|| bad_member::run(seed, false)).is_err() {
             eprintln!("replay it with HOLDFAST_BAD_MEMBER_SEED={seed}");
+        }
+
+        // A combination takes several times as long.
+        let number = seed % (4 * Combination::COUNT);
+        if number < Combination::COUNT
+            && catch_unwind(|| Combination::of_three(number).run(seed, false)).is_err()
+        {
+            eprintln!("replay it with HOLDFAST_VOLUMES={number}/{seed}");
         }
     }
     ExitCode::SUCCESS

@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use holdfast_report::{Group, number, show};
-use holdfast_sim::bad_member::{self, Mishap};
+use holdfast_sim::bad_member::{self, Combination, Help, Mishap};
 use holdfast_sim::rng::{derive, parse_seed};
-use holdfast_sim::threads::{map, processor_count};
+use holdfast_sim::threads::{map, panic_message, processor_count};
 
 const SAMPLE_SEEDS: u64 = 500;
 const SEEDS: u64 = 3000;
+/// Of the combinations of three voters, and of five.
+const SAMPLE_OF_THREE: u64 = 240;
+const SAMPLE_OF_FIVE: u64 = 40;
+const ALL_OF_FIVE: u64 = 1000;
 const FAILURES_MAX: usize = 10;
 
 #[test]
@@ -42,6 +46,49 @@ fn bad_minority_costs_no_acknowledged_write() {
     show(&format!("bad members: {count} seeds have passed"));
 }
 
+/// The numbers up to `Combination::COUNT` are those of three voters, and all others draw five.
+fn combination(number: u64, seed: u64) -> Combination {
+    if number < Combination::COUNT { Combination::of_three(number) } else { Combination::of_five(seed) }
+}
+
+#[test]
+fn every_combination_of_volumes_has_a_way_out() {
+    let request = std::env::var("HOLDFAST_VOLUMES").unwrap_or_default();
+    if let Some((number, seed)) = request.split_once('/') {
+        let seed = parse_seed(seed).expect("it is a seed");
+        combination(number.parse().expect("it is a number"), seed).run(seed, true);
+        return;
+    }
+
+    let base = holdfast_sim::seeds::base();
+    let numbers: Vec<u64> = if request == "all" || Group::Ring1.sample_or_full(false, true) {
+        (0..Combination::COUNT + ALL_OF_FIVE).collect()
+    } else {
+        let of_three = (0..SAMPLE_OF_THREE).map(|draw| derive(base, draw) % Combination::COUNT);
+        of_three.chain(Combination::COUNT..Combination::COUNT + SAMPLE_OF_FIVE).collect()
+    };
+    let run = |number: u64| {
+        let seed = derive(base, number);
+        let combination = combination(number, seed);
+        let result = catch_unwind(|| combination.run(seed, false));
+        result.map_err(|panic| format!("{number}/{seed}: {combination}: {}", panic_message(&*panic)))
+    };
+
+    let (passed, failed): (Vec<_>, Vec<_>) =
+        map(processor_count(), numbers.into_iter(), run).into_iter().partition(Result::is_ok);
+    let failed: Vec<String> = failed.into_iter().filter_map(Result::err).collect();
+    assert!(failed.is_empty(), "replay each with HOLDFAST_VOLUMES=NUMBER/SEED:\n{}", failed.join("\n"));
+
+    let helps: Vec<Help> = passed.into_iter().flatten().collect();
+    let revived = helps.iter().filter(|help| help.has_revived).count();
+    let replaced = helps.iter().filter(|help| !help.has_revived && help.replaced_count > 0).count();
+    show(&format!(
+        "volumes: {} combinations have passed; {revived} needed an operator to serve, and {replaced} more to replace a \
+         member",
+        helps.len()
+    ));
+}
+
 #[test]
 fn seeds_that_have_found_bugs_pass() {
     // Intact members gave way to an unused forced cluster while one of them still doubted a torn append.
@@ -56,4 +103,7 @@ fn seeds_that_have_found_bugs_pass() {
 
     // An early copy did not wait for a later voter, because its only witness had not replayed that voter's promotion.
     assert_eq!(bad_member::run(419_036_687_904_473_286, false), [Mishap::EarlyCopy]);
+
+    // An intact member that lacked a commit together with two bad ones waited for a voter that was gone.
+    assert_eq!(bad_member::run(14_618_348_332_631_507_476, false), [Mishap::Empty, Mishap::OlderCopy]);
 }

@@ -4,9 +4,10 @@ use holdfast_core::ledger;
 
 use super::clients::Clients;
 use super::mishap::directory_of_other_cluster;
-use super::operator;
-use super::story::{check_intact_members, follows, found_cluster, write};
+use super::story::{check_intact_members, follows, found_cluster, read_all, write};
+use super::volume::Lineage;
 use super::world::{RECOVERY_STEPS, SECOND, World};
+use super::{hosts, operator};
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
 
@@ -17,6 +18,12 @@ pub fn run(seed: u64, is_verbose: bool) {
     }
 
     let world = &mut World::new(3, Rng::new(seed), is_verbose);
+    if Rng::named(seed, "abandoned fork").chance(0.15) {
+        return return_with_an_abandoned_fork(world);
+    }
+    if Rng::named(seed, "before the growth").chance(0.15) {
+        return return_to_copies_from_before_the_growth(world);
+    }
     let courses = [forget_an_election, found_again_without_the_survivor, serve_alone_unnoticed];
     world.rng.pick(&courses)(world);
 }
@@ -111,6 +118,67 @@ fn meet_a_stranger_without_a_ledger(world: &mut World) {
         world.pass_until(RECOVERY_STEPS, |world| world.node(stranger).is_none()),
         "the stranger continues"
     );
+}
+
+/// A forced start was a mistake, and the two others have gone on. When its volume returns, they keep their writes.
+fn return_with_an_abandoned_fork(world: &mut World) {
+    found_cluster(world, false);
+    world.bad.insert(0);
+    world.cut_off.insert(0);
+    world.stop(0);
+    world.machines[0].is_forced = true;
+    world.start(0);
+    world.pass(5 * SECOND);
+    world.stop(0);
+
+    let fork = &mut world.machines[0];
+    fork.is_forced = false;
+    fork.has_no_clients = true;
+    fork.lineage = Lineage::Earlier(0);
+    world.cut_off.clear();
+    write(world, 3);
+
+    world.bad.extend([1, 2]);
+    world.has_members_file = true;
+    world.start(0);
+    for m in [1, 2] {
+        world.stop(m);
+        hosts::pass(world, 8 * SECOND);
+        hosts::start(world, m);
+        hosts::pass(world, 8 * SECOND);
+    }
+
+    world.machines[0].is_switched_off = true;
+    world.stop(0);
+    hosts::pass(world, 20 * SECOND);
+    [1, 2].into_iter().for_each(|m| read_all(world, m));
+}
+
+/// Two copies are a majority of the cluster as it was. If the others start late, the smaller side stops.
+fn return_to_copies_from_before_the_growth(world: &mut World) {
+    found_cluster(world, false);
+    let copies = [0, 1].map(|m| world.machines[m].disk.clone());
+    for _ in 0..2 {
+        let m = world.add_machine();
+        world.pass(6 * SECOND);
+        operator::add_learner(world, m);
+        operator::promote(world, m);
+    }
+    write(world, 1);
+
+    (0..5).for_each(|m| world.lose_power(m));
+    world.give_up_guarantee();
+    for (m, copy) in copies.into_iter().enumerate() {
+        world.machines[m].disk = copy;
+        world.start(m);
+    }
+    let delay = *world.rng.pick(&[SECOND, 10 * SECOND]);
+    world.pass(delay);
+    (2..5).for_each(|m| world.start(m));
+    world.pass(20 * SECOND);
+
+    let leaders = (0..5).filter(|m| world.node(*m).is_some_and(|node| node.gauges().is_leader));
+    assert_eq!(leaders.count(), 1, "the machines do not form one cluster");
 }
 
 fn start_empty(world: &mut World, m: usize) {

@@ -14,6 +14,8 @@ pub struct Clients {
     pub acknowledged: BTreeMap<i64, Bytes>,
     /// The number of reads that have succeeded.
     pub read_count: u64,
+    /// Whether responses are ignored, because the members may serve any data.
+    are_unchecked: bool,
     /// By waiter.
     calls: Vec<Call>,
 }
@@ -22,7 +24,7 @@ enum Call {
     Put(Bytes),
     /// It must return the put of this revision.
     Read(i64),
-    /// A change of the members.
+    /// A change of the members, or another call whose response does not count.
     Change,
 }
 
@@ -49,8 +51,19 @@ impl Clients {
         self.call(Call::Change, request)
     }
 
+    /// Checks responses again, from now on against these writes.
+    pub fn resume(&mut self, kept: impl Iterator<Item = (i64, Bytes)>) {
+        self.acknowledged = kept.collect();
+        self.are_unchecked = false;
+    }
+
+    pub fn stop_checking(&mut self) {
+        self.calls.fill_with(|| Call::Change);
+        self.are_unchecked = true;
+    }
+
     fn call(&mut self, call: Call, request: Request) -> Input {
-        self.calls.push(call);
+        self.calls.push(if self.are_unchecked { Call::Change } else { call });
         Input::Client {
             waiter: WaiterId(self.calls.len() as u64 - 1),
             credentials: Credentials::None,

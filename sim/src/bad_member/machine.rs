@@ -7,12 +7,14 @@ use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::DiskOp;
 use holdfast_core::recover::{self, Found};
 use holdfast_core::state::STATE_VERSION;
+use holdfast_core::verdict::Verdict;
 use holdfast_core::wal::{Identity, Layout, LayoutConfig, Watermark, watermark};
 use holdfast_core::{
     Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Options,
     Start, ledger,
 };
 
+use super::volume::Lineage;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
 use crate::world::boot::{check_not_older, recover_disk};
@@ -35,6 +37,24 @@ pub struct Machine {
     /// Whether it starts with `--force-new-cluster`.
     pub is_forced: bool,
     pub last_append: Option<Append>,
+    /// Why its last process has ended by itself, or has not started.
+    pub exit: Option<Exit>,
+    pub lineage: Lineage,
+    /// The machine whose member it runs a second time. The other members do not know its address.
+    pub copy_of: Option<usize>,
+    /// Only an operator starts it.
+    pub is_switched_off: bool,
+    /// It has no data, and waits until a cluster has added it.
+    pub awaits_admission: bool,
+    pub has_no_clients: bool,
+}
+
+pub enum Exit {
+    Stopped(Verdict),
+    /// Another member has reported its removal.
+    Removed,
+    RemovedInOwnData,
+    Unreadable,
 }
 
 /// An append, with its place on the disk.
@@ -80,6 +100,12 @@ impl Machine {
             process: None,
             is_forced: false,
             last_append: None,
+            exit: None,
+            lineage: Lineage::default(),
+            copy_of: None,
+            is_switched_off: false,
+            awaits_admission: false,
+            has_no_clients: false,
         }
     }
 
@@ -165,7 +191,7 @@ impl Machine {
         effects.list
     }
 
-    fn finish_writes(&mut self) {
+    pub fn finish_writes(&mut self) {
         let Some(process) = &mut self.process else { return };
         if let Some(contents) = process.ledger.take() {
             perform(&mut self.disk, ledger::plan(contents));

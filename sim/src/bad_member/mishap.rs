@@ -142,11 +142,17 @@ fn flip_bit(disk: &mut SimDisk, append: &Append, rng: &mut Rng) -> bool {
 }
 
 /// Overwrites a sector or a block with bytes that are not zero.
-fn write_noise(disk: &mut SimDisk, append: &Append, rng: &mut Rng) {
+pub fn write_noise(disk: &mut SimDisk, append: &Append, rng: &mut Rng) {
     let len = *rng.pick(&[SECTOR, BLOCK_LEN]);
     let offset = append.offset + rng.below(round_up(append.frames_len) / len) * len;
     let noise: Vec<u8> = (0..len).map(|_| rng.between(1, 255) as u8).collect();
     disk.write(&append.file, offset, &noise).and_then(|()| disk.sync(&append.file)).expect("the file exists");
+}
+
+/// Damages the header of the segment with this append.
+pub fn damage_header(disk: &mut SimDisk, append: &Append) {
+    const IN_HEADER: u64 = 32;
+    disk.damage(&append.file, IN_HEADER, Damage::Bit(0));
 }
 
 /// Damages or removes one of the files whose paths begin with `prefix`.

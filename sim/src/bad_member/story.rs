@@ -110,7 +110,7 @@ fn copy_early(world: &World, m: usize) -> EarlyCopy {
     EarlyCopy { directory: world.machines[m].disk.clone(), is_alone }
 }
 
-fn wait_for_all(world: &mut World) {
+pub fn wait_for_all(world: &mut World) {
     let all_serve = |world: &World| world.machines.iter().all(|machine| machine.is_serving());
     assert!(world.pass_until(RECOVERY_STEPS, all_serve), "a cluster without damage does not work");
     world.pass(2 * SECOND);
@@ -153,7 +153,7 @@ fn take_copies(world: &mut World, early: Vec<EarlyCopy>) -> Copies {
     Copies { directories: world.machines.iter().map(|machine| machine.disk.clone()).collect(), backup, early }
 }
 
-fn leave_behind(world: &mut World, lagging: &[usize]) {
+pub fn leave_behind(world: &mut World, lagging: &[usize]) {
     for m in lagging {
         world.cut_off.insert(*m);
         if world.rng.chance(0.5) {
@@ -248,7 +248,7 @@ fn replace_stopped_members(world: &mut World, copies: &Copies) {
     }
 }
 
-fn accept_loss(world: &mut World, m: usize) {
+pub fn accept_loss(world: &mut World, m: usize) {
     let machine = &mut world.machines[m];
     let contents = machine.disk.read(ledger::FILE).expect("a member that waits has a ledger");
     let doubt =
@@ -263,7 +263,7 @@ pub fn follows(world: &World, m: usize) -> bool {
         && world.node(m).is_some_and(|node| node.gauges().has_leader && !node.is_in_doubt())
 }
 
-fn read_all(world: &mut World, m: usize) {
+pub fn read_all(world: &mut World, m: usize) {
     let revisions: Vec<i64> = world.clients.acknowledged.keys().copied().collect();
     let count = world.clients.read_count + revisions.len() as u64;
     let process = world.machines[m].process.as_mut().expect("it serves");
@@ -282,7 +282,7 @@ fn pause(world: &mut World, seconds_max: u64) {
     world.pass(steps);
 }
 
-fn shuffled(world: &mut World) -> Vec<usize> {
+pub fn shuffled(world: &mut World) -> Vec<usize> {
     let mut members: Vec<usize> = (0..world.machines.len()).collect();
     members.sort_by_cached_key(|_| world.rng.next());
     members

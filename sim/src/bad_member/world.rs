@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use holdfast_core::base::{Lsn, MemberId};
 use holdfast_core::boundary::Note;
 use holdfast_core::introduction::Introduction;
+use holdfast_core::verdict::Verdict;
 use holdfast_core::{Effect, FurtherInput, Input, Instant, Node};
 
 use super::clients::Clients;
-use super::machine::{Machine, OBJECTION_NS};
+use super::machine::{Exit, Machine, OBJECTION_NS};
+use crate::disk::SimDisk;
 use crate::rng::Rng;
 use crate::world::boot::bootstrap;
 
@@ -21,7 +23,7 @@ pub const SECOND: u64 = 20;
 pub const RECOVERY_STEPS: u64 = 60 * SECOND;
 
 /// What a member has seen of another one is on its disk after this time.
-const LEDGER_STEPS: u64 = 11 * SECOND;
+pub const LEDGER_STEPS: u64 = 11 * SECOND;
 
 /// A sender and a receiver.
 type Link = (usize, usize);
@@ -44,7 +46,10 @@ pub struct World {
     /// The machines whose directories wrongly have no other voter. No protocol could tell one from a cluster of one
     /// unless another member connects to it, so it starts only if an intact one can.
     pub alone: BTreeSet<usize>,
-    step: u64,
+    pub has_members_file: bool,
+    pub step: u64,
+    /// The step at which each machine was last started.
+    pub started_at: BTreeMap<usize, u64>,
     is_verbose: bool,
     /// The messages on their way. Both directions are open, or neither.
     connections: BTreeMap<Link, VecDeque<Input>>,
@@ -64,11 +69,43 @@ impl World {
             unaware: BTreeMap::new(),
             holders: BTreeSet::new(),
             alone: BTreeSet::new(),
+            has_members_file: false,
             step: 0,
+            started_at: BTreeMap::new(),
             is_verbose,
             connections: BTreeMap::new(),
             sightings: BTreeMap::new(),
         }
+    }
+
+    /// Adds a machine that can join the cluster. Returns its number.
+    pub fn add_machine(&mut self) -> usize {
+        let m = self.machines.len();
+        let mut machine = Machine::new(bootstrap(m, m + 1), &mut self.rng);
+        machine.config.identity.cluster_id = self.machines[0].identity().cluster_id;
+        machine.config.admit = self.machines[0].config.admit.clone();
+        self.machines.push(machine);
+        m
+    }
+
+    /// Adds a machine with the flags of `original` but another address, and with this copy of its disk.
+    pub fn add_copy_of(&mut self, original: usize, disk: SimDisk) {
+        let mut machine = Machine::new(self.machines[original].bootstrap.clone(), &mut self.rng);
+        machine.config.client_urls = vec![format!("http://copy-of-m{original}:2379")];
+        machine.disk = disk;
+        machine.copy_of = Some(original);
+        self.bad.insert(self.machines.len());
+        self.machines.push(machine);
+    }
+
+    /// From now on, any member may stop, and serve any data.
+    pub fn give_up_guarantee(&mut self) {
+        self.bad.extend(0..self.machines.len());
+        self.clients.stop_checking();
+    }
+
+    pub fn are_connected(&self, one: usize, other: usize) -> bool {
+        self.connections.contains_key(&(one, other))
     }
 
     pub fn log(&self, text: impl FnOnce() -> String) {
@@ -96,13 +133,24 @@ impl World {
             return;
         }
 
-        let running: Vec<MemberId> = witnesses.iter().map(|other| self.machines[*other].listed_id).collect();
-        let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS), &running);
+        let started = self.machines[m].start(self.rng.next(), Instant(self.step * STEP_NS), &[]);
+        self.started_at.insert(m, self.step);
+        self.machines[m].exit = started.as_ref().err().map(|why| match why.contains("permanently removed") {
+            true => Exit::RemovedInOwnData,
+            false => Exit::Unreadable,
+        });
+        let started = started.and_then(|()| self.check_forced_start(m));
         self.log(|| format!("m{m} starts: {started:?}"));
         assert!(started.is_ok() || self.bad.contains(&m), "m{m} refuses an intact directory: {started:?}");
 
         let is_forcing = self.node(m).is_some_and(|node| !node.former_members().is_empty());
-        assert!(!is_forcing || 2 * running.len() <= self.machines.len(), "m{m} is forced beside a majority");
+        let is_voter = |other: &&usize| self.node(**other).is_some_and(|node| !node.gauges().is_learner);
+        let voter_count =
+            self.node(m).map_or(0, |node| node.former_members().iter().filter(|it| !it.is_learner).count());
+        assert!(
+            !is_forcing || 2 * witnesses.iter().filter(is_voter).count() <= voter_count,
+            "m{m} is forced beside a majority"
+        );
 
         if self.alone.contains(&m) {
             let delay = self.rng.below(OBJECTION_NS / STEP_NS - TICK);
@@ -111,6 +159,26 @@ impl World {
             let witness = *self.rng.pick(&witnesses);
             self.introduce(m, witness);
         }
+    }
+
+    /// Ends a process that has not taken a turn, if it may not force a new cluster beside those that run.
+    fn check_forced_start(&mut self, m: usize) -> Result<(), String> {
+        let node = self.node(m).expect("it has started");
+        let others = (0..self.machines.len()).filter(|other| *other != m && self.is_reachable(m, *other));
+        let running = others.filter_map(|other| self.node(other));
+        let running = running.filter(|other| node.counts_as_running(&other.introduction(node.id())));
+
+        let checked = node.check_forced_start(&running.map(Node::id).collect::<Vec<MemberId>>());
+        checked.map_err(|refusal| {
+            self.machines[m].process = None;
+            refusal.to_string()
+        })
+    }
+
+    /// Ends the process as a signal does.
+    pub fn stop(&mut self, m: usize) {
+        self.machines[m].finish_writes();
+        self.end_process(m);
     }
 
     pub fn lose_power(&mut self, m: usize) {
@@ -170,8 +238,10 @@ impl World {
     /// An operator who forces a new cluster gives up writes, so that one has no clients here.
     fn call(&mut self, m: usize) {
         let machine = &mut self.machines[m];
-        let Some(process) =
-            machine.process.as_mut().filter(|process| process.is_serving && !machine.is_forced)
+        let Some(process) = machine
+            .process
+            .as_mut()
+            .filter(|process| process.is_serving && !machine.is_forced && !machine.has_no_clients)
         else {
             return;
         };
@@ -187,6 +257,7 @@ impl World {
         match effect {
             Effect::Send { to, message } => {
                 let Some(from) = self.node(m).map(Node::id) else { return };
+                // A copy comes after its original, so it receives only what that one cannot.
                 let is_receiver = |other: &usize| self.node(*other).is_some_and(|node| node.id() == to);
                 let receiver = (0..self.machines.len()).find(is_receiver);
                 if let Some(messages) = receiver.and_then(|receiver| self.connections.get_mut(&(m, receiver)))
@@ -199,6 +270,10 @@ impl World {
             Effect::Halt { why } => {
                 self.log(|| format!("m{m} stops: {why}"));
                 assert!(self.bad.contains(&m), "m{m} is intact, but stops: {why}");
+                self.machines[m].exit = self.node(m).map(|node| match node.verdict() {
+                    verdict @ Verdict::Stop(_) => Exit::Stopped(verdict.clone()),
+                    _ => Exit::Removed,
+                });
                 self.end_process(m);
             }
             _ => {}
@@ -227,7 +302,9 @@ impl World {
     /// Returns whether two processes run and accept each other.
     fn introduce(&mut self, one: usize, other: usize) -> bool {
         let (Some(first), Some(second)) = (self.node(one), self.node(other)) else { return false };
-        if first.id() == second.id() || !self.may_meet(one, other) || !self.may_meet(other, one) {
+        let are_copies = self.machines[one].copy_of.and(self.machines[other].copy_of).is_some();
+        if first.id() == second.id() || are_copies || !self.may_meet(one, other) || !self.may_meet(other, one)
+        {
             return false;
         }
 
@@ -238,11 +315,37 @@ impl World {
             return false;
         }
 
+        // A member connects only to those that it lists.
+        let ignores = |node: &Node, other: &Node| {
+            let members = &node.state().members;
+            members.get(node.id()).is_some() && members.get(other.id()).is_none()
+        };
+        if ignores(first, second) && ignores(second, first) {
+            return false;
+        }
+
         let send = |from: &Node, to: &Node| {
             Introduction::decode(from.introduction(to.id()).encode()).expect("it is valid")
         };
         let (to_second, to_first) = (send(first, second), send(second, first));
         let is_accepted = second.judge(&to_second).and(first.judge(&to_first)).is_ok();
+
+        // A member that has applied its own removal stops by itself.
+        let is_dismissed = |node: &Node, witness: &Node, introduction: &Introduction| {
+            witness.confirms_removal(introduction) && !node.state().members.is_removed(node.id())
+        };
+        let dismissed =
+            [(one, is_dismissed(first, second, &to_second)), (other, is_dismissed(second, first, &to_first))];
+        if let Some((m, _)) = dismissed
+            .into_iter()
+            .find(|(m, is_dismissed)| *is_dismissed && !self.are_connected(*m, one + other - m))
+        {
+            self.log(|| format!("m{m} is told that it was removed"));
+            assert!(self.bad.contains(&m), "m{m} is intact, but is told that it was removed");
+            self.machines[m].exit = Some(Exit::Removed);
+            self.end_process(m);
+            return false;
+        }
 
         for (from, to, introduction) in [(one, other, to_second), (other, one, to_first)] {
             self.unaware.remove(&from);
