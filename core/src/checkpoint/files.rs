@@ -71,6 +71,10 @@ pub struct Checkpoints {
     writing: Option<Writing>,
     /// The checkpoint that was finished last. It is dropped if `Abort` follows.
     ended: Option<LogIndex>,
+    /// The checkpoints that it was to remove.
+    replaced: Vec<LogIndex>,
+    /// Those that a failed end may have left on the disk. The next end removes them.
+    strays: Vec<LogIndex>,
 }
 
 #[derive(Debug)]
@@ -84,7 +88,7 @@ impl Checkpoints {
     /// `indexes`: valid checkpoints on disk. `temporaries`: temporary files on disk.
     pub fn new(mut indexes: Vec<LogIndex>, temporaries: Vec<String>) -> Checkpoints {
         indexes.sort();
-        Checkpoints { indexes, damaged: Vec::new(), temporaries, writing: None, ended: None }
+        Checkpoints { indexes, temporaries, ..Checkpoints::default() }
     }
 
     /// The checkpoints that are kept, oldest first.
@@ -106,6 +110,19 @@ impl Checkpoints {
     /// Operations that remove the temporary files of an earlier run.
     pub fn clean_up(&mut self) -> Vec<DiskOp> {
         self.temporaries.drain(..).map(|file| DiskOp::Remove { file }).collect()
+    }
+
+    /// Keeps the checkpoint at `index`, and lists those that it replaces.
+    fn replace_by(&mut self, index: LogIndex) {
+        let damaged = std::mem::take(&mut self.damaged);
+        self.replaced = std::mem::take(&mut self.strays);
+        self.replaced.extend(self.indexes.extract_if(.., |kept| damaged.contains(kept)));
+        self.replaced.retain(|replaced| *replaced != index);
+
+        self.indexes.retain(|kept| *kept != index);
+        self.indexes.push(index);
+        self.ended = Some(index);
+        self.replaced.extend(self.indexes.drain(..self.indexes.len().saturating_sub(KEPT)));
     }
 
     /// The operations for one step. The step is complete when the last operation is.
@@ -134,22 +151,22 @@ impl Checkpoints {
                     DiskOp::Rename { from: temporary, to: checkpoint_file(index) },
                     DiskOp::SyncDir { dir: DIR },
                 ];
-                self.indexes.retain(|kept| *kept != index);
-                for damaged in self.indexes.extract_if(.., |kept| self.damaged.contains(kept)) {
-                    ops.push(DiskOp::Remove { file: checkpoint_file(damaged) });
-                }
-                self.damaged.clear();
-                self.indexes.push(index);
-                self.ended = Some(index);
-                while self.indexes.len() > KEPT {
-                    ops.push(DiskOp::Remove { file: checkpoint_file(self.indexes.remove(0)) });
-                }
+
+                self.replace_by(index);
+                ops.extend(
+                    self.replaced.iter().map(|index| DiskOp::Remove { file: checkpoint_file(*index) }),
+                );
                 ops
             }
             CheckpointStep::Abort => {
                 // Its last operations may have failed, so it does not count as one of the two that are kept.
                 let ended = self.ended.take();
-                self.indexes.retain(|kept| Some(*kept) != ended);
+                if let Some(ended) = ended {
+                    self.indexes.retain(|kept| *kept != ended);
+                    self.strays = std::mem::take(&mut self.replaced);
+                    self.strays.push(ended);
+                }
+
                 let index = self.writing.take().map(|writing| writing.index).or(ended);
                 Vec::from_iter(index.map(|index| DiskOp::Remove { file: temporary_file(index) }))
             }

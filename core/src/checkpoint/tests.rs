@@ -93,7 +93,8 @@ fn failed_checkpoint_does_not_count_as_kept() {
     let file = "ckpt/0000000000000003.tmp".to_owned();
     assert_eq!(checkpoints.plan(CheckpointStep::Abort), [DiskOp::Remove { file }]);
     let [_, end] = step(4).map(|step| checkpoints.plan(step));
-    assert!(!end.iter().any(|op| matches!(op, DiskOp::Remove { .. })), "2 and 4 are the newest two: {end:?}");
+    let removals = [1, 3].map(|index| DiskOp::Remove { file: checkpoint_file(LogIndex(index)) });
+    assert!(end.ends_with(&removals), "2 and 4 are kept, and the others may still exist: {end:?}");
     let [_, end] = step(5).map(|step| checkpoints.plan(step));
     assert_eq!(end.last(), Some(&DiskOp::Remove { file: checkpoint_file(LogIndex(2)) }));
 }
