@@ -112,6 +112,12 @@ impl Ledger {
         self.doubt.as_ref()
     }
 
+    /// The last frame that this member has seen of another one, if that was in this run.
+    #[doc(hidden)]
+    pub fn frame_of(&self, member: MemberId, run: u64) -> Option<Lsn> {
+        self.sightings.get(&member).filter(|sighting| sighting.run == run).map(|sighting| sighting.frame)
+    }
+
     pub(crate) fn cause(&self) -> Option<Cause> {
         self.doubt.as_ref().map(|doubt| doubt.cause)
     }

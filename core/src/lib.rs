@@ -111,6 +111,8 @@ pub mod command;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod conf;
 #[cfg_attr(not(internals), doc(hidden))]
+pub mod driver;
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod entry_report;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod etcd_peer;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::disk::DiskOp;
+use crate::driver::Disk;
 use crate::recover::{Listed, RecoverError, Recovered};
 use crate::state::STATE_VERSION;
 
@@ -50,5 +51,23 @@ impl MemoryDisk {
 
     pub fn recover(&self) -> Result<Recovered, RecoverError<String>> {
         Recovered::read(&self.list(), STATE_VERSION, |path, offset, len| self.read(path, offset, len))
+    }
+}
+
+impl Disk for MemoryDisk {
+    fn perform(&mut self, ops: Vec<DiskOp>) {
+        MemoryDisk::perform(self, ops);
+    }
+
+    fn files(&self) -> Vec<Listed> {
+        self.list()
+    }
+
+    fn read_part(&self, path: &str, offset: u64, len: u64) -> Result<Bytes, String> {
+        self.read(path, offset, len)
+    }
+
+    fn len_of(&self, path: &str) -> Option<u64> {
+        self.0.get(path).map(|bytes| bytes.len() as u64)
     }
 }

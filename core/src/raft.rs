@@ -150,7 +150,7 @@ pub enum Dropped {
 pub struct Consensus {
     /// What the node has not processed yet. `drain` adds to it.
     pub output: RaftOutput,
-    readies_max: u32,
+    sizes: Sizes,
     raw: RawNode<RaftStorage>,
     config: RaftConfig,
     seed: u64,
@@ -230,7 +230,7 @@ impl Consensus {
         let raw = RawNode::new(&raft_config, storage, &logger).expect("the configuration is valid");
         let mut consensus = Consensus {
             output: RaftOutput::default(),
-            readies_max: Sizes::default().readies_max,
+            sizes: Sizes::default(),
             raw,
             config,
             seed,
@@ -385,7 +385,7 @@ impl Consensus {
     }
 
     pub(crate) fn set_sizes(&mut self, sizes: &Sizes) {
-        self.readies_max = sizes.readies_max;
+        self.sizes = *sizes;
         self.raw.raft.set_max_committed_size_per_ready(sizes.ready_bytes_max.into());
     }
 
@@ -393,7 +393,7 @@ impl Consensus {
     /// confirmed read rounds to `output`.
     pub fn drain(&mut self) {
         let mut rounds = 0;
-        while rounds < self.readies_max && self.has_ready() {
+        while rounds < self.sizes.readies_max && self.has_ready() {
             rounds += 1;
             let mut ready = self.raw.ready();
             if let Some(hard) = ready.hs() {

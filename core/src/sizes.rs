@@ -1,7 +1,7 @@
-//! The sizes of batches, windows and slices that no setting changes.
+//! The sizes of batches, windows and slices that no setting changes, and the floors below which no budget applies.
 //!
-//! A bug that needs more than one batch is never found with small data and large batches. So these are values, not
-//! constants, and the simulator lowers them.
+//! Small data never fills a large batch, and never gets above a floor. So these are values, not constants, and the
+//! simulator lowers them.
 
 macro_rules! sizes {
     ($($(#[$doc:meta])* $name:ident = $default:expr,)*) => {
@@ -66,4 +66,19 @@ sizes! {
     collected_credits_max = 16,
     /// A revision with more events for a watcher counts as large: it has to wait for memory. A txn has no more puts.
     revision_events_max = 128,
+    /// A share of the memory limit is never smaller than this, so that even a tiny limit leaves a member usable.
+    floor_share_bytes = 2 << 20,
+    /// Such a write still gets through when larger ones have all the memory for writes in flight.
+    floor_write_bytes = 4 << 10,
+    /// The program encodes about this much of a response at a time.
+    floor_encoded_bytes = 512 << 10,
+    /// A batch of events of this size never waits for spare memory. The stream itself costs about as much.
+    floor_batch_bytes = 4 << 10,
+    /// A stream whose watchers take no more than this is not refused for the memory of others.
+    floor_client_bytes = crate::memory::MODEST_BYTES as u32,
+    /// The log in memory may be this long even beside a small state. That is ten times the 5,000 small entries that
+    /// etcd keeps.
+    floor_tail_bytes = 8 << 20,
+    /// A follower refuses entries for their size alone only if its log in memory is longer than this.
+    floor_backlog_bytes = 8 << 20,
 }

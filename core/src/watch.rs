@@ -327,7 +327,7 @@ impl WatchHub {
         if !self.memory.is_ready(stream) {
             return false;
         }
-        if !self.memory.try_hold(watcher.stream, stream, delivery, self.sizes.revision_events_max) {
+        if !self.memory.try_hold(watcher.stream, stream, delivery, &self.sizes) {
             watcher.dropped_bytes = Some(delivery.credit_bytes);
             return false;
         }

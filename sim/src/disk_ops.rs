@@ -1,6 +1,9 @@
 //! Performs planned disk operations on the simulated disk. Each is instant or takes the time of a flush.
 
+use bytes::Bytes;
 use holdfast_core::disk::DiskOp;
+use holdfast_core::driver::Disk;
+use holdfast_core::recover::Listed;
 
 use crate::disk::{DiskError, SimDisk, Sync};
 
@@ -51,5 +54,29 @@ impl SimDisk {
                 Ok(())
             }
         }
+    }
+}
+
+/// For a disk without faults, whose operations take no time.
+impl Disk for SimDisk {
+    fn perform(&mut self, ops: Vec<DiskOp>) {
+        for op in &ops {
+            let performed = self.begin(op).and_then(|flush| flush.map_or(Ok(()), |flush| self.end(flush)));
+            performed.expect("no operation fails");
+        }
+    }
+
+    fn files(&self) -> Vec<Listed> {
+        let listed =
+            |path: &str| Listed { path: path.to_owned(), len: self.length(path).expect("it exists") };
+        self.names().map(listed).collect()
+    }
+
+    fn read_part(&self, path: &str, offset: u64, len: u64) -> Result<Bytes, String> {
+        self.read_at(path, offset, len).map(Bytes::from).ok_or_else(|| "no such bytes".to_owned())
+    }
+
+    fn len_of(&self, path: &str) -> Option<u64> {
+        self.length(path)
     }
 }

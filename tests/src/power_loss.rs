@@ -14,14 +14,15 @@ mod syscall_log;
 use std::collections::BTreeMap;
 
 use holdfast_core::base::{Instant, LeaseId, MemberId};
-use holdfast_core::boundary::{Effect, Effects, Input, Limits};
-use holdfast_core::node::{Boot, Config, Node, Start};
+use holdfast_core::boundary::{Effect, Limits};
+use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::node::{Config, Node};
 use holdfast_core::state::{STATE_VERSION, State};
 
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::derive;
-use holdfast_sim::world::boot::{check_not_older, config, recover_disk};
+use holdfast_sim::world::boot::{bootstrap, check_not_older, config, recover_disk};
 use syscall_log::{Call, Record, Replayer};
 
 /// Ticks within which a single member must have applied its log.
@@ -298,36 +299,36 @@ impl Losses {
         };
         report.checkpoints += u64::from(found.checkpoint.is_some());
         report.torn_tails += u64::from(found.dropped().is_some());
-        let config = Config { identity: found.identity, ..self.config.clone() };
         let last = found.log.entries.last().map(|entry| entry.index);
-        let node = Node::open(config, Boot::Existing(Box::new(found), Start::Join), 1, Instant(0));
-        let mut node = node.map_err(|error| format!("does not boot: {error}"))?;
-        lead(&mut node, self.config.heartbeat_ns, |node| {
+
+        let setup = Setup { config: self.config.clone(), bootstrap: None, ..Setup::new(bootstrap(0, 1)) };
+        let driver = Driver::start(&disk, &setup, 1, Instant(0));
+        let mut driver = driver.map_err(|error| format!("does not boot: {error}"))?;
+        lead(&mut driver, &mut disk, self.config.heartbeat_ns, |node| {
             last.is_none_or(|last| node.state().applied >= last) && !node.is_applying()
         })?;
-        acked.check(node.state())
+        acked.check(driver.node.state())
     }
 }
 
 /// Runs a single member until `is_ready` returns true. Errors: that does not happen in time.
-fn lead(node: &mut Node, tick_ns: u64, is_ready: impl Fn(&Node) -> bool) -> Result<(), String> {
-    let mut inputs = Vec::new();
-    let mut effects = Effects::default();
-    let mut now = Instant(0);
-    for _ in 0..TICKS_MAX {
-        if is_ready(node) {
+fn lead(
+    driver: &mut Driver,
+    disk: &mut SimDisk,
+    tick_ns: u64,
+    is_ready: impl Fn(&Node) -> bool,
+) -> Result<(), String> {
+    for tick in 1..=u64::from(TICKS_MAX) {
+        if is_ready(&driver.node) {
             return Ok(());
         }
-        now = now.plus_ns(tick_ns);
-        inputs.push(Input::Tick);
-        node.step(now, &mut inputs, &mut effects);
-        for effect in effects.list.drain(..) {
-            match effect {
-                Effect::Append { through, .. } => inputs.push(Input::Persisted { through }),
-                Effect::Checkpoint(_) => inputs.push(Input::Checkpointed { ok: true }),
-                Effect::Halt { why } => return Err(format!("the node stops: {why}")),
-                _ => {}
-            }
+        driver.take_turn(disk, Instant(tick * tick_ns), true);
+        driver.finish_writes(disk);
+
+        if let Some(Effect::Halt { why }) =
+            driver.effects.list.iter().find(|it| matches!(it, Effect::Halt { .. }))
+        {
+            return Err(format!("the node stops: {why}"));
         }
     }
     Err(format!("the node does not become leader within {TICKS_MAX} ticks"))

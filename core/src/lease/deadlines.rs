@@ -263,7 +263,7 @@ impl Deadlines {
             if due > now {
                 break;
             }
-            leadership.start_revocation(id, now);
+            leadership.start_revocation(id, now, &self.sizes);
             ids.push(id);
         }
         ids
@@ -380,7 +380,7 @@ impl Leadership {
     }
 
     /// Counts a revocation as in flight, and schedules its retry.
-    fn start_revocation(&mut self, id: LeaseId, now: Instant) {
+    fn start_revocation(&mut self, id: LeaseId, now: Instant, sizes: &Sizes) {
         let retry = now.plus_ns(RETRY_NS);
         let deadline = self.leases.get_mut(&id).expect("each queued lease has a deadline");
         assert!(deadline.expires <= now, "lease {id} would be revoked too early");
@@ -389,6 +389,9 @@ impl Leadership {
         self.queue.insert((retry, id));
         self.in_flight.insert(id, retry);
         self.window_count += 1;
+
+        assert!(self.window_count <= sizes.window_revokes_max, "leases are revoked at a limited rate");
+        assert!(self.in_flight.len() <= sizes.pending_revokes_max as usize, "few revocations are in flight");
     }
 }
 

@@ -187,6 +187,7 @@ impl Checkpointing {
         };
         let is_due = is_needed && turn.now >= self.retry_at && is_whole && consensus.is_settled();
         if is_due && matches!(self.writing, Writing::Nothing) {
+            assert!(state.applied >= self.newest, "no older checkpoint follows a newer one");
             consensus.refresh_hard_state();
             self.writing = Writing::Own(StateEncoder::with_sizes(state, config.identity, &turn.sizes));
         }

@@ -71,7 +71,12 @@ impl Node {
         let leadership = self.leadership.as_ref();
         let is_sending_to =
             |member| leadership.is_some_and(|leadership| leadership.snapshots.has_begun(member));
-        self.consensus.on_applied(index, term, self.config.keep(&self.machine.state), is_sending_to);
+        self.consensus.on_applied(
+            index,
+            term,
+            self.config.keep(&self.machine.state, &self.sizes),
+            is_sending_to,
+        );
     }
 
     /// Responds to the caller of an applied entry, and updates the parts of the node that are not replicated.

@@ -244,6 +244,10 @@ impl Node {
             // A proposal that is lost may be repeated only after an election timeout.
             let leader = self.consensus.leader().filter(|leader| !self.cluster.is_unreachable(*leader));
             self.requests.proposals.forward(turn, leader);
+            assert!(
+                leader.is_none() || !self.requests.proposals.has_queued(true),
+                "no write waits for a reachable leader"
+            );
         }
         self.requests.take_rounds(turn, &self.machine.state, &mut self.consensus);
     }

@@ -18,12 +18,6 @@ use crate::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use crate::state::{ALARM_BYTES, METADATA_COPIES, State};
 use crate::status::Status;
 
-/// A share of the limit is never smaller than this, so that even a tiny limit leaves a member usable.
-const SMALL_SHARE_BYTES: u64 = 2 << 20;
-
-/// Such a write still gets through when larger ones have all the memory for writes in flight.
-const SMALL_WRITE_BYTES: u64 = 4 << 10;
-
 /// The memory limit, and what the node cannot count by itself.
 #[derive(Default)]
 pub(super) struct Memory {
@@ -91,9 +85,10 @@ impl Node {
         self.end_promises(now);
         let Some(limit_bytes) = self.memory.limit_bytes else { return };
         let shares = Shares::of(limit_bytes);
+        let floor_bytes = self.sizes.floor_share_bytes.into();
         let account = self.memory();
         self.machine.quota.data_bytes_max = Some(account.data_bytes_max(limit_bytes));
-        self.requests.authentication.tokens.limit(shares.queue_bytes.max(SMALL_SHARE_BYTES));
+        self.requests.authentication.tokens.limit(shares.queue_bytes.max(floor_bytes));
 
         let ProgramMemory { connection_bytes, buffer_bytes, largest_client_bytes, .. } = account.program;
         let left_bytes = account.client_bytes_max(limit_bytes).saturating_sub(connection_bytes);
@@ -104,7 +99,7 @@ impl Node {
 
         let spare_bytes =
             left_bytes.saturating_sub(buffer_bytes + account.watcher_bytes) + shares.overdraft_bytes();
-        let room = Room { bytes: spare_bytes.max(SMALL_SHARE_BYTES), largest_client_bytes };
+        let room = Room { bytes: spare_bytes.max(floor_bytes), largest_client_bytes };
         let jobs = &mut self.requests.reads.jobs;
         let response_bytes = room.bytes.saturating_sub(self.watch.event_bytes()).max(room.bytes / 2);
         jobs.set_room(Room { bytes: response_bytes, ..room });
@@ -164,11 +159,11 @@ impl Node {
             Admitted::HashPassword { change, .. } => growth.metadata_bytes = state.auth.growth_bytes(change),
             _ => return Ok(()),
         }
-        let promised_bytes = self.memory.promises.total_bytes();
         let bytes = if !self.is_replaying() {
-            growth.check(&self.memory(), limit_bytes, promised_bytes, &state.kv)?
+            growth.check(self, limit_bytes)?
         } else {
             // Only the end of the replay shows how much room there is, so little is admitted until then.
+            let promised_bytes = self.memory.promises.total_bytes();
             check_promise(growth.added_bytes(), promised_bytes, Shares::of(limit_bytes).queue_bytes / 2)?;
             growth.added_bytes()
         };
@@ -230,13 +225,12 @@ impl<'a> Growth<'a> {
     }
 
     /// Returns the memory that the command needs, if the member has it.
-    fn check(
-        &self,
-        account: &MemoryAccount,
-        limit_bytes: u64,
-        promised_bytes: u64,
-        store: &Mvcc,
-    ) -> Result<u64, Refusal> {
+    fn check(&self, node: &Node, limit_bytes: u64) -> Result<u64, Refusal> {
+        let account = node.memory();
+        let store = &node.machine.state.kv;
+        let promised_bytes = node.memory.promises.total_bytes();
+        let floor_bytes = u64::from(node.sizes.floor_share_bytes);
+
         let shares = Shares::of(limit_bytes);
         let room_bytes = account.data_bytes_max(limit_bytes).saturating_sub(account.data_bytes());
         if self.data_bytes > 0 && self.data_bytes >= room_bytes {
@@ -245,19 +239,19 @@ impl<'a> Growth<'a> {
         // No alarm stops changes of users. A few always fit, so that an operator can make them during NOSPACE.
         let metadata_bytes_max =
             (account.metadata_bytes + room_bytes / (1 + METADATA_COPIES)).min(shares.backlog_bytes);
-        let metadata_room_bytes =
-            metadata_bytes_max.max(SMALL_SHARE_BYTES).saturating_sub(account.metadata_bytes);
-        if self.metadata_bytes > metadata_room_bytes || self.copied_bytes > room_bytes + SMALL_SHARE_BYTES {
+        let metadata_room_bytes = metadata_bytes_max.max(floor_bytes).saturating_sub(account.metadata_bytes);
+        if self.metadata_bytes > metadata_room_bytes || self.copied_bytes > room_bytes + floor_bytes {
             return Err(Refusal::OfRequest(Status::NoSpace));
         }
         let added_bytes = self.added_bytes();
         // The other members promise the same room, and without a leader all promises pile up.
         let in_flight_bytes_max = (room_bytes / 2 + shares.queue_bytes).min(shares.backlog_bytes);
-        let overdraft_bytes = if added_bytes <= SMALL_WRITE_BYTES { shares.overdraft_bytes() / 2 } else { 0 };
+        let is_small = added_bytes <= node.sizes.floor_write_bytes.into();
+        let overdraft_bytes = if is_small { shares.overdraft_bytes() / 2 } else { 0 };
         check_promise(added_bytes, promised_bytes, in_flight_bytes_max + overdraft_bytes)?;
 
         // Only data that was written under a higher limit lacks its reserve. It has to be deleted in parts.
-        let free_bytes = account.free_bytes(limit_bytes).max(SMALL_SHARE_BYTES);
+        let free_bytes = account.free_bytes(limit_bytes).max(floor_bytes);
         if self.deletions.is_empty() || store.tombstone_bytes() <= free_bytes {
             return Ok(added_bytes);
         }

@@ -105,11 +105,10 @@ impl Config {
     }
 
     /// A log that is much larger than the state costs more than the snapshot that it would save.
-    pub(super) fn keep(&self, state: &State) -> Keep {
-        /// So many bytes hold ten times the 5,000 small entries that etcd keeps.
-        const SHORT_TAIL_BYTES: u64 = 8 << 20;
+    pub(super) fn keep(&self, state: &State, sizes: &Sizes) -> Keep {
         let Limits { log_tail_bytes_max, log_lag_bytes_max, .. } = self.limits;
-        let tail_bytes_max = log_tail_bytes_max.min(SHORT_TAIL_BYTES.max(2 * state.kv.bytes()));
+        let tail_bytes_max =
+            log_tail_bytes_max.min((2 * state.kv.bytes()).max(sizes.floor_tail_bytes.into()));
         Keep { tail_bytes_max, lag_bytes_max: log_lag_bytes_max }
     }
 
@@ -259,7 +258,12 @@ impl Node {
             progress_interval_ns: config.watch_progress_ns,
         };
         let mut consensus = Consensus::open(raft_config, raft_boot, seed);
-        consensus.on_applied(state.applied, state.applied_term, config.keep(&state), |_| false);
+        consensus.on_applied(
+            state.applied,
+            state.applied_term,
+            config.keep(&state, &Sizes::default()),
+            |_| false,
+        );
         let compactor = |policy| AutoCompactor::new(policy, now, state.kv.current());
         let auto_compactor = config.auto_compaction.map(compactor);
         let trust = Trust::new(config.trust_settings(epoch), origin, &state);

@@ -28,6 +28,8 @@ use crate::wal::Identity;
 const RESEND_TICKS_MIN: u32 = 5;
 const RESEND_TICKS_MAX: u32 = 20;
 const CANCEL_TICKS: u32 = 50;
+const _: () =
+    assert!(2 * RESEND_TICKS_MAX < CANCEL_TICKS, "chunks are repeated before a transfer is given up");
 
 /// Acknowledgement of a receiver that has already applied everything that the snapshot contains.
 pub(super) const ALREADY_APPLIED: u64 = u64::MAX;
@@ -60,6 +62,10 @@ impl ResendTimer {
 
     /// Returns true if the chunks are to be sent again.
     fn tick(&mut self) -> bool {
+        assert!(
+            (RESEND_TICKS_MIN..=RESEND_TICKS_MAX).contains(&self.delay_ticks),
+            "the pause has its bounds"
+        );
         self.waited_ticks += 1;
         if self.waited_ticks < self.delay_ticks {
             return false;
@@ -120,6 +126,10 @@ impl SnapshotSenders {
         let id = transfer_id(consensus.term(), *started_count);
         self.by_member
             .insert(member, Transfer { id, sender: None, silent_ticks: 0, resend: ResendTimer::new() });
+        assert!(
+            self.by_member.len() <= turn.sizes.transfers_max as usize,
+            "only a few snapshots are sent at once"
+        );
         true
     }
 
@@ -159,6 +169,13 @@ impl SnapshotSenders {
             let announcement = Announcement { from, to: member, term: consensus.term() };
             sender.fill(transfer.id, &state.kv, config.limits.checkpoint_piece_bytes_max, announcement);
             sender.send(turn, member);
+
+            let in_flight_count = sender.window.len();
+            assert!(in_flight_count <= sender.window_max, "a transfer stays within its window");
+            assert!(
+                in_flight_count == sender.window_max || sender.snapshot.is_finished(),
+                "the window is full"
+            );
         }
     }
 

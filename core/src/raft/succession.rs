@@ -138,8 +138,10 @@ impl Consensus {
         }
 
         if self.succession.election.is_some() {
+            assert!(self.leader().is_none(), "a voter campaigns only without a leader");
             self.campaign_if_due(now, timing);
         }
+        assert!(ended_leader.is_none() || self.leader().is_none(), "an ended leader is given up at once");
         ended_leader
     }
 
@@ -184,6 +186,7 @@ impl Consensus {
 
         if self.follows_in_order() && self.is_leader_silent() {
             self.begin_election();
+            assert!(self.leader().is_none(), "a silent leader is given up");
         }
     }
 
@@ -283,6 +286,7 @@ impl Consensus {
         let own_priority = self.priority(self.config.id.0);
         let is_earlier = |voter: &&u64| **voter != lost_leader && self.priority(**voter) > own_priority;
         let earlier_voter_count = self.conf().voters.iter().filter(is_earlier).count() as u64;
+        assert!(earlier_voter_count < self.conf().voters.len() as u64, "each voter has a turn");
         let next_campaign = Timer::new(earlier_voter_count * timing.stagger_ns);
         self.succession.election =
             Some(OrderedElection { term, ticks: 0, earlier_voter_count, pre_voted_for: None, next_campaign });

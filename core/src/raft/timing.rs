@@ -5,9 +5,6 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Consensus;
 
-/// A backlog of few entries is never too large below this size.
-const LARGE_BACKLOG_BYTES: u64 = 8 << 20;
-
 impl Consensus {
     /// Whether the message has more entries than this member can apply soon. The leader sends them again later. Once
     /// this limit is exceeded, entries are accepted again only when half of the waiting ones are applied.
@@ -20,8 +17,8 @@ impl Consensus {
         let waiting_count = log.committed - log.applied();
         let store = self.raw.store();
         let are_many = waiting_count > self.config.committed_max as u64 / divisor;
-        let are_large =
-            waiting_count > 0 && store.exceeds(LARGE_BACKLOG_BYTES.max(2 * self.config.lag_bytes_max));
+        let large_bytes = (2 * self.config.lag_bytes_max).max(self.sizes.floor_backlog_bytes.into());
+        let are_large = waiting_count > 0 && store.exceeds(large_bytes);
         self.is_full = are_large || (are_many && store.exceeds(self.config.lag_bytes_max / divisor));
         self.is_full
     }

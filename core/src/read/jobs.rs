@@ -242,8 +242,16 @@ impl Jobs {
             let is_returned = matches!(progress, Progress::Done(Ok(_)));
             let allocated_bytes = job.allocated_bytes();
             let store_bytes = ctx.state.kv.allocated_bytes();
-            let hold =
-                Hold { bytes, is_returned, since: ctx.now, allocated_bytes, store_bytes, retired_bytes: 0 };
+            let encoded_bytes = bytes.min(self.sizes.floor_encoded_bytes.into());
+            let hold = Hold {
+                bytes,
+                is_returned,
+                since: ctx.now,
+                allocated_bytes,
+                encoded_bytes,
+                store_bytes,
+                retired_bytes: 0,
+            };
 
             let lacks_room = memory.exceeds_room(waiter, allocated_bytes);
             let claim_bytes =

@@ -27,9 +27,6 @@ const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Under a tiny budget, only responses up to this fraction of it are small.
 const SMALL_PER_BUDGET: u64 = 64;
 
-/// The program encodes about this much of a response at a time.
-const ENCODED_BYTES: u64 = 512 << 10;
-
 /// A block of the history may be this many times as long as one of its shared values.
 const BLOCK_BYTES_PER_SHARED: u64 = 4096;
 
@@ -68,6 +65,8 @@ pub(super) struct Hold {
     pub since: Instant,
     /// Unlike `bytes`, this leaves out the values that it shares with the store.
     pub allocated_bytes: u64,
+    /// The part that the program encodes at a time.
+    pub encoded_bytes: u64,
     /// The memory of the store when it was read, and how much of that compactions have replaced since.
     pub store_bytes: u64,
     pub retired_bytes: u64,
@@ -75,7 +74,7 @@ pub(super) struct Hold {
 
 impl Hold {
     pub fn own_bytes(&self) -> u64 {
-        self.allocated_bytes + self.bytes.min(ENCODED_BYTES)
+        self.allocated_bytes + self.encoded_bytes
     }
 }
 

@@ -13,13 +13,12 @@ use crate::base::{Instant, StreamId, Term};
 use crate::boundary::UNREAD_NS;
 use crate::footprint::block_bytes;
 use crate::holdings::Holdings;
-use crate::memory::{MODEST_BYTES, Room};
+use crate::memory::Room;
 use crate::read::MemoryUse;
+use crate::sizes::Sizes;
 
 /// The memory of a watcher besides its keys, with a group of its own.
 const WATCHER_BYTES: u64 = 1100;
-/// A batch of this size never waits for spare memory. The stream itself costs about as much.
-const SMALL_BYTES: u64 = 4 << 10;
 /// An event is in a batch, in its encoding, and in the buffer of the transport.
 const COPIES_PER_EVENT: u64 = 3;
 /// Why a watcher is canceled as if its revision was compacted. All clients know how to recover from that.
@@ -98,10 +97,11 @@ impl EventMemory {
         id: StreamId,
         stream: &mut Stream,
         delivery: &Delivery,
-        events_max: u32,
+        sizes: &Sizes,
     ) -> bool {
+        assert!(stream.credit_bytes > 0, "a stream receives events only while it has credit");
         let fits = self.budgeted_bytes() + delivery.credit_bytes <= self.budget_bytes;
-        if !fits && delivery.revision_events_max > events_max {
+        if !fits && delivery.revision_events_max > sizes.revision_events_max {
             if self.exempt.is_some() {
                 return false;
             }
@@ -109,7 +109,7 @@ impl EventMemory {
             self.exempt_credit_bytes = delivery.credit_bytes;
             self.exempt_bytes = delivery.allocated_bytes;
         } else if !fits
-            && delivery.credit_bytes > SMALL_BYTES
+            && delivery.credit_bytes > sizes.floor_batch_bytes.into()
             && self.budgeted_bytes() > self.room.bytes / COPIES_PER_EVENT
         {
             return false;
@@ -170,8 +170,8 @@ impl WatchHub {
 
     /// Only the stream of the largest client is refused as soon as the memory is used up.
     pub(super) fn has_room_for_watcher(&self, stream: &Stream, bytes: u64) -> bool {
-        let is_largest =
-            stream.watcher_bytes + bytes > MODEST_BYTES.max(self.memory.room.largest_client_bytes / 2);
+        let is_largest = stream.watcher_bytes + bytes
+            > u64::from(self.sizes.floor_client_bytes).max(self.memory.room.largest_client_bytes / 2);
         let overdraft_bytes = if is_largest { 0 } else { self.watcher_overdraft_bytes };
         self.watcher_bytes + bytes <= self.watcher_bytes_max + overdraft_bytes
     }

@@ -1,29 +1,22 @@
-//! A machine with its data directory, and the program around its node.
+//! A machine with its data directory, and its process.
 
-use bytes::Bytes;
-use holdfast_core::base::{Lsn, MemberId};
-use holdfast_core::boundary::Note;
-use holdfast_core::checkpoint::Checkpoints;
-use holdfast_core::disk::DiskOp;
-use holdfast_core::recover::{self, Found};
+use holdfast_core::base::MemberId;
+use holdfast_core::driver::{Append, Driver, Setup};
+use holdfast_core::recover::Found;
 use holdfast_core::state::STATE_VERSION;
 use holdfast_core::verdict::Verdict;
-use holdfast_core::wal::{Identity, Layout, LayoutConfig, Watermark, watermark};
-use holdfast_core::{
-    Boot, Bootstrap, Config, Effect, Effects, FurtherInput, FurtherOutput, Input, Instant, Node, Options,
-    Start, ledger,
-};
+use holdfast_core::wal::Identity;
+use holdfast_core::{Bootstrap, Config, Effect, Instant};
 
 use super::volume::Lineage;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
-use crate::world::boot::{check_not_older, recover_disk};
+use crate::world::boot::recover_disk;
 
-pub const LAYOUT: LayoutConfig =
-    LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 0 };
-
-/// How long a member without other voters waits for objections.
+/// How long a member without other voters waits for objections: the default of `Options::objection_wait_ns`.
 pub const OBJECTION_NS: u64 = 1_000_000_000;
+
+const SCRUB_BYTES: u64 = 8 << 10;
 
 pub struct Machine {
     pub bootstrap: Bootstrap,
@@ -33,7 +26,7 @@ pub struct Machine {
     pub joins: bool,
     pub config: Config,
     pub disk: SimDisk,
-    pub process: Option<Process>,
+    pub process: Option<Driver>,
     /// Whether it starts with `--force-new-cluster`.
     pub is_forced: bool,
     pub last_append: Option<Append>,
@@ -55,31 +48,6 @@ pub enum Exit {
     Removed,
     RemovedInOwnData,
     Unreadable,
-}
-
-/// An append, with its place on the disk.
-#[derive(Clone)]
-pub struct Append {
-    pub file: String,
-    pub offset: u64,
-    pub frames_len: u64,
-    pub through: Lsn,
-}
-
-pub struct Process {
-    pub node: Node,
-    pub inputs: Vec<Input>,
-    pub is_serving: bool,
-    /// The requests that have arrived before it serves clients.
-    early_requests: Vec<Input>,
-    /// The last frame of whose flush the node knows.
-    pub durable: Lsn,
-    layout: Layout,
-    checkpoints: Checkpoints,
-    watermark: Option<Watermark>,
-    /// These two reach the disk before the next turn.
-    unflushed: Option<Append>,
-    ledger: Option<Bytes>,
 }
 
 impl Machine {
@@ -128,43 +96,16 @@ impl Machine {
 
     /// `running`: the other members that respond to it. Errors: why the directory is refused.
     pub fn start(&mut self, seed: u64, now: Instant, running: &[MemberId]) -> Result<(), String> {
-        let recovered = recover_disk(&self.disk, STATE_VERSION).map_err(|error| error.to_string())?;
-        let found = recovered.found;
-        check_not_older(&self.disk, found.as_ref(), self.disk.read(watermark::FILE), None)
-            .map_err(|loss| loss.to_string())?;
-
-        let identity = found.as_ref().map_or(self.identity(), |found| found.identity);
-        let mut layout = recover::layout(identity, LAYOUT, found.as_ref());
-        let start = if self.joins { Start::Join } else { Start::New(self.bootstrap.clone()) };
-        let boot = match found {
-            Some(found) if self.is_forced => Boot::ForceNewCluster(Box::new(found)),
-            Some(found) => Boot::Existing(Box::new(found), start),
-            None => Boot::Fresh(start),
+        let setup = Setup {
+            config: Config { identity: self.identity(), ..self.config.clone() },
+            bootstrap: Some(self.bootstrap.clone()).filter(|_| !self.joins),
+            is_forced: self.is_forced,
+            ..Setup::new(self.bootstrap.clone())
         };
+        let process = Driver::start(&self.disk, &setup, seed, now)?;
+        process.node.check_forced_start(running).map_err(|refusal| refusal.to_string())?;
 
-        let config = Config { identity, ..self.config.clone() };
-        let mut options = Options::default();
-        options.ledger = self.disk.read(ledger::FILE).map(Bytes::from);
-        options.objection_wait_ns = OBJECTION_NS;
-        options.reads_checkpoints = false;
-
-        let node = Node::open_with(config, &options, boot, seed, now).map_err(|error| error.to_string())?;
-        node.check_owner().map_err(|loss| loss.to_string())?;
-        node.check_forced_start(running).map_err(|refusal| refusal.to_string())?;
-
-        perform(&mut self.disk, layout.clean_up());
-        self.process = Some(Process {
-            node,
-            inputs: Vec::new(),
-            is_serving: false,
-            early_requests: Vec::new(),
-            durable: Lsn(0),
-            layout,
-            checkpoints: recovered.checkpoints,
-            watermark: None,
-            unflushed: None,
-            ledger: None,
-        });
+        self.process = Some(process);
         Ok(())
     }
 
@@ -172,95 +113,33 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.is_serving)
     }
 
-    /// Takes a turn, performs the effects on the disk, and returns all effects.
+    /// Finishes the writes of the last turn, takes another one, and returns its effects.
     pub fn take_turn(&mut self, now: Instant, has_tick: bool) -> Vec<Effect> {
         self.finish_writes();
         let Some(process) = &mut self.process else { return Vec::new() };
 
-        let mut effects = Effects::default();
-        process.inputs.extend(has_tick.then_some(Input::Tick));
-        process.node.step(now, &mut process.inputs, &mut effects);
-        process.node.assert_invariants();
-
-        while let Some(output) = process.node.next_output() {
-            if let FurtherOutput::StoreLedger(contents) = output {
-                process.ledger = Some(contents);
-            }
-        }
-        effects.list.iter().for_each(|effect| process.perform(&mut self.disk, effect));
-        effects.list
+        process.take_turn(&mut self.disk, now, has_tick);
+        std::mem::take(&mut process.effects.list)
     }
 
     pub fn finish_writes(&mut self) {
         let Some(process) = &mut self.process else { return };
-        if let Some(contents) = process.ledger.take() {
-            perform(&mut self.disk, ledger::plan(contents));
-            process.node.pass(FurtherInput::LedgerStored);
-        }
+        let was_flushing = process.is_flushing();
 
-        let Some(append) = process.unflushed.take() else { return };
-        self.disk.sync(&append.file).expect("no flush fails");
-        let watermark = process.layout.watermark([0; 2]).expect("an append was planned");
-        if watermark.is_due_after(process.watermark.replace(watermark).as_ref()) {
-            perform(&mut self.disk, watermark.plan());
+        process.finish_writes(&mut self.disk);
+        if was_flushing {
+            self.last_append = process.flushed.clone();
         }
-
-        process.durable = append.through;
-        process.inputs.push(Input::Persisted { through: append.through });
-        self.last_append = Some(append);
     }
 
     /// One pass of the scrubber over the log, in small chunks.
     pub fn scrub(&mut self) {
         self.finish_writes();
         let process = self.process.as_mut().expect("it is running");
-        let read = |path: &str, offset: u64, len: u64| {
-            let file = Bytes::from(self.disk.read(path).ok_or("no such file")?);
-            Ok::<_, &str>(file.slice(offset as usize..(offset + len) as usize))
-        };
 
-        let mut scrub = process.layout.scrub();
-        while !scrub.is_finished() {
-            if let Some(through) =
-                scrub.step(8 << 10, read).err().and_then(|found| process.layout.on_damaged(&found))
-            {
-                process.node.pass(FurtherInput::DamagedLog(through));
-            }
+        process.scrub_log(&self.disk, SCRUB_BYTES);
+        while process.is_scrubbing_log() {
+            process.scrub_log(&self.disk, SCRUB_BYTES);
         }
-    }
-}
-
-impl Process {
-    pub fn accept(&mut self, request: Input) {
-        if self.is_serving { self.inputs.push(request) } else { self.early_requests.push(request) }
-    }
-
-    fn perform(&mut self, disk: &mut SimDisk, effect: &Effect) {
-        match *effect {
-            Effect::Append { ref frames, through } => {
-                let mut ops = self.layout.append(frames, through);
-                let _flush = ops.pop();
-                let Some(DiskOp::Write { file, offset, .. }) = ops.last().cloned() else { panic!("{ops:?}") };
-                self.unflushed = Some(Append { file, offset, frames_len: frames.len() as u64, through });
-                perform(disk, ops);
-            }
-            Effect::Reclaim { through } => perform(disk, self.layout.reclaim(through)),
-            Effect::Checkpoint(ref step) => {
-                perform(disk, self.checkpoints.plan(step.clone()));
-                self.inputs.push(Input::Checkpointed { ok: true });
-            }
-            Effect::Note(Note::Published { .. }) => {
-                self.is_serving = true;
-                self.inputs.append(&mut self.early_requests);
-            }
-            _ => {}
-        }
-    }
-}
-
-pub fn perform(disk: &mut SimDisk, ops: Vec<DiskOp>) {
-    for op in &ops {
-        let performed = disk.begin(op).and_then(|flush| flush.map_or(Ok(()), |flush| disk.end(flush)));
-        performed.expect("no operation fails");
     }
 }

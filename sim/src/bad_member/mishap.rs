@@ -2,12 +2,13 @@
 
 use holdfast_core::checkpoint::Checkpoints;
 use holdfast_core::disk::{BLOCK_LEN, round_up};
+use holdfast_core::driver::{Append, Disk, Setup};
 use holdfast_core::snapshot::StateEncoder;
 use holdfast_core::state::State;
 use holdfast_core::wal::{Layout, Resume};
 use holdfast_scenarios::Damage;
 
-use super::machine::{Append, LAYOUT, Machine, perform};
+use super::machine::Machine;
 use super::world::World;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
@@ -178,9 +179,9 @@ pub fn restore(machine: &mut Machine, state: &State, rng: &mut Rng) {
     let mut checkpoints = Checkpoints::default();
     let mut encoder = StateEncoder::begin(state, identity);
     while !encoder.is_finished() {
-        perform(&mut machine.disk, checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
+        machine.disk.perform(checkpoints.plan(encoder.next_step(&state.kv, 64 << 10)));
     }
 
-    let mut layout = Layout::new(identity, LAYOUT, Resume::default());
-    perform(&mut machine.disk, layout.begin_after(state.applied, state.applied_term, rng.next()));
+    let mut layout = Layout::new(identity, Setup::LAYOUT, Resume::default());
+    machine.disk.perform(layout.begin_after(state.applied, state.applied_term, rng.next()));
 }

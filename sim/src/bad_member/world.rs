@@ -350,7 +350,7 @@ impl World {
         for (from, to, introduction) in [(one, other, to_second), (other, one, to_first)] {
             self.unaware.remove(&from);
             if self.machines[from].is_serving() && self.machines[to].is_serving() {
-                let frame = self.machines[from].process.as_ref().expect("it is running").durable;
+                let frame = self.machines[from].last_append.as_ref().expect("it serves").through;
                 self.sightings.entry((from, to)).or_default().insert(self.step, frame);
             }
             let receiver = self.machines[to].process.as_mut().expect("it is running");

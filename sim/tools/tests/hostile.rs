@@ -12,21 +12,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use forger::Forger;
-use holdfast_core::base::{Instant, LeaseId, Lsn, MemberId, WaiterId};
-use holdfast_core::boundary::{Effect, Effects, Input, Note};
-use holdfast_core::checkpoint::Checkpoints;
+use holdfast_core::base::{Instant, LeaseId, MemberId, WaiterId};
+use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::conf::ConfCommand;
-use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, Node, Start};
+use holdfast_core::driver::{Driver, Setup};
 use holdfast_core::peer::{PeerMessage, PeerResponse};
-use holdfast_core::recover;
 use holdfast_core::request::{
     Credentials, LeaseGrantRequest, Member, PutRequest, RangeRequest, Request, Response,
 };
-use holdfast_core::state::STATE_VERSION;
 use holdfast_core::status::Status;
-use holdfast_core::wal::{Identity, Layout};
-use holdfast_sim::crash_states::perform;
+use holdfast_core::wal::Identity;
 use holdfast_sim::disk::{DiskFaults, SimDisk};
 use holdfast_sim::plan::{Plan, Profile};
 use holdfast_sim::rng::{Rng, derive};
@@ -98,8 +93,8 @@ fn test_member(seed: u64, role: Role, report: &mut InvalidMessageReport) -> Resu
     let mut member = MemberUnderTest::in_role(seed, role);
     let mut forger = member.forger();
     for _ in 0..MESSAGES {
-        forger.gauges = member.node.gauges();
-        forger.epoch = member.epoch;
+        forger.gauges = member.driver.node.gauges();
+        forger.epoch = member.driver.node.epoch();
         let drawn = if forger.rng.chance(0.25) {
             let drawn = forger.draw_flipped();
             report.flipped += u64::from(drawn.is_some());
@@ -108,9 +103,9 @@ fn test_member(seed: u64, role: Role, report: &mut InvalidMessageReport) -> Resu
             Some(forger.draw())
         };
         report.messages += 1;
-        member.inputs.extend(drawn.map(|(from, message)| Input::Peer { from, message }));
+        member.driver.inputs.extend(drawn.map(|(from, message)| Input::Peer { from, message }));
         if forger.rng.chance(0.2) {
-            member.inputs.push(Input::Tick);
+            member.driver.inputs.push(Input::Tick);
         }
         if forger.rng.chance(0.1) {
             member.send_random_request(&mut forger.rng);
@@ -133,20 +128,14 @@ fn test_member(seed: u64, role: Role, report: &mut InvalidMessageReport) -> Resu
 
 /// The member under test, with its disk and the state of the other members.
 struct MemberUnderTest {
-    config: Config,
+    setup: Setup,
     seed: u64,
-    node: Node,
+    driver: Driver,
     disk: SimDisk,
-    layout: Layout,
-    checkpoints: Checkpoints,
     others: Vec<MemberId>,
-    epoch: u64,
     now: Instant,
-    inputs: Vec<Input>,
-    effects: Effects,
     /// Whether appends become durable at once.
     flushes: bool,
-    unflushed: Option<Lsn>,
     /// Whether the other members grant votes and acknowledge entries.
     cooperates: bool,
     waiter: u64,
@@ -167,11 +156,10 @@ impl MemberUnderTest {
             _ => boot::ids(size)[1..].to_vec(),
         };
         let disk = SimDisk::new(seed, DiskFaults::default());
-        let start = match role {
-            Role::Learner => Start::Join,
-            _ => Start::New(boot::bootstrap(0, size)),
-        };
-        let mut member = MemberUnderTest::open(config, disk, Boot::Fresh(start), seed, others);
+        let bootstrap = Some(boot::bootstrap(0, size)).filter(|_| role != Role::Learner);
+        let layout = plan.members[0].layout;
+        let setup = Setup { config, layout, bootstrap, ..Setup::new(boot::bootstrap(0, size)) };
+        let mut member = MemberUnderTest::open(setup, disk, seed, others);
         match role {
             Role::Fresh => {
                 member.flushes = false;
@@ -187,41 +175,23 @@ impl MemberUnderTest {
             Role::Learner => member.become_learner(),
             Role::Restarted => {
                 member.become_leader().expect("the other members cooperate");
-                let MemberUnderTest { config, mut disk, others, .. } = member;
+                let MemberUnderTest { setup, mut disk, others, .. } = member;
                 disk.lose_power();
-                let found = boot::recover_disk(&disk, STATE_VERSION)
-                    .expect("the disk has no faults")
-                    .found
-                    .expect("it was written");
-                let start = Start::New(Bootstrap::default());
-                member =
-                    MemberUnderTest::open(config, disk, Boot::Existing(Box::new(found), start), seed, others);
+                member = MemberUnderTest::open(setup, disk, seed, others);
             }
         }
         member
     }
 
-    fn open(config: Config, disk: SimDisk, boot: Boot, seed: u64, others: Vec<MemberId>) -> MemberUnderTest {
-        let recovered = boot::recover_disk(&disk, STATE_VERSION).expect("the disk has no faults");
-        let found = recovered.found.as_ref();
-        let plan = Plan::draw_sized(seed, Profile::Standard, 1);
-        let layout = recover::layout(config.identity, plan.members[0].layout, found);
-        let epoch = found.map_or(0, |found| found.log.writer.last().0) + 1;
-        let node = Node::open(config.clone(), boot, seed, Instant(0)).expect("the disk has no faults");
+    fn open(setup: Setup, disk: SimDisk, seed: u64, others: Vec<MemberId>) -> MemberUnderTest {
         MemberUnderTest {
-            config,
+            driver: Driver::start(&disk, &setup, seed, Instant(0)).expect("the disk has no faults"),
+            setup,
             seed,
-            node,
             disk,
-            layout,
-            checkpoints: recovered.checkpoints,
             others,
-            epoch,
             now: Instant(0),
-            inputs: Vec::new(),
-            effects: Effects::default(),
             flushes: true,
-            unflushed: None,
             cooperates: false,
             waiter: 0,
             reply: None,
@@ -233,11 +203,11 @@ impl MemberUnderTest {
 
     fn forger(&self) -> Forger {
         let rng = Rng::named(self.seed, "forger");
-        Forger::new(rng, self.config.identity, self.others.clone(), self.node.gauges())
+        Forger::new(rng, self.setup.config.identity, self.others.clone(), self.driver.node.gauges())
     }
 
     fn tick(&mut self) {
-        self.inputs.push(Input::Tick);
+        self.driver.inputs.push(Input::Tick);
         self.turn();
     }
 
@@ -248,35 +218,18 @@ impl MemberUnderTest {
 
     /// Performs a turn and its effects.
     fn turn(&mut self) {
-        self.now = self.now.plus_ns(self.config.heartbeat_ns / 4);
-        self.node.step(self.now, &mut self.inputs, &mut self.effects);
-        for effect in std::mem::take(&mut self.effects.list) {
+        self.now = self.now.plus_ns(self.setup.config.heartbeat_ns / 4);
+        self.driver.take_turn(&mut self.disk, self.now, false);
+        if self.flushes {
+            self.driver.finish_writes(&mut self.disk);
+        }
+
+        for effect in std::mem::take(&mut self.driver.effects.list) {
             match effect {
-                Effect::Append { frames, through } => {
-                    for op in self.layout.append(&frames, through) {
-                        perform(&mut self.disk, op).expect("the disk has no faults");
-                    }
-                    if self.flushes {
-                        self.inputs.push(Input::Persisted { through });
-                    } else {
-                        self.unflushed = Some(through);
-                    }
-                }
-                Effect::Checkpoint(step) => {
-                    for op in self.checkpoints.plan(step) {
-                        perform(&mut self.disk, op).expect("the disk has no faults");
-                    }
-                    self.inputs.push(Input::Checkpointed { ok: true });
-                }
-                Effect::Reclaim { through } => {
-                    for op in self.layout.reclaim(through) {
-                        perform(&mut self.disk, op).expect("the disk has no faults");
-                    }
-                }
                 Effect::Reply { waiter, result } if waiter.0 == self.waiter => self.reply = Some(result),
                 Effect::Send { to, message } if self.cooperates => {
-                    let response = response_of_peer(to, self.config.identity, message);
-                    self.inputs.extend(response.map(|message| Input::Peer { from: to, message }));
+                    let response = response_of_peer(to, self.setup.config.identity, message);
+                    self.driver.inputs.extend(response.map(|message| Input::Peer { from: to, message }));
                 }
                 Effect::Note(Note::PeerRefused { .. }) => self.refused += 1,
                 Effect::Note(Note::SnapshotInstalled { .. }) => self.installed += 1,
@@ -300,7 +253,7 @@ impl MemberUnderTest {
         let bootstrap = boot::bootstrap(0, 3);
         let mut members = bootstrap.members();
         members.retain(|member| self.others.contains(&member.id));
-        let id = self.config.identity.member_id;
+        let id = self.setup.config.identity.member_id;
         members.push(Member { id, is_learner: true, ..Member::default() });
         let mut append = self.message(MessageType::MsgAppend);
         (append.term, append.commit) = (1, members.len() as u64);
@@ -316,19 +269,19 @@ impl MemberUnderTest {
         for _ in 0..10 {
             self.turn();
         }
-        assert!(self.node.gauges().is_learner, "the leader added it as a learner");
+        assert!(self.driver.node.gauges().is_learner, "the leader added it as a learner");
     }
 
     fn message(&self, kind: MessageType) -> Message {
         let mut m = Message::default();
         m.set_msg_type(kind);
-        (m.from, m.to) = (self.others[0].0, self.config.identity.member_id.0);
+        (m.from, m.to) = (self.others[0].0, self.setup.config.identity.member_id.0);
         m
     }
 
     fn receive(&mut self, message: Message) {
         let from = self.others[0];
-        self.inputs.push(Input::Peer { from, message: PeerMessage::Raft(Box::new(message)) });
+        self.driver.inputs.push(Input::Peer { from, message: PeerMessage::Raft(Box::new(message)) });
     }
 
     /// Ticks until the member leads and has applied its whole log.
@@ -336,17 +289,17 @@ impl MemberUnderTest {
         self.cooperates = true;
         for turn in 0..TURNS_MAX {
             self.nth_turn(turn);
-            let gauges = self.node.gauges();
+            let gauges = self.driver.node.gauges();
             if gauges.is_leader && gauges.applied == gauges.last_index {
                 return Ok(());
             }
         }
-        Err(format!("it does not become leader: {:?}", self.node.gauges()))
+        Err(format!("it does not become leader: {:?}", self.driver.node.gauges()))
     }
 
     fn send_request(&mut self, request: Request) {
         self.waiter += 1;
-        self.inputs.push(Input::Client {
+        self.driver.inputs.push(Input::Client {
             waiter: WaiterId(self.waiter),
             credentials: Credentials::None,
             request,
@@ -366,12 +319,8 @@ impl MemberUnderTest {
     /// Checks that the member works without invalid messages: a learner must report its status, any other must become
     /// leader and commit a write.
     fn check_member_works(&mut self, role: Role) -> Result<(), String> {
-        if !self.flushes {
-            // The disk resumes: everything written becomes durable.
-            self.flushes = true;
-            self.inputs.extend(self.unflushed.take().map(|through| Input::Persisted { through }));
-        }
-        if role == Role::Learner && self.node.gauges().is_learner {
+        self.flushes = true;
+        if role == Role::Learner && self.driver.node.gauges().is_learner {
             self.send_request(Request::Status);
             return self.await_reply().and_then(|result| match result {
                 Ok(Response::Status(_)) => Ok(()),
@@ -397,7 +346,7 @@ impl MemberUnderTest {
                 return Ok(result);
             }
         }
-        Err(format!("no response: {:?}", self.node.gauges()))
+        Err(format!("no response: {:?}", self.driver.node.gauges()))
     }
 }
 

@@ -178,7 +178,7 @@ pub fn checkpoint(input: &[u8]) -> String {
 pub fn checkpoint_seeds() -> Vec<Vec<u8>> {
     let mut member = Member::new();
     let seed = |member: &Member| {
-        let state = member.node.state();
+        let state = member.driver.node.state();
         let mut run = StateEncoder::begin(state, identity(&bootstrap()));
         let (mut reader, mut records) = (Reader::new(), Vec::new());
         while !run.is_finished() {

@@ -4,14 +4,15 @@
 
 use bytes::Bytes;
 use holdfast_core::base::{Instant, LeaseId, StreamId, WaiterId};
-use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
+use holdfast_core::boundary::{Effect, Input, StreamOp};
+use holdfast_core::driver::{Driver, Setup};
 use holdfast_core::members::Bootstrap;
-use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{self as core, AuthRequest, Credentials, Request, Response, Secret};
 use holdfast_core::status::Status;
 use holdfast_core::wal::Identity;
 use holdfast_net::convert;
 use holdfast_net::proto::etcdserverpb as pb;
+use holdfast_sim::disk::{DiskFaults, SimDisk};
 use prost::Message;
 
 /// Limit for the turns of one request. A node that exceeds it fails the test.
@@ -19,10 +20,10 @@ const TURNS_MAX: u32 = 100_000;
 
 /// The only member of a cluster. Its disk completes every write immediately.
 pub(super) struct Member {
-    pub node: Node,
+    pub driver: Driver,
+    disk: SimDisk,
     now: Instant,
     waiter: u64,
-    effects: Effects,
     replies: Vec<Result<Response, Status>>,
 }
 
@@ -38,13 +39,14 @@ pub(super) fn bootstrap() -> Bootstrap {
 
 impl Member {
     pub fn new() -> Member {
-        let mut config = Config::new(&bootstrap()).expect("the bootstrap contains this member");
-        config.admit.quota_bytes = Some(1 << 20);
-        let node = Node::open(config, Boot::Fresh(Start::New(bootstrap())), 7, Instant(0))
-            .expect("a new member starts");
-        let effects = Effects::default();
-        let replies = Vec::new();
-        let mut member = Member { node, now: Instant(0), waiter: 0, effects, replies };
+        let mut setup = Setup::new(bootstrap());
+        setup.config.admit.quota_bytes = Some(1 << 20);
+        // No other member could object.
+        setup.options.objection_wait_ns = 0;
+
+        let disk = SimDisk::new(7, DiskFaults::default());
+        let driver = Driver::start(&disk, &setup, 7, Instant(0)).expect("a new member starts");
+        let mut member = Member { driver, disk, now: Instant(0), waiter: 0, replies: Vec::new() };
         for _ in 0..20 {
             member.turn(vec![Input::Tick]);
         }
@@ -52,26 +54,25 @@ impl Member {
     }
 
     /// Steps the node until it has no more work.
-    fn turn(&mut self, mut inputs: Vec<Input>) {
+    fn turn(&mut self, inputs: Vec<Input>) {
+        self.driver.inputs.extend(inputs);
         for _ in 0..TURNS_MAX {
             self.now = self.now.plus_ns(1_000_000);
-            self.node.step(self.now, &mut inputs, &mut self.effects);
-            for effect in self.effects.list.drain(..) {
+            self.driver.take_turn(&mut self.disk, self.now, false);
+            self.driver.finish_writes(&mut self.disk);
+
+            for effect in self.driver.effects.list.drain(..) {
                 match effect {
-                    Effect::Append { through, .. } => inputs.push(Input::Persisted { through }),
-                    Effect::Checkpoint(_) => inputs.push(Input::Checkpointed { ok: true }),
-                    Effect::Reply { result, .. } => self.replies.push(result),
-                    Effect::HashPassword { job, password } => {
-                        inputs.push(Input::PasswordHashed { job, hash: password });
-                    }
-                    Effect::CheckPassword { job, password, hash } => {
-                        inputs.push(Input::PasswordChecked { job, fits: password == hash, entropy: 7 });
+                    Effect::Reply { waiter, result } => {
+                        self.replies.push(result);
+                        // The client reads its response at once.
+                        self.driver.inputs.push(Input::Abandon { waiter });
                     }
                     Effect::Halt { why } => panic!("halted: {why}"),
                     _ => {}
                 }
             }
-            if inputs.is_empty() && self.effects.wake_at.is_none_or(|at| at > self.now) {
+            if !self.driver.has_work(self.now) {
                 return;
             }
         }

@@ -17,29 +17,21 @@ mod transfers;
 
 use crate::base::{LeaseId, LogIndex, StreamId, WaiterId, WatchId};
 use crate::boundary::{Limits, Note, StreamOp, WatchCreate, WatchResponse};
-use crate::checkpoint::Checkpoints;
+use crate::driver::{Driver, Setup};
 use crate::members::Bootstrap;
 use crate::memory_disk::MemoryDisk;
 use crate::node::*;
-use crate::recover;
 use crate::request::{
     CompactRequest, Credentials, LeaseGrantRequest, PutRequest, RangeRequest, Request, Response,
 };
 use crate::status::Status;
-use crate::wal::{Layout, LayoutConfig};
 
-const LAYOUT: LayoutConfig =
-    LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 1 };
 const TICK_NS: u64 = 100_000_000;
 
 /// One member with its disk.
 struct Machine {
     disk: MemoryDisk,
-    node: Node,
-    layout: Layout,
-    checkpoints: Checkpoints,
-    inputs: Vec<Input>,
-    effects: Effects,
+    driver: Driver,
     notes: Vec<Note>,
     delivered: Vec<WatchResponse>,
     halted: Option<String>,
@@ -54,6 +46,8 @@ struct TestCluster {
     replies: BTreeMap<WaiterId, Result<Response, Status>>,
     /// Members whose connections are all interrupted.
     disconnected: BTreeSet<MemberId>,
+    /// Whether two processes have accepted each other, by their ids and epochs.
+    meetings: BTreeMap<[(MemberId, u64); 2], bool>,
     limits: Limits,
 }
 
@@ -68,6 +62,7 @@ impl TestCluster {
             waiter: 0,
             replies: BTreeMap::new(),
             disconnected: BTreeSet::new(),
+            meetings: BTreeMap::new(),
             limits,
         };
         for n in 0..voters {
@@ -92,85 +87,85 @@ impl TestCluster {
     }
 
     fn open(&self, disk: MemoryDisk, id: MemberId, start: Start, seed: u64) -> Machine {
-        self.open_by(disk, id, seed, |found| match found {
-            Some(found) => Boot::Existing(Box::new(found), start),
-            None => Boot::Fresh(start),
-        })
+        let bootstrap = match start {
+            Start::New(bootstrap) => Some(bootstrap),
+            Start::Join => None,
+        };
+        self.open_with(disk, &Setup { bootstrap, ..self.setup(id) }, seed)
     }
 
-    fn open_by(
-        &self,
-        disk: MemoryDisk,
-        id: MemberId,
-        seed: u64,
-        boot: impl FnOnce(Option<recover::Found>) -> Boot,
-    ) -> Machine {
-        let recovered = disk.recover().expect("undamaged");
-        let mut config = Config::new(&self.bootstrap_of(0)).expect("the name is in the list");
-        config.name = format!("{id:x}");
-        config.identity.member_id = id;
-        config.limits = self.limits.clone();
-        config.admit.quota_bytes = None;
-        let layout = recover::layout(config.identity, LAYOUT, recovered.found.as_ref());
-        let node = Node::open(config, boot(recovered.found), seed, self.now).expect("a valid directory");
-        Machine {
-            disk,
-            node,
-            layout,
-            checkpoints: recovered.checkpoints,
-            inputs: Vec::new(),
-            effects: Effects::default(),
-            notes: Vec::new(),
-            delivered: Vec::new(),
-            halted: None,
-        }
+    fn setup(&self, id: MemberId) -> Setup {
+        let mut setup = Setup::new(self.bootstrap_of(0));
+        setup.config.name = format!("{id:x}");
+        setup.config.identity.member_id = id;
+        setup.config.limits = self.limits.clone();
+        setup.config.admit.quota_bytes = None;
+        setup
+    }
+
+    fn open_with(&self, disk: MemoryDisk, setup: &Setup, seed: u64) -> Machine {
+        let driver = Driver::start(&disk, setup, seed, self.now).expect("a valid directory");
+        Machine { disk, driver, notes: Vec::new(), delivered: Vec::new(), halted: None }
     }
 
     /// Runs one turn of every member. Messages arrive in the next round.
     fn round(&mut self) {
         self.now = self.now.plus_ns(1_000_000);
-        let is_tick = self.now.0.is_multiple_of(TICK_NS);
+        self.introduce();
+
         let mut messages = VecDeque::new();
         for (&id, machine) in &mut self.machines {
-            if is_tick {
-                machine.inputs.push(Input::Tick);
-            }
-            machine.node.step(self.now, &mut machine.inputs, &mut machine.effects);
-            machine.node.assert_invariants();
-            for effect in machine.effects.list.drain(..) {
+            machine.driver.take_turn(&mut machine.disk, self.now, self.now.0.is_multiple_of(TICK_NS));
+            machine.driver.finish_writes(&mut machine.disk);
+            for effect in machine.driver.effects.list.drain(..) {
                 match effect {
-                    Effect::Append { frames, through } => {
-                        machine.disk.perform(machine.layout.append(&frames, through));
-                        machine.inputs.push(Input::Persisted { through });
-                    }
-                    Effect::Checkpoint(step) => {
-                        machine.disk.perform(machine.checkpoints.plan(step));
-                        machine.inputs.push(Input::Checkpointed { ok: true });
-                    }
-                    Effect::Reclaim { through } => machine.disk.perform(machine.layout.reclaim(through)),
                     Effect::Reply { waiter, result } => {
                         assert!(self.replies.insert(waiter, result).is_none(), "one reply a caller");
                     }
                     Effect::Note(note) => machine.notes.push(note),
                     Effect::Deliver { response, .. } => machine.delivered.push(response),
                     Effect::Send { to, message } => messages.push_back((id, to, message)),
-                    Effect::Connect { .. } | Effect::Disconnect { .. } => {}
-                    // These tests authenticate with certificates only.
-                    Effect::HashPassword { .. } | Effect::CheckPassword { .. } => panic!("unused in tests"),
                     Effect::Halt { why } => machine.halted = Some(why),
+                    _ => {}
                 }
             }
         }
+
         self.machines.retain(|_, machine| machine.halted.is_none() || machine.was_removed());
         for (from, to, message) in messages {
-            if self.disconnected.contains(&from) || self.disconnected.contains(&to) {
-                continue;
-            }
-            if let Some(machine) = self.machines.get_mut(&to) {
+            if self.is_connected(from, to) {
                 let message = PeerMessage::decode(message.encode()).expect("encoded by PeerMessage");
-                machine.inputs.push(Input::Peer { from, message });
+                let machine = self.machines.get_mut(&to).expect("it is connected");
+                machine.driver.inputs.push(Input::Peer { from, message });
             }
         }
+    }
+
+    /// Two processes meet as soon as they can, and then once a second.
+    fn introduce(&mut self) {
+        let is_due = self.now.0.is_multiple_of(10 * TICK_NS);
+        let connected = self.machines.iter_mut().filter(|(id, _)| !self.disconnected.contains(id));
+        let mut drivers: Vec<&mut Driver> = connected.map(|(_, machine)| &mut machine.driver).collect();
+
+        while let Some(other) = drivers.pop() {
+            for one in &mut drivers {
+                let pair = [&one.node, &other.node].map(|node| (node.id(), node.epoch()));
+                if is_due || !self.meetings.contains_key(&pair) {
+                    self.meetings.insert(pair, one.meet(other));
+                }
+            }
+        }
+    }
+
+    /// The last messages of a member that has halted still arrive.
+    fn is_connected(&self, from: MemberId, to: MemberId) -> bool {
+        let process = |id| self.machines.get(&id).map(|machine| (id, machine.driver.node.epoch()));
+        let has_refused = process(from.min(to))
+            .zip(process(from.max(to)))
+            .is_some_and(|pair| self.meetings.get(&pair.into()) == Some(&false));
+        self.machines.contains_key(&to)
+            && !has_refused
+            && [from, to].iter().all(|id| !self.disconnected.contains(id))
     }
 
     fn until(&mut self, what: &str, mut condition: impl FnMut(&mut TestCluster) -> bool) {
@@ -193,10 +188,10 @@ impl TestCluster {
         let mut leader = MemberId(0);
         self.until("one connected leader", |cluster| {
             let connected = cluster.machines.iter().filter(|(id, _)| !cluster.disconnected.contains(id));
-            let mut leaders = connected.filter(|(_, machine)| machine.node.consensus.is_leader());
+            let mut leaders = connected.filter(|(_, machine)| machine.driver.node.consensus.is_leader());
             let Some((&id, machine)) = leaders.next() else { return false };
             leader = id;
-            leaders.next().is_none() && machine.node.consensus.is_settled()
+            leaders.next().is_none() && machine.driver.node.consensus.is_settled()
         });
         leader
     }
@@ -209,7 +204,7 @@ impl TestCluster {
         self.waiter += 1;
         let waiter = WaiterId(self.waiter);
         let machine = self.machines.get_mut(&to).expect("a running member");
-        machine.inputs.push(Input::Client { waiter, credentials: Credentials::None, request });
+        machine.driver.inputs.push(Input::Client { waiter, credentials: Credentials::None, request });
         waiter
     }
 
@@ -238,17 +233,17 @@ impl TestCluster {
 
     fn converge(&mut self) {
         self.until("equal applied indexes", |cluster| {
-            let mut applied = cluster.machines.values().map(|machine| machine.node.state().applied);
+            let mut applied = cluster.machines.values().map(|machine| machine.driver.node.state().applied);
             let first = applied.next();
             applied.all(|other| Some(other) == first)
         });
         let hashes: BTreeSet<u64> =
-            self.machines.values().map(|machine| machine.node.state().hash()).collect();
+            self.machines.values().map(|machine| machine.driver.node.state().hash()).collect();
         assert_eq!(hashes.len(), 1, "equal states after equal logs");
     }
 
     fn state(&self, id: MemberId) -> &State {
-        self.machines[&id].node.state()
+        self.machines[&id].driver.node.state()
     }
 }
 
@@ -328,7 +323,7 @@ fn lagging_follower_receives_a_snapshot_and_its_watchers_miss_no_event() {
     let stream = StreamId(1);
     let watch = WatchCreate { key: Bytes::from_static(b"key-3"), watch_id: WatchId(1), ..Default::default() };
     let machine = cluster.machines.get_mut(&lagging).expect("a running member");
-    machine.inputs.push(Input::Stream { stream, op: StreamOp::Create(watch) });
+    machine.driver.inputs.push(Input::Stream { stream, op: StreamOp::Create(watch) });
     cluster.rounds(10);
     cluster.disconnected.insert(lagging);
     for n in 0..200u32 {
@@ -353,7 +348,7 @@ fn watcher_is_canceled_if_its_revisions_were_compacted_before_a_snapshot() {
     let lagging = cluster.others(leader)[0];
     let watch = WatchCreate { key: Bytes::from_static(b"k"), watch_id: WatchId(1), ..Default::default() };
     let machine = cluster.machines.get_mut(&lagging).expect("a running member");
-    machine.inputs.push(Input::Stream { stream: StreamId(1), op: StreamOp::Create(watch) });
+    machine.driver.inputs.push(Input::Stream { stream: StreamId(1), op: StreamOp::Create(watch) });
     cluster.rounds(10);
     cluster.disconnected.insert(lagging);
     for n in 0..100u32 {
@@ -428,7 +423,7 @@ fn leadership_is_transferred_on_request() {
 fn only_a_leader_transfers_leadership_before_it_stops() {
     let mut cluster = TestCluster::new(3, Limits::default());
     let leader = cluster.leader();
-    let term = cluster.machines[&leader].node.consensus.term();
+    let term = cluster.machines[&leader].driver.node.consensus.term();
     for follower in cluster.others(leader) {
         assert_eq!(cluster.call(follower, Request::HandOver), Ok(Response::MoveLeader));
     }
@@ -436,7 +431,7 @@ fn only_a_leader_transfers_leadership_before_it_stops() {
     assert_eq!(cluster.call(leader, Request::HandOver), Ok(Response::MoveLeader));
     let next = cluster.leader();
     assert_ne!(next, leader);
-    assert_eq!(cluster.machines[&next].node.consensus.term().0, term.0 + 1);
+    assert_eq!(cluster.machines[&next].driver.node.consensus.term().0, term.0 + 1);
     let mut sole = TestCluster::new(1, Limits::default());
     let sole_leader = sole.leader();
     assert_eq!(sole.call(sole_leader, Request::HandOver), Ok(Response::MoveLeader));
@@ -449,7 +444,7 @@ fn writes_are_not_forwarded_to_an_unreachable_leader() {
     cluster.disconnected.insert(old);
     let follower = cluster.others(old)[0];
     let machine = cluster.machines.get_mut(&follower).expect("a running member");
-    machine.inputs.push(Input::Unreachable { member: old });
+    machine.driver.inputs.push(Input::Unreachable { member: old });
     // Only the new leader can respond to this request.
     cluster.put(follower, "k", b"1");
     assert_ne!(cluster.leader(), old);
@@ -459,7 +454,7 @@ fn writes_are_not_forwarded_to_an_unreachable_leader() {
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
     let machine = cluster.machines.get_mut(&follower).expect("a running member");
-    machine.inputs.push(Input::Unreachable { member: leader });
+    machine.driver.inputs.push(Input::Unreachable { member: leader });
     cluster.put(follower, "k", b"2");
     assert_eq!(cluster.leader(), leader);
 }
@@ -473,7 +468,7 @@ fn members_count_their_connection_from_the_same_ping() {
     let one = cluster.others(leader)[0];
     let other = cluster.others(leader)[1];
     let since = |cluster: &TestCluster, of: MemberId, member| {
-        let node = &cluster.machines[&of].node;
+        let node = &cluster.machines[&of].driver.node;
         node.cluster.connected_since(member, cluster.now)
     };
     cluster.disconnected.insert(one);
@@ -482,7 +477,7 @@ fn members_count_their_connection_from_the_same_ping() {
     });
     cluster.disconnected.clear();
     let machine = cluster.machines.get_mut(&one).expect("a running member");
-    machine.inputs.push(Input::Peer { from: other, message: PeerMessage::Ping });
+    machine.driver.inputs.push(Input::Peer { from: other, message: PeerMessage::Ping });
     cluster.rounds(2);
     let start = since(&cluster, one, other).expect("connected by the ping");
     assert_eq!(since(&cluster, other, one), Some(start.plus_ns(1_000_000)), "by the response");
@@ -509,9 +504,8 @@ fn force_new_cluster_keeps_all_entries_of_the_member() {
         cluster.machines.clear();
         cluster.disconnected.clear();
         for run in 0..2 {
-            let machine = cluster.open_by(disk.clone(), leader, 70 + run, |found| {
-                Boot::ForceNewCluster(Box::new(found.expect("the directory has data")))
-            });
+            let setup = Setup { is_forced: true, ..cluster.setup(leader) };
+            let machine = cluster.open_with(disk.clone(), &setup, 70 + run);
             cluster.machines.insert(leader, machine);
             assert_eq!(cluster.get(leader, "key-3"), Some([59].repeat(200)));
             assert_eq!(cluster.get(leader, "mine"), Some(Vec::new()));

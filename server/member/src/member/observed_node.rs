@@ -62,6 +62,9 @@ impl ObservedNode {
             recording.before_turn(now, inputs);
         }
         self.node.step(now, inputs, effects);
+        if cfg!(madsim) {
+            self.node.assert_invariants();
+        }
         self.outputs.clear();
         self.outputs.extend(std::iter::from_fn(|| self.node.next_output()));
         if let Some(recording) = &mut self.recording {

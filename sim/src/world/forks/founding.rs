@@ -1,12 +1,13 @@
 //! How an operator makes a fork: with `--force-new-cluster`, or by restoring only some members.
 
 use holdfast_core::base::MemberId;
+use holdfast_core::driver::Disk;
 use holdfast_core::request::Member;
 use holdfast_core::{Instant, ledger};
 use holdfast_scenarios::{Action, Down, MemberGroup, MemberRef};
 
 use super::{ForkStart, ForkedMember, TURN_NS};
-use crate::bad_member::machine::{Machine, perform};
+use crate::bad_member::machine::Machine;
 use crate::bad_member::mishap::restore;
 use crate::disk::DiskFaults;
 use crate::record::Class;
@@ -28,7 +29,7 @@ impl World {
         machine.disk.faults = DiskFaults::default();
         machine.disk.cancel_flush_faults();
         if let Some(contents) = self.machines[m].directory.ledger.clone() {
-            perform(&mut machine.disk, ledger::plan(contents));
+            machine.disk.perform(ledger::plan(contents));
         }
 
         match machine.start(self.fork_rng(m).next(), Instant(0), &self.members_reached_by(m)) {

@@ -8,7 +8,8 @@ fn membership_change_is_pending_until_it_is_applied() {
     let mut cluster = TestCluster::new(3, Limits::default());
     let leader = cluster.leader();
     cluster.rounds(6_000);
-    let is_pending = |cluster: &TestCluster| cluster.machines[&leader].node.consensus.has_open_change();
+    let is_pending =
+        |cluster: &TestCluster| cluster.machines[&leader].driver.node.consensus.has_open_change();
     assert!(!is_pending(&cluster));
     let peer_urls = vec!["http://m9:2380".to_owned()];
     let waiter = cluster.send(leader, Request::MemberAdd { peer_urls, is_learner: true, unix_s: 1 });
@@ -26,7 +27,7 @@ fn introduction_names_a_voter_whose_addition_is_not_known_to_be_committed() {
     let follower = cluster.others(leader)[0];
     cluster.rounds(6_000);
     let introduction = |cluster: &TestCluster| {
-        let encoded = cluster.machines[&leader].node.introduction(follower).encode();
+        let encoded = cluster.machines[&leader].driver.node.introduction(follower).encode();
         Introduction::decode(encoded).expect("encoded by Introduction")
     };
 

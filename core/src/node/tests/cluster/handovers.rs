@@ -66,7 +66,7 @@ fn abandoned_requests_are_not_proposed_again() {
     let waiter = cluster.send(leader, Request::Put(PutRequest { key, ..PutRequest::default() }));
     cluster.round();
     let machine = cluster.machines.get_mut(&leader).expect("a running member");
-    machine.inputs.push(Input::Abandon { waiter });
+    machine.driver.inputs.push(Input::Abandon { waiter });
     cluster.leader();
     cluster.disconnected.clear();
     cluster.converge();
@@ -83,7 +83,7 @@ fn handover_reaches_the_one_voter_that_does_not_differ_from_etcd() {
         let willing = declining.remove(willing);
         for member in declining {
             let machine = cluster.machines.get_mut(&member).expect("a running member");
-            machine.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+            machine.driver.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
         }
 
         assert_eq!(cluster.call(leader, Request::HandOver), Ok(Response::MoveLeader));
@@ -97,11 +97,11 @@ fn handover_tries_each_voter_once_and_then_fails() {
     let leader = cluster.leader();
     for member in cluster.others(leader) {
         let machine = cluster.machines.get_mut(&member).expect("a running member");
-        machine.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
+        machine.driver.node.pass(FurtherInput::ComparedWithEtcd(Some(EtcdDifference::Members)));
     }
 
     let handover = cluster.send(leader, Request::HandOver);
     cluster.rounds(2_500);
-    assert!(!cluster.machines[&leader].node.consensus.is_transferring());
+    assert!(!cluster.machines[&leader].driver.node.consensus.is_transferring());
     assert_eq!(cluster.replies[&handover], Err(Status::Unhealthy));
 }

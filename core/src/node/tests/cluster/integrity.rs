@@ -18,7 +18,10 @@ fn with_history() -> (TestCluster, MemberId) {
     }
     cluster.put(leader, "other", b"v");
     cluster.until("all members support hashes and downgrades", |cluster| {
-        cluster.machines.values().all(|machine| machine.node.state().version == crate::state::STATE_VERSION)
+        cluster
+            .machines
+            .values()
+            .all(|machine| machine.driver.node.state().version == crate::state::STATE_VERSION)
     });
     cluster.converge();
     (cluster, leader)
@@ -26,7 +29,7 @@ fn with_history() -> (TestCluster, MemberId) {
 
 /// Changes a value on one member only, which no correct member does.
 fn alter(cluster: &mut TestCluster, member: MemberId) {
-    let kv = &mut cluster.machines.get_mut(&member).expect("a running member").node.machine.state.kv;
+    let kv = &mut cluster.machines.get_mut(&member).expect("a running member").driver.node.machine.state.kv;
     let mut altered = Mvcc::restore(kv.revision(), kv.compact_revision());
     for record in kv.history(0, 0) {
         let value = if record.key == b"other" { ValueRef::Copied(b"w") } else { record.value };
@@ -37,7 +40,7 @@ fn alter(cluster: &mut TestCluster, member: MemberId) {
 
 fn compare_each_second(cluster: &mut TestCluster, check: IntegrityCheck) {
     for machine in cluster.machines.values_mut() {
-        let integrity = &mut machine.node.config.integrity;
+        let integrity = &mut machine.driver.node.config.integrity;
         match check {
             IntegrityCheck::Periodic => integrity.periodic_ns = Some(SECOND),
             IntegrityCheck::Compaction => integrity.compaction_ns = Some(SECOND),
@@ -49,7 +52,7 @@ fn compare_each_second(cluster: &mut TestCluster, check: IntegrityCheck) {
 fn expect_alarm(cluster: &mut TestCluster, member: MemberId) {
     let expected = BTreeSet::from([(member, Alarm::Corrupt)]);
     cluster.until("all members have the alarm", |cluster| {
-        cluster.machines.values().all(|machine| machine.node.state().alarms == expected)
+        cluster.machines.values().all(|machine| machine.driver.node.state().alarms == expected)
     });
     let leader = cluster.leader();
     let refused = cluster.call(leader, Request::Put(PutRequest { key: "k".into(), ..PutRequest::default() }));
@@ -113,14 +116,14 @@ fn restarted_member_with_other_data_halts_before_it_serves() {
     let [altered, correct] = cluster.others(leader)[..] else { panic!("three members") };
     alter(&mut cluster, altered);
     for member in [altered, correct] {
-        let node = &mut cluster.machines.get_mut(&member).expect("a running member").node;
+        let node = &mut cluster.machines.get_mut(&member).expect("a running member").driver.node;
         node.config.integrity.initial = true;
         node.integrity = Integrity::new(node.config.integrity, true, cluster.now);
         assert!(node.integrity.is_unchecked());
     }
     cluster.until("the corrupt member halts", |cluster| !cluster.machines.contains_key(&altered));
     cluster.until("the correct member may serve", |cluster| {
-        !cluster.machines[&correct].node.integrity.is_unchecked()
+        !cluster.machines[&correct].driver.node.integrity.is_unchecked()
     });
 }
 
@@ -151,21 +154,21 @@ fn downgrade_ends_when_all_members_run_the_older_release() {
     assert_eq!(downgrade(&mut cluster, Enable, &target), Err(Status::DowngradeInProcess));
     let all_are = |cluster: &mut TestCluster, versions: Versions| {
         cluster.until("versions", |cluster| {
-            cluster.machines.values().all(|machine| machine.node.state().versions == versions)
+            cluster.machines.values().all(|machine| machine.driver.node.state().versions == versions)
         });
     };
     all_are(&mut cluster, Versions { cluster: before, downgrade: Some(before) });
     // All members still have the same data.
     cluster.converge();
     for machine in cluster.machines.values_mut() {
-        machine.node.config.cluster_version = before;
+        machine.driver.node.config.cluster_version = before;
     }
     all_are(&mut cluster, Versions { cluster: before, downgrade: None });
     for machine in cluster.machines.values_mut() {
-        machine.node.config.cluster_version = ours;
+        machine.driver.node.config.cluster_version = ours;
     }
     all_are(&mut cluster, Versions::default());
     let member = *cluster.machines.keys().next().expect("three members");
-    cluster.machines.get_mut(&member).expect("a running member").node.config.cluster_version = before;
+    cluster.machines.get_mut(&member).expect("a running member").driver.node.config.cluster_version = before;
     cluster.until("a member of an earlier release halts", |cluster| !cluster.machines.contains_key(&member));
 }

@@ -45,7 +45,8 @@ fn slow_member_limits_its_backlog() {
         cluster.send(leader, Request::Put(PutRequest { key, ..PutRequest::default() }));
         if n % 400 == 0 {
             cluster.round();
-            backlog_max = backlog_max.max(cluster.machines[&slow].node.consensus.output.committed.len());
+            backlog_max =
+                backlog_max.max(cluster.machines[&slow].driver.node.consensus.output.committed.len());
         }
     }
     assert!((8_000..16_000).contains(&backlog_max), "{backlog_max}");

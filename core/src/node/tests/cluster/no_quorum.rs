@@ -12,7 +12,7 @@ fn errors_without_a_leader_are_those_of_etcd() {
     cluster.call(isolated, grant).expect("there is a quorum");
     cluster.until("the state supports downgrades", |c| c.state(isolated).version >= DOWNGRADES_SINCE);
     cluster.disconnected.insert(isolated);
-    cluster.until("it has stepped down", |c| c.machines[&isolated].node.consensus.leader().is_none());
+    cluster.until("it has stepped down", |c| c.machines[&isolated].driver.node.consensus.leader().is_none());
     let range = Request::Range(RangeRequest { key: Bytes::from_static(b"k"), ..RangeRequest::default() });
     let put = Request::Put(PutRequest { key: Bytes::from_static(b"k"), ..PutRequest::default() });
     let auth = Request::Auth;
@@ -56,10 +56,17 @@ fn lost_write_is_repeated_only_while_its_client_waits() {
     let put = |key: &'static str| Request::Put(PutRequest { key: key.into(), ..PutRequest::default() });
     cluster.send(follower, put("awaited"));
     let waiter = cluster.send(follower, put("abandoned"));
-    let has_queued =
-        |cluster: &mut TestCluster| cluster.machines[&follower].node.requests.proposals.has_queued(false);
+    let has_queued = |cluster: &mut TestCluster| {
+        cluster.machines[&follower].driver.node.requests.proposals.has_queued(false)
+    };
     cluster.until("the writes wait to be sent again", has_queued);
-    cluster.machines.get_mut(&follower).expect("a running member").inputs.push(Input::Abandon { waiter });
+    cluster
+        .machines
+        .get_mut(&follower)
+        .expect("a running member")
+        .driver
+        .inputs
+        .push(Input::Abandon { waiter });
     cluster.disconnected.clear();
     cluster.put(follower, "later", b"");
     assert_eq!(cluster.get(leader, "awaited"), Some(Vec::new()));

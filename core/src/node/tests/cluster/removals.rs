@@ -23,7 +23,7 @@ fn remaining_member_learns_that_the_leader_was_removed() {
     let (mut cluster, leader, other) = pair();
     cluster.call(leader, Request::MemberRemove { id: leader }).expect("the leader removes itself");
     // The message that commits the removal is lost, and later messages for a while, too.
-    let inputs = &mut cluster.machines.get_mut(&other).expect("a running member").inputs;
+    let inputs = &mut cluster.machines.get_mut(&other).expect("a running member").driver.inputs;
     inputs.retain(|input| !matches!(input, Input::Peer { .. }));
     cluster.disconnected.insert(other);
     cluster.rounds(5_000);
@@ -42,10 +42,12 @@ fn remaining_member_learns_of_the_removal_from_the_restarted_leader() {
     let waiter = cluster.send(leader, Request::MemberRemove { id: leader });
     cluster.until("the removal is applied", |cluster| cluster.replies.contains_key(&waiter));
     // The power fails before any message with the commit index arrives.
-    let inputs = &mut cluster.machines.get_mut(&other).expect("a running member").inputs;
+    let inputs = &mut cluster.machines.get_mut(&other).expect("a running member").driver.inputs;
     inputs.retain(|input| !matches!(input, Input::Peer { .. }));
     restart_after_power_loss(&mut cluster, leader);
-    cluster.until("the other member leads", |cluster| cluster.machines[&other].node.consensus.is_leader());
+    cluster.until("the other member leads", |cluster| {
+        cluster.machines[&other].driver.node.consensus.is_leader()
+    });
     cluster.put(other, "after", b"1");
 }
 
@@ -55,12 +57,14 @@ fn candidate_of_a_later_term_learns_that_the_leader_was_removed() {
     cluster.call(leader, Request::MemberRemove { id: leader }).expect("the leader removes itself");
     // Leadership was being transferred to the other member. It is in a new term, and ignores messages of the old one.
     let machine = cluster.machines.get_mut(&other).expect("a running member");
-    machine.inputs.retain(|input| !matches!(input, Input::Peer { .. }));
+    machine.driver.inputs.retain(|input| !matches!(input, Input::Peer { .. }));
     let mut handover = Message { from: leader.0, to: other.0, ..Default::default() };
     handover.set_msg_type(MessageType::MsgTimeoutNow);
-    handover.term = machine.node.consensus.term().0;
-    machine.inputs.push(Input::Peer { from: leader, message: PeerMessage::Raft(Box::new(handover)) });
-    cluster.until("the other member leads", |cluster| cluster.machines[&other].node.consensus.is_leader());
+    handover.term = machine.driver.node.consensus.term().0;
+    machine.driver.inputs.push(Input::Peer { from: leader, message: PeerMessage::Raft(Box::new(handover)) });
+    cluster.until("the other member leads", |cluster| {
+        cluster.machines[&other].driver.node.consensus.is_leader()
+    });
     cluster.put(other, "after", b"1");
 }
 

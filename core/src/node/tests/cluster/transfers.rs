@@ -11,7 +11,7 @@ fn no_snapshot_is_sent_to_a_member_removed_in_the_same_turn() {
     cluster.rounds(6_000);
     cluster.call(leader, Request::MemberRemove { id: other }).expect("removed");
     let machine = cluster.machines.get_mut(&leader).expect("a running member");
-    machine.node.consensus.output.needing_snapshot.push(other);
+    machine.driver.node.consensus.output.needing_snapshot.push(other);
     cluster.rounds(10);
     let is_sending = |note: &Note| matches!(note, Note::SnapshotSending { .. });
     assert!(!cluster.machines[&leader].notes.iter().any(is_sending));
@@ -28,7 +28,7 @@ fn no_snapshot_begins_for_which_raft_no_longer_waits() {
         cluster.put(leader, "k", &[0; 1_000]);
     }
 
-    let consensus = &mut cluster.machines.get_mut(&leader).expect("a running member").node.consensus;
+    let consensus = &mut cluster.machines.get_mut(&leader).expect("a running member").driver.node.consensus;
     assert!(!consensus.has_entries_for(lagging));
     consensus.output.needing_snapshot.push(lagging);
     cluster.round();
@@ -59,7 +59,7 @@ fn follower_continues_if_its_snapshot_acknowledgements_were_lost() {
             _ => false,
         };
         let leader = cluster.machines.get_mut(&leader).expect("a running member");
-        leader.inputs.retain(|input| match input {
+        leader.driver.inputs.retain(|input| match input {
             Input::Peer { from, message } => *from != lagging || !is_lost(message),
             _ => true,
         });
@@ -103,7 +103,7 @@ fn entries_are_kept_until_a_snapshot_begins() {
     let until_without_acks = |cluster: &mut TestCluster, condition: &dyn Fn(&TestCluster) -> bool| {
         let mut last = None;
         cluster.until("the leader makes progress with the other follower", |cluster| {
-            let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").inputs;
+            let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").driver.inputs;
             last = inputs.extract_if(.., |input| is_append_response(input, lagging)).last().or(last.take());
             condition(cluster)
         });
@@ -124,15 +124,15 @@ fn entries_are_kept_until_a_snapshot_begins() {
     cluster.send(leader, delete("0", "1"));
     let first_long = cluster.send(leader, delete("1", "2"));
     let second_long = cluster.send(leader, delete("2", "3"));
-    until_without_acks(&mut cluster, &|cluster| cluster.machines[&leader].node.machine.is_applying());
+    until_without_acks(&mut cluster, &|cluster| cluster.machines[&leader].driver.node.machine.is_applying());
 
     // raft-rs returns to the last acknowledged entry, and asks for a snapshot with the next append.
-    let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").inputs;
+    let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").driver.inputs;
     inputs.push(Input::Unreachable { member: lagging });
     cluster.send(leader, put);
     until_without_acks(&mut cluster, &|cluster| cluster.replies.contains_key(&first_long));
 
-    cluster.machines.get_mut(&leader).expect("a running member").inputs.push(acks.swap_remove(30));
+    cluster.machines.get_mut(&leader).expect("a running member").driver.inputs.push(acks.swap_remove(30));
     cluster.round();
     until_without_acks(&mut cluster, &|cluster| cluster.replies.contains_key(&second_long));
 
@@ -155,7 +155,7 @@ fn refused_entries_are_not_resent_after_each_applied_one() {
     let mut cluster = TestCluster::new(3, limits);
     let leader = cluster.leader();
     let slow = cluster.others(leader)[0];
-    cluster.machines.get_mut(&slow).expect("a running member").node.config.limits.work_max = 1;
+    cluster.machines.get_mut(&slow).expect("a running member").driver.node.config.limits.work_max = 1;
     let mut sent = 0;
     let mut puts = 0;
     while puts < 2_000 || cluster.state(slow).applied < cluster.state(leader).applied {
@@ -166,7 +166,7 @@ fn refused_entries_are_not_resent_after_each_applied_one() {
             puts += 1;
         }
         cluster.round();
-        for input in &cluster.machines[&slow].inputs {
+        for input in &cluster.machines[&slow].driver.inputs {
             if let Input::Peer { message: PeerMessage::Raft(message), .. } = input {
                 sent += message.get_entries().len();
             }
@@ -189,7 +189,7 @@ fn outdated_rejection_causes_no_snapshot() {
     cluster.disconnected.clear();
     let mut rejection = None;
     cluster.until("the follower rejects an append", |cluster| {
-        rejection = cluster.machines[&leader].inputs.iter().find_map(|input| match input {
+        rejection = cluster.machines[&leader].driver.inputs.iter().find_map(|input| match input {
             Input::Peer { message: message @ PeerMessage::Raft(raft), .. } if raft.reject => {
                 Some(message.clone())
             }
@@ -203,7 +203,7 @@ fn outdated_rejection_causes_no_snapshot() {
     cluster.disconnected.insert(lagging);
     cluster.put(leader, "k", b"last");
     cluster.disconnected.clear();
-    let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").inputs;
+    let inputs = &mut cluster.machines.get_mut(&leader).expect("a running member").driver.inputs;
     inputs.push(Input::Unreachable { member: lagging });
     inputs.push(Input::Peer { from: lagging, message: rejection.expect("it was found") });
     cluster.converge();
@@ -220,7 +220,7 @@ fn member_writes_checkpoints_after_a_transfer_that_never_ends() {
     let index = LogIndex(cluster.state(leader).applied.0 + 10);
     let first = crate::peer::SnapshotChunk { transfer: 1, number: 0, index, bytes: Bytes::new(), last: None };
     let machine = cluster.machines.get_mut(&receiver).expect("a running member");
-    machine.inputs.push(Input::Peer { from: leader, message: PeerMessage::SnapshotChunk(first) });
+    machine.driver.inputs.push(Input::Peer { from: leader, message: PeerMessage::SnapshotChunk(first) });
     for n in 0..200u32 {
         cluster.put(leader, "k", &n.to_le_bytes().repeat(20));
     }
@@ -252,18 +252,18 @@ fn member_that_grows_during_a_transfer_frees_the_keys_of_the_snapshot() {
         let is_chunk =
             |input: &mut Input| matches!(input, Input::Peer { message: PeerMessage::SnapshotChunk(_), .. });
         let machine = cluster.machines.get_mut(&receiver).expect("a running member");
-        chunks.extend(machine.inputs.extract_if(.., is_chunk));
+        chunks.extend(machine.driver.inputs.extract_if(.., is_chunk));
         chunks.len() >= 3
     });
 
     let mut cluster = new_cluster();
     assert_eq!(cluster.leader(), leader);
     let machine = cluster.machines.get_mut(&receiver).expect("a running member");
-    machine.node.checkpoint.may_read = true;
-    machine.inputs.extend(chunks.drain(..3));
+    machine.driver.node.checkpoint.may_read = true;
+    machine.driver.inputs.extend(chunks.drain(..3));
     cluster.rounds(10);
     let snapshot_bytes =
-        |cluster: &TestCluster| cluster.machines[&receiver].node.memory().snapshot_bytes as usize;
+        |cluster: &TestCluster| cluster.machines[&receiver].driver.node.memory().snapshot_bytes as usize;
     assert!(snapshot_bytes(&cluster) > CHUNK_BYTES, "a small member decodes at once");
     fill(&mut cluster, 500);
     assert!((1..CHUNK_BYTES / 4).contains(&snapshot_bytes(&cluster)), "{}", snapshot_bytes(&cluster));
@@ -285,11 +285,11 @@ fn member_serves_clients_if_its_publication_arrives_in_a_snapshot() {
         let value = Bytes::from(vec![0; 20]);
         cluster.send(leader, Request::Put(PutRequest { key, value, ..PutRequest::default() }));
         let machine = cluster.machines.get_mut(&starting).expect("a running member");
-        machine.inputs.retain(|input| match input {
+        machine.driver.inputs.retain(|input| match input {
             Input::Peer { message: PeerMessage::Raft(raft), .. } => raft.get_entries().is_empty(),
             _ => true,
         });
-        let has_published = machine.node.state().seen.epoch(starting) == machine.node.epoch();
+        let has_published = machine.driver.node.state().seen.epoch(starting) == machine.driver.node.epoch();
         has_published && machine.notes.iter().any(|note| matches!(note, Note::SnapshotInstalled { .. }))
     });
     assert!(cluster.machines[&starting].notes.iter().any(|note| matches!(note, Note::Published { .. })));

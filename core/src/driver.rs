@@ -1,0 +1,375 @@
+//! The least program around a node, for tests, the fuzzer and the small worlds of the simulator.
+//!
+//! It performs what concerns the disk and the passwords. Its caller owns the clock, the network and the clients, and
+//! decides when each write is finished.
+
+use bytes::Bytes;
+
+use crate::base::{Instant, Lsn};
+use crate::boundary::{Effect, Effects, FurtherInput, FurtherOutput, Input, Note};
+use crate::checkpoint::files::checkpoint_file;
+use crate::checkpoint::{CheckpointStep, Checkpoints, Scrub};
+use crate::disk::DiskOp;
+use crate::introduction::Introduction;
+use crate::members::Bootstrap;
+use crate::node::{Boot, Config, Node, Start};
+use crate::recover::{self, EarlierRuns, Listed, ReadWith, Recovered};
+use crate::sizes::Sizes;
+use crate::wal::scrub::LogScrub;
+use crate::wal::{Layout, LayoutConfig, Watermark, watermark};
+use crate::{Options, ledger};
+
+/// A data directory on which no operation fails.
+pub trait Disk {
+    /// Performs these operations in order, each completely.
+    fn perform(&mut self, ops: Vec<DiskOp>);
+
+    /// All files.
+    fn files(&self) -> Vec<Listed>;
+
+    /// Errors: the file is missing or too short.
+    fn read_part(&self, path: &str, offset: u64, len: u64) -> Result<Bytes, String>;
+
+    /// The length of a file, if it exists.
+    fn len_of(&self, path: &str) -> Option<u64>;
+
+    /// The contents of a file, if it exists.
+    fn read_whole(&self, path: &str) -> Option<Bytes> {
+        self.read_part(path, 0, self.len_of(path)?).ok()
+    }
+}
+
+/// What a member is started with.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// A directory with data has its own identity.
+    pub config: Config,
+    /// The ledger is read from the disk.
+    pub options: Options,
+    /// The sizes of batches, and the floors of budgets.
+    pub sizes: Sizes,
+    /// The sizes of the log's files.
+    pub layout: LayoutConfig,
+    /// The cluster that it founds if its directory is empty. `None`: it joins one.
+    pub bootstrap: Option<Bootstrap>,
+    /// `--force-new-cluster`.
+    pub is_forced: bool,
+}
+
+impl Setup {
+    /// Small files, so that a test fills several.
+    pub const LAYOUT: LayoutConfig =
+        LayoutConfig { first_segment_bytes: 64 << 10, segment_bytes: 64 << 10, spares_max: 0 };
+
+    /// A founder of this cluster, with the settings and options of the server.
+    pub fn new(bootstrap: Bootstrap) -> Setup {
+        Setup {
+            config: Config::new(&bootstrap).expect("the member is one of the founders"),
+            options: Options::default(),
+            sizes: Sizes::default(),
+            layout: Setup::LAYOUT,
+            bootstrap: Some(bootstrap),
+            is_forced: false,
+        }
+    }
+}
+
+/// An append, with its place on the disk.
+#[derive(Clone, Debug)]
+pub struct Append {
+    /// The segment.
+    pub file: String,
+    /// The position of its first frame.
+    pub offset: u64,
+    /// The length of its frames, without the padding.
+    pub frames_len: u64,
+    /// Its last frame.
+    pub through: Lsn,
+}
+
+/// A running member.
+pub struct Driver {
+    /// Its core.
+    pub node: Node,
+    /// For the next turn.
+    pub inputs: Vec<Input>,
+    /// Of the last turn. The caller performs messages, replies and events.
+    pub effects: Effects,
+    /// Of the last turn.
+    pub outputs: Vec<FurtherOutput>,
+    /// Whether a server would accept clients.
+    pub is_serving: bool,
+    /// The last append that has been flushed.
+    pub flushed: Option<Append>,
+    /// The files of the log.
+    pub layout: Layout,
+    /// The files of the checkpoints.
+    pub checkpoints: Checkpoints,
+    has_taken_turn: bool,
+    /// The requests that have arrived before it serves clients.
+    early_requests: Vec<Input>,
+    watermark: Option<Watermark>,
+    /// What the node has requested, and the disk has not finished.
+    unflushed: Option<Append>,
+    reclaimable: Option<Lsn>,
+    checkpoint_step: Option<CheckpointStep>,
+    ledger: Option<Bytes>,
+    /// The passes of the scrubber that have begun.
+    log_scrub: Option<LogScrub>,
+    checkpoint_scrub: Option<Scrub>,
+}
+
+impl Driver {
+    /// Opens a member as the server does. No file changes before its first turn. Errors: why the start is refused.
+    pub fn start(disk: &impl Disk, setup: &Setup, seed: u64, now: Instant) -> Result<Driver, String> {
+        let Config { state_version_max, ref limits, .. } = setup.config;
+        let source = &mut ReadWith(|path: &str, offset, len| disk.read_part(path, offset, len));
+        let Recovered { found, checkpoints } =
+            Recovered::read_and_apply(&disk.files(), state_version_max, limits, source)
+                .map_err(|error| error.to_string())?;
+
+        let watermark = disk.read_whole(watermark::FILE);
+        recover::check_not_older(found.as_ref(), EarlierRuns::new(watermark.as_deref(), None), source)
+            .map_err(|loss| loss.to_string())?;
+
+        let identity = found.as_ref().map_or(setup.config.identity, |found| found.identity);
+        let layout = recover::layout(identity, setup.layout, found.as_ref());
+        let start = setup.bootstrap.clone().map_or(Start::Join, Start::New);
+        let boot = match found {
+            Some(found) if setup.is_forced => Boot::ForceNewCluster(Box::new(found)),
+            Some(found) => Boot::Existing(Box::new(found), start),
+            None => Boot::Fresh(start),
+        };
+
+        let config = Config { identity, ..setup.config.clone() };
+        let options = Options { ledger: disk.read_whole(ledger::FILE), ..setup.options.clone() };
+        let mut node =
+            Node::open_with(config, &options, boot, seed, now).map_err(|error| error.to_string())?;
+        node.check_owner().map_err(|loss| loss.to_string())?;
+        node.set_sizes(setup.sizes);
+
+        Ok(Driver {
+            node,
+            inputs: Vec::new(),
+            effects: Effects { list: Vec::new(), wake_at: Some(now) },
+            outputs: Vec::new(),
+            is_serving: false,
+            flushed: None,
+            layout,
+            checkpoints,
+            has_taken_turn: false,
+            early_requests: Vec::new(),
+            watermark: None,
+            unflushed: None,
+            reclaimable: None,
+            checkpoint_step: None,
+            ledger: None,
+            log_scrub: None,
+            checkpoint_scrub: None,
+        })
+    }
+
+    /// Passes the request of a client, as soon as the member serves clients.
+    pub fn accept(&mut self, request: Input) {
+        if self.is_serving { self.inputs.push(request) } else { self.early_requests.push(request) }
+    }
+
+    /// Whether a turn is due even without a tick.
+    pub fn has_work(&self, now: Instant) -> bool {
+        !self.inputs.is_empty() || self.effects.wake_at.is_some_and(|at| at <= now)
+    }
+
+    /// Steps the node, and begins the writes that it requests. A password is its own hash.
+    pub fn take_turn(&mut self, disk: &mut impl Disk, now: Instant, has_tick: bool) {
+        if !std::mem::replace(&mut self.has_taken_turn, true) {
+            disk.perform(self.layout.clean_up());
+            disk.perform(self.checkpoints.clean_up());
+        }
+
+        self.inputs.extend(has_tick.then_some(Input::Tick));
+        self.node.step(now, &mut self.inputs, &mut self.effects);
+        self.node.assert_invariants();
+
+        let effects = std::mem::take(&mut self.effects.list);
+        effects.iter().for_each(|effect| self.perform(disk, effect));
+        self.effects.list = effects;
+
+        self.outputs.clear();
+        while let Some(output) = self.node.next_output() {
+            match output {
+                FurtherOutput::StoreLedger(ref contents) => {
+                    assert!(
+                        self.ledger.replace(contents.clone()).is_none(),
+                        "one ledger is written at a time"
+                    );
+                }
+                FurtherOutput::ReadCheckpoint { index, offset, len } => {
+                    let bytes = disk.read_part(&checkpoint_file(index), offset, len);
+                    self.pass(FurtherInput::CheckpointRead(bytes));
+                }
+                _ => {}
+            }
+            self.outputs.push(output);
+        }
+    }
+
+    /// Passes an optional input, and makes a turn due.
+    pub fn pass(&mut self, input: FurtherInput) {
+        self.node.pass(input);
+        self.effects.wake_at = Some(Instant(0));
+    }
+
+    fn perform(&mut self, disk: &mut impl Disk, effect: &Effect) {
+        match *effect {
+            Effect::Append { ref frames, through } => {
+                let mut ops = self.layout.append(frames, through);
+                let _flush = ops.pop();
+                let Some(DiskOp::Write { file, offset, .. }) = ops.last().cloned() else {
+                    unreachable!("an append ends with its write and a flush")
+                };
+
+                let append = Append { file, offset, frames_len: frames.len() as u64, through };
+                assert!(self.unflushed.replace(append).is_none(), "there is one append at a time");
+                disk.perform(ops);
+            }
+            Effect::Reclaim { through } if self.is_flushing() => self.reclaimable = Some(through),
+            Effect::Reclaim { through } => disk.perform(self.layout.reclaim(through)),
+            Effect::Checkpoint(ref step) => {
+                assert!(self.checkpoint_step.replace(step.clone()).is_none(), "there is one step at a time");
+            }
+            Effect::HashPassword { job, ref password } => {
+                self.inputs.push(Input::PasswordHashed { job, hash: password.clone() });
+            }
+            Effect::CheckPassword { job, ref password, ref hash } => {
+                self.inputs.push(Input::PasswordChecked { job, fits: password == hash, entropy: job.into() });
+            }
+            Effect::Note(Note::Published { .. }) => {
+                self.is_serving = true;
+                self.inputs.append(&mut self.early_requests);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the node waits for [`flush_log`](Driver::flush_log).
+    pub fn is_flushing(&self) -> bool {
+        self.unflushed.is_some()
+    }
+
+    /// Whether the node waits for [`finish_checkpoint_step`](Driver::finish_checkpoint_step).
+    pub fn is_writing_checkpoint(&self) -> bool {
+        self.checkpoint_step.is_some()
+    }
+
+    /// Whether the node waits for [`store_ledger`](Driver::store_ledger).
+    pub fn is_storing_ledger(&self) -> bool {
+        self.ledger.is_some()
+    }
+
+    /// Finishes all that the node has requested from the disk.
+    pub fn finish_writes(&mut self, disk: &mut impl Disk) {
+        self.store_ledger(disk);
+        self.flush_log(disk);
+        self.finish_checkpoint_step(disk);
+    }
+
+    /// Writes the ledger, if the node has requested that.
+    pub fn store_ledger(&mut self, disk: &mut impl Disk) {
+        if let Some(contents) = self.ledger.take() {
+            disk.perform(ledger::plan(contents));
+            self.pass(FurtherInput::LedgerStored);
+        }
+    }
+
+    /// Makes the last append durable.
+    pub fn flush_log(&mut self, disk: &mut impl Disk) {
+        let Some(append) = self.unflushed.take() else { return };
+        disk.perform(vec![DiskOp::Sync { file: append.file.clone() }]);
+
+        let watermark = self.layout.watermark([0; 2]).expect("an append was planned");
+        if watermark.is_due_after(self.watermark.replace(watermark).as_ref()) {
+            disk.perform(watermark.plan());
+        }
+        if let Some(through) = self.reclaimable.take() {
+            disk.perform(self.layout.reclaim(through));
+        }
+
+        self.inputs.push(Input::Persisted { through: append.through });
+        self.flushed = Some(append);
+    }
+
+    /// Performs the step of a checkpoint that the node has requested.
+    pub fn finish_checkpoint_step(&mut self, disk: &mut impl Disk) {
+        let Some(step) = self.checkpoint_step.take() else { return };
+        if matches!(step, CheckpointStep::End { .. }) {
+            self.checkpoint_scrub = None;
+        }
+
+        disk.perform(self.checkpoints.plan(step));
+        self.inputs.push(Input::Checkpointed { ok: true });
+    }
+
+    /// Lets that step fail, as on a full disk.
+    pub fn fail_checkpoint_step(&mut self, disk: &mut impl Disk) {
+        // The removal of a file needs no space.
+        let step = self.checkpoint_step.take_if(|step| !matches!(step, CheckpointStep::Abort));
+        let Some(step) = step else { return self.finish_checkpoint_step(disk) };
+
+        let _failed = self.checkpoints.plan(step);
+        disk.perform(self.checkpoints.plan(CheckpointStep::Abort));
+        self.inputs.push(Input::Checkpointed { ok: false });
+    }
+
+    /// Scrubs the next chunk of the log, unless an append is in progress. Returns the damage that it has reported to
+    /// the node.
+    pub fn scrub_log(&mut self, disk: &impl Disk, chunk_bytes: u64) -> Option<String> {
+        if self.is_flushing() {
+            return None;
+        }
+        let scrub = self.log_scrub.get_or_insert_with(|| self.layout.scrub());
+        let result = scrub.step(chunk_bytes, |path, offset, len| disk.read_part(path, offset, len));
+        self.log_scrub.take_if(|scrub| scrub.is_finished());
+
+        let damaged = result.err()?;
+        let through = self.layout.on_damaged(&damaged)?;
+        self.pass(FurtherInput::DamagedLog(through));
+        Some(damaged.to_string())
+    }
+
+    /// Scrubs the next chunk of a checkpoint. Returns the damage that it has reported to the node.
+    pub fn scrub_checkpoints(&mut self, disk: &impl Disk, chunk_bytes: u64) -> Option<String> {
+        // A report must not overtake the completion of a step.
+        if self.inputs.iter().any(|input| matches!(input, Input::Checkpointed { .. })) {
+            return None;
+        }
+        let new_scrub = || Scrub::new(&self.checkpoints, |path| disk.len_of(path));
+        let scrub = self.checkpoint_scrub.get_or_insert_with(new_scrub);
+        let result = scrub.step(chunk_bytes, |path, offset, len| disk.read_part(path, offset, len));
+        self.checkpoint_scrub.take_if(|scrub| scrub.is_finished());
+
+        let damaged = result.err()?;
+        self.checkpoints.on_damaged(damaged.index);
+        self.pass(FurtherInput::DamagedCheckpoint(damaged.index));
+        Some(damaged.to_string())
+    }
+
+    /// Whether a pass of the scrubber over the log has begun, and has not ended.
+    pub fn is_scrubbing_log(&self) -> bool {
+        self.log_scrub.is_some()
+    }
+
+    /// Exchanges introductions with another member, as a connection does once a second. Returns whether the two accept
+    /// each other.
+    pub fn meet(&mut self, other: &mut Driver) -> bool {
+        let send = |from: &Node, to: &Node| {
+            Introduction::decode(from.introduction(to.id()).encode()).expect("a member has encoded it")
+        };
+        let to_other = send(&self.node, &other.node);
+        let to_self = send(&other.node, &self.node);
+        let is_accepted = other.node.judge(&to_other).and(self.node.judge(&to_self)).is_ok();
+
+        other.pass(FurtherInput::Introduced(Box::new(to_other)));
+        self.pass(FurtherInput::Introduced(Box::new(to_self)));
+        is_accepted
+    }
+}
