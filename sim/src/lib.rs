@@ -43,6 +43,8 @@ pub mod replay;
 #[cfg(not(madsim))]
 pub mod run;
 #[cfg(not(madsim))]
+pub mod small;
+#[cfg(not(madsim))]
 pub mod trace;
 #[cfg(not(madsim))]
 pub mod world;

@@ -14,6 +14,7 @@ use crate::pairs::Pairs;
 use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
+use crate::small::SmallWorld;
 use crate::threads::{panic_message, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
@@ -30,7 +31,7 @@ const CHECKED_SEEDS_MIN: u64 = 50;
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub seed: u64,
-    pub profile: Profile,
+    pub origin: Origin,
     /// Arguments that identify the run on the command line.
     pub arguments: Box<str>,
     pub violation: Violation,
@@ -39,12 +40,19 @@ pub struct Failure {
     pub recorded_plan: Option<Box<Plan>>,
 }
 
+/// What a seed has run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Profile(Profile),
+    Small(SmallWorld),
+}
+
 impl Failure {
     /// A failure of this plan, with the violation still empty.
     fn of(plan: &Plan) -> Failure {
         Failure {
             seed: plan.seed,
-            profile: plan.profile,
+            origin: Origin::Profile(plan.profile),
             arguments: arguments(plan).into(),
             violation: Violation { check: "assert", what: String::new(), at: Default::default() },
             trace_hash: 0,
@@ -75,17 +83,19 @@ impl fmt::Display for Failure {
             13 => "determinism",
             _ => "safety",
         };
-        let profile = self.profile.name();
         let seconds = violation.at.at_ns as f64 / 1e9;
         writeln!(f, "FAIL {kind}/{}  {}", violation.check, violation.what)?;
-        let what = match arguments.split_once(" --seed") {
-            Some((file, _)) if !file.starts_with("--") => format!("scenario {file}"),
-            _ => format!("profile  {profile}"),
+        let what = match (arguments.split_once(" --seed"), self.origin) {
+            (Some((file, _)), _) if !file.starts_with("--") => format!("scenario {file}"),
+            (_, Origin::Profile(profile)) => format!("profile  {}", profile.name()),
+            (_, Origin::Small(world)) => format!("world    {}", world.name()),
         };
         writeln!(f, " {what}  seed {seed:#018x}  turn {}  at {seconds:.3}s", violation.at.turn)?;
         let program = program();
         writeln!(f, " replay   {program} replay {arguments}")?;
-        writeln!(f, " explain  {program} explain {arguments}")?;
+        if let Origin::Profile(_) = self.origin {
+            writeln!(f, " explain  {program} explain {arguments}")?;
+        }
         write!(f, " trace    {trace_hash:016x}")
     }
 }
@@ -106,6 +116,7 @@ pub struct Report {
     pub checked: Checked,
     pub replayed: u64,
     pub trace_hash: u64,
+    pub is_small: bool,
 }
 
 /// The plan of a seed, with `members` members or with a number drawn from the seed.
@@ -129,6 +140,13 @@ pub fn arguments(plan: &Plan) -> String {
 /// Runs one seed. A panic of the core counts as a failure.
 pub fn run_seed(seed: u64, profile: Profile) -> Result<Report, Failure> {
     run_plan(Plan::draw(seed, profile), false).0
+}
+
+/// Runs one seed of a small world. A verbose run prints what happens.
+pub fn run_small(world: SmallWorld, seed: u64, is_verbose: bool) -> Result<Report, Failure> {
+    let trace_hash =
+        world.run(seed, is_verbose).map_err(|violation| Job::Small(world, seed).failure(violation, 0))?;
+    Ok(Report { trace_hash, is_small: true, ..Report::default() })
 }
 
 pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
@@ -179,21 +197,78 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
         checked,
         replayed,
         trace_hash,
+        is_small: false,
     })
 }
 
-/// Runs a plan twice. Both traces must be identical.
-pub fn run_twice(plan: Plan) -> Result<Report, Failure> {
-    let failure = Failure::of(&plan);
-    let first = run_plan(plan.clone(), false).0?;
-    let second = run_plan(plan, false).0?;
-    if first.trace_hash == second.trace_hash {
-        return Ok(first);
+/// What a runner runs for one number.
+pub enum Job {
+    Plan(Box<Plan>),
+    Small(SmallWorld, u64),
+}
+
+impl Job {
+    /// A small world or a profile of the full mix, as the seed decides.
+    pub fn of_seed(seed: u64) -> Job {
+        let plan = || Job::Plan(Box::new(Plan::draw(seed, Profile::of_seed(seed))));
+        SmallWorld::of_seed(seed).map_or_else(plan, |world| Job::Small(world, seed))
     }
-    let what =
-        format!("two runs of one seed have traces {:016x} and {:016x}", first.trace_hash, second.trace_hash);
-    let violation = Violation { check: "determinism", what, at: Default::default() };
-    Err(Failure { violation, trace_hash: second.trace_hash, ..failure })
+
+    fn seed(&self) -> u64 {
+        match self {
+            Job::Plan(plan) => plan.seed,
+            Job::Small(_, seed) => *seed,
+        }
+    }
+
+    pub fn run(&self) -> Result<Report, Failure> {
+        match self {
+            Job::Plan(plan) => run_plan((**plan).clone(), false).0,
+            Job::Small(world, seed) => run_small(*world, *seed, false),
+        }
+    }
+
+    /// Both traces must be identical.
+    pub fn run_twice(&self) -> Result<Report, Failure> {
+        let first = self.run()?;
+        let second = self.run()?;
+        if first.trace_hash == second.trace_hash {
+            return Ok(first);
+        }
+
+        let what = format!(
+            "two runs of one seed have traces {:016x} and {:016x}",
+            first.trace_hash, second.trace_hash
+        );
+        let violation = Violation { check: "determinism", what, at: Default::default() };
+        Err(self.failure(violation, second.trace_hash))
+    }
+
+    fn failure(&self, violation: Violation, trace_hash: u64) -> Failure {
+        let (origin, arguments) = match self {
+            Job::Plan(plan) => (Origin::Profile(plan.profile), arguments(plan)),
+            Job::Small(world, seed) => {
+                (Origin::Small(*world), format!("--world {} --seed {seed:#018x}", world.name()))
+            }
+        };
+        Failure {
+            seed: self.seed(),
+            origin,
+            arguments: arguments.into(),
+            violation,
+            trace_hash,
+            recorded_plan: None,
+        }
+    }
+}
+
+/// Which worlds a runner draws.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Worlds {
+    /// The full mix and the small worlds, each with its share.
+    All,
+    FullMix,
+    Only(SmallWorld),
 }
 
 /// Runs many seeds.
@@ -202,6 +277,7 @@ pub struct SeedRunner {
     pub base: u64,
     pub seeds: u64,
     pub jobs: usize,
+    pub worlds: Worlds,
     /// `None`: the profile is drawn from each seed.
     pub profile: Option<Profile>,
     /// `None`: the number is drawn from each seed.
@@ -219,6 +295,8 @@ pub struct SeedRunner {
 #[derive(Clone, Debug, Default)]
 pub struct SeedResults {
     pub seeds: u64,
+    /// Those of small worlds that have passed.
+    pub small_seeds: u64,
     pub counts: Counts,
     /// For each mark, the number of runs that have hit it.
     pub marks: Marks,
@@ -235,19 +313,31 @@ pub struct SeedResults {
 impl SeedRunner {
     /// Runs all seeds on `jobs` threads.
     pub fn run(&self) -> SeedResults {
-        self.run_plans(&|number| {
-            let seed = derive(self.base, number);
-            let profile = self.profile.unwrap_or_else(|| Profile::of_seed(seed));
-            draw(seed, profile, self.members)
-        })
+        self.run_jobs(&|number| self.job(derive(self.base, number)))
+    }
+
+    /// What this runner runs for a seed. A profile or a number of members selects the full mix.
+    fn job(&self, seed: u64) -> Job {
+        match self.worlds {
+            Worlds::All if self.profile.is_none() && self.members.is_none() => Job::of_seed(seed),
+            Worlds::Only(world) => Job::Small(world, seed),
+            Worlds::All | Worlds::FullMix => {
+                let profile = self.profile.unwrap_or_else(|| Profile::of_seed(seed));
+                Job::Plan(Box::new(draw(seed, profile, self.members)))
+            }
+        }
     }
 
     /// Runs the plan that `plan_of` returns for each number, on `jobs` threads.
     pub fn run_plans(&self, plan_of: &(dyn Fn(u64) -> Plan + Sync)) -> SeedResults {
+        self.run_jobs(&|number| Job::Plan(Box::new(plan_of(number))))
+    }
+
+    fn run_jobs(&self, job_of: &(dyn Fn(u64) -> Job + Sync)) -> SeedResults {
         let numbers = (0..self.seeds).take_while(|_| self.until.is_none_or(|until| Instant::now() < until));
         let run = |number| {
-            let plan = plan_of(number);
-            (plan.seed, if self.twice { run_twice(plan) } else { run_plan(plan, false).0 })
+            let job = job_of(number);
+            (job.seed(), if self.twice { job.run_twice() } else { job.run() })
         };
         let mut results = SeedResults::default();
         run_each(self.jobs, numbers, run, |(seed, result)| {
@@ -281,6 +371,7 @@ fn trace_hash_of(result: &Result<Report, Failure>) -> u64 {
 
 impl SeedResults {
     fn add(&mut self, report: &Report) {
+        self.small_seeds += u64::from(report.is_small);
         self.counts.add(&report.counts);
         self.marks.count_run(&report.marks);
         self.excuses.add(&report.excuses);
@@ -293,6 +384,7 @@ impl SeedResults {
     /// Adds the results of other seeds.
     pub fn merge(&mut self, other: SeedResults) {
         self.seeds += other.seeds;
+        self.small_seeds += other.small_seeds;
         self.counts.add(&other.counts);
         self.marks.add(&other.marks);
         self.coverage.add(&other.coverage);
@@ -309,7 +401,7 @@ impl SeedResults {
         // Denied requests count too.
         let Counts { ops, acknowledged, denied, .. } = self.counts;
         let handled = acknowledged + denied;
-        let is_large_set = self.seeds >= CHECKED_SEEDS_MIN;
+        let is_large_set = self.seeds - self.small_seeds >= CHECKED_SEEDS_MIN;
         (is_large_set && handled * 100 < ops * ACKNOWLEDGED_PERCENT_MIN).then(|| {
             let percent = handled as f64 * 100.0 / ops as f64;
             format!(
@@ -326,7 +418,7 @@ impl SeedResults {
         let checked = &self.checked;
         format!(
             "seeds={} failed={} ops={} acked={} reads_checked={} events={} faults={} \
-             simulated_s={:.0} wall_s={wall_s:.1} marks_missing={}",
+             simulated_s={:.0} wall_s={wall_s:.1} marks_missing={} small={}",
             self.seeds,
             self.failures.len(),
             counts.ops,
@@ -336,6 +428,7 @@ impl SeedResults {
             counts.faults,
             counts.virtual_ns as f64 / 1e9,
             self.marks.missing().count(),
+            self.small_seeds,
         )
     }
 }

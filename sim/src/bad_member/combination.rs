@@ -56,6 +56,16 @@ impl Combination {
     }
 
     /// Returns what the operator had to do. Panics if a check fails.
+    /// Most seeds have three voters.
+    pub fn of_seed(seed: u64) -> Combination {
+        let rng = &mut Rng::named(seed, "combination");
+        if rng.chance(0.85) {
+            Combination::of_three(rng.below(Combination::COUNT))
+        } else {
+            Combination::of_five(seed)
+        }
+    }
+
     pub fn run(&self, seed: u64, is_verbose: bool) -> Help {
         let size = self.volumes.len();
         let world = &mut World::new(size, Rng::new(seed), is_verbose);

@@ -252,7 +252,8 @@ impl Plan {
 /// With shorter records, a snapshot would take longer than the recovery phase.
 const RECORD_BYTES_MIN: u32 = 4096;
 
-/// Lowers about half of the sizes, except for those that delay the end of leases.
+/// Lowers about half of the sizes, except for those that delay the end of leases. The floors belong to the small
+/// worlds.
 fn draw_sizes(rng: &mut Rng) -> Sizes {
     let mut sizes = Sizes::default();
     for (name, size) in sizes.each_mut() {
@@ -260,6 +261,7 @@ fn draw_sizes(rng: &mut Rng) -> Sizes {
             "window_revokes_max" | "pending_revokes_max" | "spread_leases_min" | "spread_leases_per_s" => {
                 continue;
             }
+            _ if name.starts_with("floor_") => continue,
             "record_bytes_max" => RECORD_BYTES_MIN,
             _ => 1,
         };

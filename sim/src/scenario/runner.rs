@@ -3,7 +3,7 @@
 use super::Scenario;
 use crate::marks::Mark;
 use crate::rng::derive;
-use crate::run::{SeedResults, SeedRunner};
+use crate::run::{SeedResults, SeedRunner, Worlds};
 
 #[derive(Clone, Debug)]
 pub struct ScenarioRunner<'a> {
@@ -23,6 +23,7 @@ impl ScenarioRunner<'_> {
         let ScenarioRunner { scenario, base, jobs, twice, failures_max, .. } = *self;
         let seeds = if scenario.seed.is_some() { 1 } else { self.seeds };
         let runner = SeedRunner {
+            worlds: Worlds::FullMix,
             base,
             seeds,
             jobs,

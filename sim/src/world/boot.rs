@@ -9,10 +9,11 @@ use holdfast_core::base::{Instant, LogIndex, MemberId};
 use holdfast_core::boundary::Input;
 use holdfast_core::check::RequestLimits;
 use holdfast_core::cluster_version::ClusterVersion;
+use holdfast_core::driver::Disk;
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{AutoCompaction, Boot, BootError, Config, Node};
 use holdfast_core::recover;
-use holdfast_core::recover::{EarlierRuns, Found, Listed, Loss, ReadWith, RecoverError, Recovered, Source};
+use holdfast_core::recover::{EarlierRuns, Found, Loss, ReadWith, RecoverError, Recovered, Source};
 use holdfast_core::wal::Identity;
 use holdfast_core::wal::seal::Tail;
 
@@ -86,7 +87,7 @@ pub fn config(plan: &Plan, m: usize, member_id: MemberId) -> Config {
 
 /// Reads a member directory, and returns all entries after the checkpoint.
 pub fn recover_disk(disk: &SimDisk, version_max: u32) -> Result<Recovered, RecoverError<&'static str>> {
-    Recovered::read_from(&listing(disk), version_max, &mut source(disk))
+    Recovered::read_from(&disk.files(), version_max, &mut source(disk))
 }
 
 /// Compares what recovery has found on a disk with its watermark, and with the last run that has served clients.
@@ -97,12 +98,6 @@ pub fn check_not_older(
     served_epoch: Option<u64>,
 ) -> Result<(), Loss> {
     recover::check_not_older(found, EarlierRuns::new(watermark.as_deref(), served_epoch), &mut source(disk))
-}
-
-fn listing(disk: &SimDisk) -> Vec<Listed> {
-    disk.names()
-        .map(|path| Listed { path: path.to_owned(), len: disk.length(path).expect("listed") })
-        .collect()
 }
 
 fn source(disk: &SimDisk) -> impl Source<Error = &'static str> {
@@ -198,7 +193,7 @@ impl World {
         let member = self.env.plan.member(m);
         let mut read = BTreeSet::new();
         let caught_up = Recovered::read_and_apply(
-            &listing(disk),
+            &disk.files(),
             member.state_version,
             &member.limits,
             &mut observed_source(disk, |path| read.extend([path.to_owned()])),

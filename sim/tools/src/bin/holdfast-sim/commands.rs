@@ -29,7 +29,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
+use holdfast_sim::run::Worlds;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::small::SmallWorld;
 
 /// Runs clusters of the Holdfast core on a simulated network, disk and clock (ring 1). See docs/use/replay.md.
 #[derive(Parser)]
@@ -79,7 +81,10 @@ enum Command {
     Sample(sample::SampleArgs),
     /// The process in which `sample` runs a seed.
     #[command(hide = true)]
-    Outcome(Seed),
+    Outcome {
+        #[arg(long)]
+        seed: u64,
+    },
     /// Another name of `mutants --checks`.
     #[command(hide = true)]
     ForceClauses {
@@ -114,7 +119,7 @@ pub fn main() -> ExitCode {
         Command::Exceptions(exceptions) => exceptions.run(),
         Command::Mutants(mutants) => mutants.run(),
         Command::Sample(sample) => sample.run(),
-        Command::Outcome(seed) => sample::print_outcome(&seed),
+        Command::Outcome { seed } => sample::print_outcome(seed),
         Command::ForceClauses { .. } => mutants::test_checks(),
         Command::History(history) => history.run(),
         Command::CrashStates(states) => states.run(),
@@ -195,6 +200,20 @@ fn parse_profile(text: &str) -> Result<Profile, String> {
         let names: Vec<&str> = Profile::ALL.iter().map(|profile| profile.name()).collect();
         format!("one of {}", names.join(", "))
     })
+}
+
+fn parse_small_world(text: &str) -> Result<SmallWorld, String> {
+    SmallWorld::all().find(|world| world.name() == text).ok_or_else(|| {
+        let names: Vec<&str> = SmallWorld::all().map(SmallWorld::name).collect();
+        format!("one of {}", names.join(", "))
+    })
+}
+
+fn parse_worlds(text: &str) -> Result<Worlds, String> {
+    if text == "full" {
+        return Ok(Worlds::FullMix);
+    }
+    parse_small_world(text).map(Worlds::Only).map_err(|names| format!("{names}, full"))
 }
 
 fn parse_planted_fault(text: &str) -> Result<PlantedFault, String> {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use holdfast_sim::marks::Mark;
-use holdfast_sim::run::{Failure, SeedResults, run_plan};
+use holdfast_sim::run::{Failure, SeedResults, run_plan, run_small};
+use holdfast_sim::small::SmallWorld;
 use serde_json::{Value, json};
 
 use super::failures::commit;
@@ -165,6 +166,8 @@ pub fn run_failed() -> ExitCode {
 struct Named {
     #[command(flatten)]
     seed: Seed,
+    #[arg(long, value_parser = super::parse_small_world)]
+    world: Option<SmallWorld>,
 }
 
 fn repeat(run: &FailedRun) -> Result<Option<Failure>, String> {
@@ -179,7 +182,11 @@ fn repeat(run: &FailedRun) -> Result<Option<Failure>, String> {
     let arguments =
         ["holdfast-sim"].into_iter().chain(run_arguments).chain(["--seed"]).chain(seed.split(' '));
     let named = Named::try_parse_from(arguments).map_err(|error| error.to_string())?;
-    Ok(run_plan(named.seed.plan()?, false).0.err())
+    let result = match named.world.zip(named.seed.seed) {
+        Some((world, seed)) => run_small(world, seed, false),
+        None => run_plan(named.seed.plan()?, false).0,
+    };
+    Ok(result.err())
 }
 
 #[cfg(test)]

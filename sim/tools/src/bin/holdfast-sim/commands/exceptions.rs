@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use holdfast_sim::exceptions::Exception;
-use holdfast_sim::run::SeedRunner;
+use holdfast_sim::run::{SeedRunner, Worlds};
 
 use super::{failures, parse_seed};
 
@@ -28,6 +28,7 @@ impl Exceptions {
     pub fn run(&self) -> ExitCode {
         let start = Instant::now();
         let runner = SeedRunner {
+            worlds: Worlds::FullMix,
             base: self.from,
             seeds: self.seeds,
             jobs: self.jobs,

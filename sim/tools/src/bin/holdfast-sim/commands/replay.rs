@@ -2,16 +2,21 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::{arguments, program, run_world};
+use holdfast_sim::run::{Failure, Report, arguments, program, run_small, run_world};
+use holdfast_sim::small::SmallWorld;
 use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 
-use super::{Seed, refuse};
+use super::{Seed, parse_small_world, refuse};
 
 #[derive(clap::Args)]
 pub struct Replay {
     #[command(flatten)]
     seed: Seed,
+    /// Run the seed in this small world, such as `memory`, and print what happens there.
+    #[arg(long, value_parser = parse_small_world)]
+    #[arg(conflicts_with_all = ["scenario", "profile", "members", "plant", "from"])]
+    world: Option<SmallWorld>,
     /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
@@ -22,6 +27,10 @@ pub struct Replay {
 
 impl Replay {
     pub fn run(&self) -> ExitCode {
+        if let Some(world) = self.world {
+            return print_result(run_small(world, self.seed.seed.unwrap_or(1), self.last != Some(0)));
+        }
+
         let plan = match self.seed.plan() {
             Ok(plan) => plan,
             Err(why) => return refuse(&why),
@@ -43,15 +52,23 @@ impl Replay {
         }
         // On a terminal, only the end of a trace is seen.
         eprintln!("\n{answer}\n{hint}\n");
-        match result {
-            Ok(report) => {
-                println!("{report:?}");
-                ExitCode::SUCCESS
-            }
-            Err(failure) => {
-                println!("{failure}");
-                ExitCode::from(failure.exit_code())
-            }
+        print_result(result)
+    }
+}
+
+fn print_result(result: Result<Report, Failure>) -> ExitCode {
+    match result {
+        Ok(Report { is_small: true, trace_hash, .. }) => {
+            println!("passed, with the trace {trace_hash:016x}");
+            ExitCode::SUCCESS
+        }
+        Ok(report) => {
+            println!("{report:?}");
+            ExitCode::SUCCESS
+        }
+        Err(failure) => {
+            println!("{failure}");
+            ExitCode::from(failure.exit_code())
         }
     }
 }

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use holdfast_sim::plan::Profile;
-use holdfast_sim::run::{SeedResults, SeedRunner};
+use holdfast_sim::run::{SeedResults, SeedRunner, Worlds};
 
-use super::{corpus, failures, parse_profile, parse_seed, scenarios};
+use super::{corpus, failures, parse_profile, parse_seed, parse_worlds, scenarios};
 
 #[derive(clap::Args, Clone)]
 pub struct Many {
@@ -33,6 +33,9 @@ pub struct Many {
     /// Number of members; default: drawn from each seed.
     #[arg(long)]
     pub members: Option<usize>,
+    /// Run only this small world, such as `memory`, or only the full mix (`full`); default: drawn from each seed.
+    #[arg(long, value_parser = parse_worlds, conflicts_with_all = ["scenarios", "profile", "members", "failed"])]
+    pub world: Option<Worlds>,
     /// Repeat the runs that failed earlier in this directory. Those that pass now are removed from the list.
     #[arg(long, conflicts_with_all = ["scenarios", "profile", "members", "minutes", "seeds"])]
     pub failed: bool,
@@ -53,10 +56,12 @@ impl Many {
         let results = self.runner(start).run();
         end_progress();
         let code = self.report(&results);
-        println!("{:?}\n{:?} replayed={}", results.counts, results.checked, results.replayed);
-        println!("marks: {}", results.marks.table());
-        println!("requests and commands not reached: {:?}", results.coverage.missing());
-        println!("features that met in fewer than 15 runs: {:?}", results.pairs.rare(15));
+        if !matches!(self.world, Some(Worlds::Only(_))) {
+            println!("{:?}\n{:?} replayed={}", results.counts, results.checked, results.replayed);
+            println!("marks: {}", results.marks.table());
+            println!("requests and commands not reached: {:?}", results.coverage.missing());
+            println!("features that met in fewer than 15 runs: {:?}", results.pairs.rare(15));
+        }
         corpus::add_results(&results);
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
         code
@@ -69,6 +74,7 @@ impl Many {
             base: self.from,
             seeds: self.seeds.unwrap_or(if until.is_some() { u64::MAX } else { 1000 }),
             jobs: self.jobs,
+            worlds: self.world.unwrap_or(Worlds::All),
             profile: self.profile,
             members: self.members,
             twice: false,

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::{TEST_SEEDS, run_plan};
+use holdfast_sim::run::{Job, TEST_SEEDS};
 use holdfast_sim::threads::on_threads;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim_tools::mutants::Sample;
 
-use super::{Seed, parse_seed, refuse};
+use super::{parse_seed, refuse};
 
 pub const DEFAULT_ALONE_SEEDS: u64 = 10;
 
@@ -62,12 +62,8 @@ pub fn judge(sample: &Sample) -> ExitCode {
 }
 
 /// Runs one seed, and prints its failure or the hash of its trace.
-pub fn print_outcome(seed: &Seed) -> ExitCode {
-    let plan = match seed.plan() {
-        Ok(plan) => plan,
-        Err(why) => return refuse(&why),
-    };
-    on_threads(1, &|| match run_plan(plan.clone(), false).0 {
+pub fn print_outcome(seed: u64) -> ExitCode {
+    on_threads(1, &|| match Job::of_seed(seed).run() {
         Ok(report) => println!("passed {:016x}", report.trace_hash),
         Err(failure) => println!("{failure}"),
     });

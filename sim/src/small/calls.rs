@@ -1,0 +1,277 @@
+//! The requests of all clients of a small world, with their responses.
+
+use bytes::Bytes;
+use holdfast_core::boundary::UNREAD_NS;
+use holdfast_core::request::{CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
+
+use super::cluster::{Cluster, Due, RECOVERY_NS};
+use super::{Outcome, ms, require};
+use crate::describe;
+
+/// The time that a client takes to read if it has stopped reading.
+pub const NEVER: u64 = u64::MAX;
+
+#[derive(Default)]
+pub struct Calls {
+    /// By waiter.
+    pub list: Vec<Call>,
+    /// The highest revision that a response has shown.
+    pub revision: i64,
+    value_count: u64,
+}
+
+pub struct Call {
+    pub member: usize,
+    pub request: Request,
+    pub sent_ns: u64,
+    /// `Calls::revision` at that time.
+    pub known_revision: i64,
+    pub reply: Option<Reply>,
+    /// Whether the load has sent it, and not the script.
+    pub is_of_load: bool,
+    /// Whether its client has left, or its process has ended.
+    pub is_given_up: bool,
+    /// How long its client takes to read a large response, and whether it is doing so.
+    pub reading_ns: u64,
+    pub is_being_read: bool,
+}
+
+pub struct Reply {
+    pub at_ns: u64,
+    pub result: Result<Response, Status>,
+}
+
+impl Call {
+    pub fn is_open(&self) -> bool {
+        self.reply.is_none() && !self.is_given_up
+    }
+
+    pub fn response(&self) -> Option<&Response> {
+        self.reply.as_ref()?.result.as_ref().ok()
+    }
+
+    pub fn error(&self) -> Option<Status> {
+        self.reply.as_ref()?.result.as_ref().err().copied()
+    }
+
+    pub fn took_ns(&self, now_ns: u64) -> u64 {
+        self.reply.as_ref().map_or(now_ns, |reply| reply.at_ns) - self.sent_ns
+    }
+
+    pub fn describe(&self, now_ns: u64) -> String {
+        let result = self.reply.as_ref().map_or("nothing".to_owned(), |it| describe::response(&it.result));
+        let request = describe::request(&self.request);
+        let took = ms(self.took_ns(now_ns));
+        format!("m{} answers `{request}` of {} with `{result}` after {took}", self.member, ms(self.sent_ns))
+    }
+}
+
+impl Calls {
+    /// A put whose value begins with a number that no other one has.
+    pub fn put(&mut self, key: &str, value_len: u64) -> PutRequest {
+        self.value_count += 1;
+        let mut value = format!("{:08}", self.value_count).into_bytes();
+        value.resize(value.len().max(value_len as usize), b'v');
+        PutRequest { key: bytes(key), value: value.into(), ..PutRequest::default() }
+    }
+
+    pub(super) fn on_process_ended(&mut self, m: usize) {
+        for call in self.list.iter_mut().filter(|call| call.member == m) {
+            call.is_given_up |= call.reply.is_none();
+            call.is_being_read = false;
+        }
+    }
+}
+
+pub fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+/// The end of the range with all keys that have this prefix. No key of a small world has the byte 0xff.
+pub fn end_of(prefix: &str) -> Bytes {
+    [prefix.as_bytes(), &[0xff]].concat().into()
+}
+
+pub fn get(key: &str) -> RangeRequest {
+    RangeRequest { key: bytes(key), ..RangeRequest::default() }
+}
+
+pub fn list(prefix: &str) -> RangeRequest {
+    RangeRequest { range_end: end_of(prefix), ..get(prefix) }
+}
+
+pub fn delete(prefix: &str) -> DeleteRangeRequest {
+    DeleteRangeRequest { key: bytes(prefix), range_end: end_of(prefix), prev_kv: false }
+}
+
+impl Cluster {
+    /// Sends a request to a running member. Returns the number of the call.
+    pub fn send(&mut self, m: usize, request: Request) -> usize {
+        let number = self.calls.list.len();
+        let waiter = WaiterId(number as u64);
+        self.driver(m).accept(Input::Client {
+            waiter,
+            credentials: Credentials::None,
+            request: request.clone(),
+        });
+
+        self.calls.list.push(Call {
+            member: m,
+            request,
+            sent_ns: self.now_ns,
+            known_revision: self.calls.revision,
+            reply: None,
+            is_of_load: false,
+            is_given_up: false,
+            reading_ns: 0,
+            is_being_read: false,
+        });
+        number
+    }
+
+    /// Waits for the response to a call.
+    pub fn await_reply(&mut self, number: usize) -> Outcome<Result<Response, Status>> {
+        self.pass_until(RECOVERY_NS, |cluster| !cluster.calls.list[number].is_open())?;
+
+        let call = &self.calls.list[number];
+        require!("no_progress", "small-answered", call.reply.is_some(), "{}", call.describe(self.now_ns));
+        Ok(call.reply.as_ref().expect("that was required").result.clone())
+    }
+
+    pub fn call(&mut self, m: usize, request: Request) -> Outcome<Result<Response, Status>> {
+        let number = self.send(m, request);
+        self.await_reply(number)
+    }
+
+    /// Waits for a call, which must have this result within this time. `because`: the reason for that result.
+    pub fn expect_reply(
+        &mut self,
+        number: usize,
+        expected: Result<(), Status>,
+        within_ns: u64,
+        because: &str,
+    ) -> Outcome<Option<Response>> {
+        let result = self.await_reply(number)?;
+
+        let call = &self.calls.list[number];
+        let what = || format!("{}; {because}", call.describe(self.now_ns));
+        let is_expected = result.as_ref().map(drop).map_err(|status| *status) == expected;
+        require!("expect", "small-result", is_expected, "{}, so {expected:?} is expected", what());
+
+        let is_in_time = call.took_ns(self.now_ns) <= within_ns;
+        require!(
+            "timeout",
+            "small-result-in-time",
+            is_in_time,
+            "{}, so {} are allowed",
+            what(),
+            ms(within_ns)
+        );
+        Ok(result.ok())
+    }
+
+    /// Sends a request that must succeed.
+    pub fn succeed(&mut self, m: usize, request: Request, because: &str) -> Outcome<Response> {
+        let number = self.send(m, request);
+        Ok(self.expect_reply(number, Ok(()), RECOVERY_NS, because)?.expect("it has succeeded"))
+    }
+
+    /// Sends a request that must be refused promptly.
+    pub fn refuse(&mut self, m: usize, request: Request, status: Status, because: &str) -> Outcome {
+        let number = self.send(m, request);
+        self.expect_reply(number, Err(status), self.prompt_ns(), because).map(drop)
+    }
+
+    pub fn put(&mut self, m: usize, key: &str, value_len: u64, because: &str) -> Outcome<Response> {
+        let put = self.calls.put(key, value_len);
+        self.succeed(m, Request::Put(put), because)
+    }
+
+    /// Compacts all history that clients know of, and waits until a member has removed it.
+    pub fn compact(&mut self, m: usize) -> Outcome {
+        let revision = self.calls.revision;
+        let result = self.call(m, Request::Compact(CompactRequest { revision, physical: true }))?;
+
+        let is_compacted = matches!(result, Ok(_) | Err(Status::Compacted));
+        require!("expect", "small-compacts", is_compacted, "m{m} answers a compaction with {result:?}");
+        Ok(())
+    }
+
+    /// The time for a request that meets no fault. A write at a follower takes two rounds, and each may first wait for
+    /// the flush of an earlier one. The rest is for long requests that take several turns.
+    pub fn prompt_ns(&self) -> u64 {
+        6 * self.round_ns() + 50 * self.members[0].turn_ns
+    }
+
+    pub(super) fn on_reply(
+        &mut self,
+        m: usize,
+        waiter: WaiterId,
+        result: Result<Response, Status>,
+    ) -> Outcome {
+        let number = waiter.0 as usize;
+        let is_held = self.node(m).holds_response(waiter);
+        let revision = result.as_ref().ok().and_then(Response::header).map_or(0, |header| header.revision);
+        self.calls.revision = self.calls.revision.max(revision);
+
+        let call = &mut self.calls.list[number];
+        let earlier = call.reply.replace(Reply { at_ns: self.now_ns, result });
+        require!("reply", "small-one-reply", earlier.is_none(), "{} again", call.describe(self.now_ns));
+
+        call.is_being_read = is_held;
+        let reading_ns = if call.is_given_up { 0 } else { call.reading_ns };
+        if is_held && reading_ns != NEVER {
+            self.schedule(reading_ns, Due::ResponseRead { call: number });
+        }
+
+        let call = &self.calls.list[number];
+        if !call.is_of_load || call.error().is_some() {
+            self.log(|| call.describe(self.now_ns));
+        }
+        self.check_response_budget(number)
+    }
+
+    /// The client of an open call leaves.
+    pub fn abandon(&mut self, number: usize) {
+        let call = &mut self.calls.list[number];
+        if call.is_open() {
+            call.is_given_up = true;
+            let m = call.member;
+            self.driver(m).inputs.push(Input::Abandon { waiter: WaiterId(number as u64) });
+        }
+    }
+
+    pub(super) fn release_response(&mut self, number: usize) {
+        let call = &mut self.calls.list[number];
+        if std::mem::take(&mut call.is_being_read) {
+            let m = call.member;
+            self.driver(m).inputs.push(Input::Abandon { waiter: WaiterId(number as u64) });
+        }
+    }
+
+    /// Disconnects a client before it has read its response.
+    pub(super) fn drop_response(&mut self, number: usize) {
+        self.calls.list[number].is_given_up |= self.calls.list[number].is_being_read;
+        self.release_response(number);
+    }
+
+    pub(super) fn on_unread_response(&mut self, m: usize, waiter: WaiterId) -> Outcome {
+        let call = &self.calls.list[waiter.0 as usize];
+        let held_ns = call.reply.as_ref().map_or(0, |reply| self.now_ns - reply.at_ns);
+        require!(
+            "refusal",
+            "small-response-had-its-time",
+            held_ns >= UNREAD_NS,
+            "m{m} gives up a response after {}, but its client has {}",
+            ms(held_ns),
+            ms(UNREAD_NS)
+        );
+
+        // The server keeps a client that is still receiving.
+        if call.reading_ns == NEVER {
+            self.drop_response(waiter.0 as usize);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,349 @@
+//! Checkpoints, snapshots and scrubs take many slices, and other work comes between them. Each checkpoint has the state
+//! of its entry (`rest`), damage is repaired, and the files stay in proportion to the data.
+
+use holdfast_core::base::LeaseId;
+use holdfast_core::boundary::Note;
+use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
+use holdfast_core::state::STATE_VERSION;
+use holdfast_core::{Request, Response};
+use holdfast_scenarios::Damage;
+
+use super::calls::delete;
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS};
+use super::{Outcome, ms, require};
+use crate::plan::{MS, SECOND};
+use crate::rng::Rng;
+use crate::world::boot::recover_disk;
+
+/// A checkpoint is due after this much log, which is a few dozen appends. The data is always smaller.
+const DUE_BYTES: u64 = 160 << 10;
+
+const BULK_KEY_COUNT: u64 = 60;
+
+fn configure(member: &mut Member, rng: &mut Rng) {
+    let limits = &mut member.setup.config.limits;
+    limits.checkpoint_log_bytes_min = DUE_BYTES;
+    limits.checkpoint_piece_bytes_max = rng.log_between(500, 4000) as usize;
+    limits.log_tail_bytes_max = 2 << 10;
+    limits.work_max = rng.log_between(5, 100) as u32;
+
+    member.setup.sizes.record_bytes_max = 1 << 10;
+    member.setup.sizes.record_leases_max = 2;
+    member.step_ns = rng.log_between(MS, 30 * MS);
+    member.turn_ns = rng.log_between(MS / 20, MS);
+}
+
+type Trial = fn(&mut Cluster, usize) -> Outcome;
+
+const TRIALS: [(&str, Trial); 6] = [
+    ("work during its checkpoint", hold_checkpoint),
+    ("work during its snapshot", hold_snapshot),
+    ("checkpoints that fail", fail_checkpoints),
+    ("a damaged checkpoint", damage_checkpoint),
+    ("a damaged log", damage_log),
+    ("a scrub of intact files", scrub_intact_files),
+];
+
+pub fn run(cluster: &mut Cluster) -> Outcome {
+    let size = *cluster.rng.pick(&[1, 3, 3]);
+    cluster.found(size, configure)?;
+    cluster.begin_load(30 * MS, 10, 200)?;
+    write_bulk(cluster, 0)?;
+
+    for _ in 0..2 {
+        let (name, trial) = *cluster.rng.pick(&TRIALS);
+        let m = cluster.other_than(&[]);
+        cluster.log(|| format!("m{m} has {name}"));
+
+        trial(cluster, m)?;
+        cluster.settle("a cluster without faults")?;
+    }
+
+    // The files follow the data again after the next two checkpoints.
+    for m in cluster.running() {
+        await_checkpoint(cluster, m)?;
+    }
+    cluster.running().try_for_each(|m| check_proportions(cluster, m))
+}
+
+/// Writes keys with a lease that outlasts the run. Its result may be unknown.
+fn write_bulk(cluster: &mut Cluster, m: usize) -> Outcome {
+    let id = LeaseId(cluster.rng.between(2, 6) as i64);
+    let _may_exist = cluster.call(m, Request::LeaseGrant(LeaseGrantRequest { id, ttl: 600 }))?;
+
+    let put = |number| {
+        RequestOp::Put(PutRequest { lease: id, ..cluster.calls.put(&format!("bulk/{number}"), 150) })
+    };
+    let txn = TxnRequest { success: (0..BULK_KEY_COUNT).map(put).collect(), ..TxnRequest::default() };
+    cluster.call(m, Request::Txn(txn)).map(drop)
+}
+
+/// Changes what a checkpoint or a snapshot has copied, or is about to copy.
+fn work_between_slices(cluster: &mut Cluster, m: usize) -> Outcome {
+    for _ in 0..3 {
+        let revision = cluster.calls.revision;
+        let request = match cluster.rng.below(4) {
+            0 => Request::DeleteRange(delete("bulk/")),
+            1 => Request::Compact(CompactRequest { revision, physical: false }),
+            2 => Request::LeaseRevoke { id: LeaseId(cluster.rng.between(2, 6) as i64) },
+            _ => {
+                write_bulk(cluster, m)?;
+                continue;
+            }
+        };
+        let _any_result = cluster.call(m, request)?;
+    }
+    Ok(())
+}
+
+fn count_notes(cluster: &Cluster, m: usize, since_ns: u64, is_counted: fn(&Note) -> bool) -> u64 {
+    cluster.notes(since_ns).filter(|(report, note)| report.member == m && is_counted(note)).count() as u64
+}
+
+/// Waits for the next note of a kind.
+fn await_note(cluster: &mut Cluster, m: usize, what: &str, is_awaited: fn(&Note) -> bool) -> Outcome {
+    let since_ns = cluster.now_ns + 1;
+    let has_happened = cluster.pass_until(RECOVERY_NS, |it| count_notes(it, m, since_ns, is_awaited) > 0)?;
+    require!(
+        "no_progress",
+        "checkpoint-is-written",
+        has_happened,
+        "m{m} has no {what} after {}",
+        ms(RECOVERY_NS)
+    );
+    Ok(())
+}
+
+fn await_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
+    await_note(cluster, m, "new checkpoint", |note| matches!(note, Note::CheckpointWritten { .. }))
+}
+
+/// Waits until a member has written a few slices of a file, and then holds up its disk while `work` runs.
+fn hold_slices(cluster: &mut Cluster, m: usize, work: impl FnOnce(&mut Cluster) -> Outcome) -> Outcome {
+    let is_writing =
+        |cluster: &Cluster| cluster.members[m].driver.as_ref().is_some_and(|it| it.checkpoints.is_writing());
+    cluster.pass_until(RECOVERY_NS, is_writing)?;
+    cluster.pass_up_to(10 * cluster.members[m].step_ns)?;
+
+    let usual_ns = std::mem::replace(&mut cluster.members[m].step_ns, 1000 * SECOND);
+    work(cluster)?;
+    cluster.members[m].step_ns = usual_ns;
+    Ok(())
+}
+
+fn may_restart(cluster: &mut Cluster, m: usize) -> Outcome {
+    if cluster.rng.chance(0.7) {
+        return Ok(());
+    }
+    cluster.pass_up_to(20 * cluster.members[m].step_ns)?;
+    if cluster.rng.chance(0.5) {
+        cluster.kill(m)
+    } else {
+        cluster.lose_power(m)
+    }
+    cluster.start(m)
+}
+
+/// A checkpoint that hangs holds up no request.
+fn hold_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
+    let since_ns = cluster.now_ns;
+    hold_slices(cluster, m, |cluster| work_between_slices(cluster, m))?;
+
+    cluster.check_load(since_ns, &[], 2 * SECOND, "only a checkpoint is slow")?;
+    may_restart(cluster, m)
+}
+
+/// The leader goes on writing and compacting while it sends its state, or another member takes over.
+fn hold_snapshot(cluster: &mut Cluster, m: usize) -> Outcome {
+    if cluster.members.len() == 1 {
+        return hold_checkpoint(cluster, m);
+    }
+    cluster.kill(m);
+    cluster.pass(2 * ELECTION_NS + HEARTBEAT_NS)?;
+    let leader = cluster.settle("a majority")?;
+    write_bulk(cluster, leader)?;
+
+    cluster.start(m)?;
+    await_note(cluster, m, "snapshot", |note| matches!(note, Note::SnapshotReceiving { .. }))?;
+    hold_slices(cluster, m, |cluster| {
+        work_between_slices(cluster, leader)?;
+        if cluster.rng.chance(0.2) {
+            let successor = cluster.other_than(&[leader, m]);
+            cluster.succeed(
+                leader,
+                Request::MoveLeader { target: cluster.id(successor) },
+                "a majority runs",
+            )?;
+        }
+        Ok(())
+    })?;
+
+    cluster.members[m].failing_step_count = u32::from(cluster.rng.chance(0.2));
+    may_restart(cluster, m)
+}
+
+/// A member with a full disk keeps its log, and tries again after a pause.
+fn fail_checkpoints(cluster: &mut Cluster, m: usize) -> Outcome {
+    const FULL_NS: u64 = 3 * SECOND;
+    hold_slices(cluster, m, |cluster| {
+        cluster.members[m].failing_step_count = u32::MAX;
+        Ok(())
+    })?;
+    let since_ns = cluster.now_ns;
+    cluster.pass(FULL_NS)?;
+
+    let failure_count =
+        count_notes(cluster, m, since_ns, |note| matches!(note, Note::CheckpointFailed { .. }));
+    require!(
+        "busy",
+        "checkpoint-waits-after-a-failure",
+        failure_count <= FULL_NS / SECOND,
+        "m{m} fails {failure_count} checkpoints in {}",
+        ms(FULL_NS)
+    );
+
+    cluster.members[m].failing_step_count = 0;
+    may_restart(cluster, m)?;
+    let interval_ns = cluster.load.interval_ns.replace(300 * MS);
+    await_checkpoint(cluster, m)?;
+    cluster.load.interval_ns = interval_ns;
+    Ok(())
+}
+
+/// Scrubs in small slices, with work in between. Returns the damage that was reported.
+fn scrub(cluster: &mut Cluster, m: usize, slice_count: u64) -> Outcome<Vec<String>> {
+    let mut reported = Vec::new();
+    for _ in 0..slice_count {
+        let chunk_bytes = cluster.rng.log_between(2 << 10, 64 << 10);
+        let Member { driver: Some(driver), disk, .. } = &mut cluster.members[m] else { break };
+        reported.extend(driver.scrub_log(disk, chunk_bytes));
+        reported.extend(driver.scrub_checkpoints(disk, chunk_bytes));
+        cluster.pass_up_to(10 * MS)?;
+    }
+    Ok(reported)
+}
+
+fn scrub_intact_files(cluster: &mut Cluster, m: usize) -> Outcome {
+    let reported = scrub(cluster, m, 500)?;
+
+    // A power failure can bring back a damaged checkpoint that was removed.
+    let is_right = reported.is_empty() || cluster.members[m].disk.counts.damaged > 0;
+    require!("scrub", "scrub-accuses-no-intact-file", is_right, "m{m} reports {reported:?}");
+    Ok(())
+}
+
+/// Stops the load, so that no ordinary checkpoint replaces the damage. Some members are then scrubbed under load again.
+fn damage_at_rest(
+    cluster: &mut Cluster,
+    m: usize,
+    choose: fn(&mut Rng, &Driver) -> (String, u64),
+) -> Outcome {
+    await_checkpoint(cluster, m)?;
+    cluster.pass_up_to(SECOND)?;
+    let interval_ns = cluster.load.interval_ns.take();
+    cluster.pass(2 * HEARTBEAT_NS)?;
+    cluster
+        .pass_until(RECOVERY_NS, |it| it.node(m).holdings(holdfast_core::Instant(it.now_ns)).0.is_empty())?;
+
+    let Member { driver: Some(driver), disk, .. } = &mut cluster.members[m] else { return Ok(()) };
+    let (file, position) = choose(&mut cluster.rng, driver);
+    let offset = position % disk.length(&file).expect("the member knows its files");
+    disk.damage(&file, offset, Damage::Bit(3));
+    cluster.log(|| format!("{file} of m{m} is damaged at {offset}"));
+
+    let is_under_load = cluster.rng.chance(0.5);
+    cluster.load.interval_ns = interval_ns.filter(|_| is_under_load);
+    let reported = scrub(cluster, m, 200)?;
+    require!(
+        "scrub",
+        "scrub-finds-damage",
+        is_under_load || !reported.is_empty(),
+        "m{m} overlooks damage in {file}"
+    );
+
+    check_repaired(cluster, m, &reported)?;
+    cluster.load.interval_ns = interval_ns;
+    may_restart(cluster, m)
+}
+
+/// "The member repairs it from memory after its next scrub" (guarantees.md).
+fn check_repaired(cluster: &mut Cluster, m: usize, reported: &[String]) -> Outcome {
+    cluster.pass(2 * HEARTBEAT_NS)?;
+    let is_repairing = |cluster: &Cluster| {
+        let holdings = cluster.node(m).holdings(holdfast_core::Instant(cluster.now_ns)).0;
+        holdings.iter().any(|(name, _)| ["damaged log", "unfinished checkpoint"].contains(name))
+    };
+    cluster.pass_until(RECOVERY_NS, |cluster| !is_repairing(cluster))?;
+    cluster.pass(2 * HEARTBEAT_NS)?;
+
+    let Response::Status(status) = cluster.succeed(m, Request::Status, "it runs")? else { unreachable!() };
+    let recovered = recover_disk(&cluster.members[m].disk, STATE_VERSION);
+    let skipped = recovered.map(|recovered| recovered.found.map(|found| found.skipped));
+    let is_intact = matches!(&skipped, Ok(Some(skipped)) if skipped.is_empty());
+    let again = scrub(cluster, m, 100)?;
+    require!(
+        "scrub",
+        "scrub-leads-to-a-repair",
+        is_intact && status.errors.is_empty() && again.is_empty(),
+        "m{m} has reported {reported:?}, and then {again:?} and {:?}; a start would find {skipped:?}",
+        status.errors
+    );
+    Ok(())
+}
+
+fn damage_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
+    damage_at_rest(cluster, m, |rng, driver| {
+        let indexes: Vec<_> = driver.checkpoints.indexes().collect();
+        (checkpoint_file(*rng.pick(&indexes)), rng.next())
+    })
+}
+
+/// The damage is in the header of a segment, in its first frame, or in the last frame of the log.
+fn damage_log(cluster: &mut Cluster, m: usize) -> Outcome {
+    damage_at_rest(cluster, m, |rng, driver| {
+        let append = driver.flushed.as_ref().expect("it has written its log");
+        let files: Vec<String> = driver.layout.files().collect();
+        match rng.below(3) {
+            0 => (rng.pick(&files).clone(), 10),
+            1 => (rng.pick(&files).clone(), holdfast_core::disk::BLOCK_LEN + 10),
+            _ => (append.file.clone(), append.offset + rng.below(append.frames_len)),
+        }
+    })
+}
+
+/// The log reaches back to the older of two checkpoints, and a checkpoint costs no more than the log that it replaces.
+fn check_proportions(cluster: &mut Cluster, m: usize) -> Outcome {
+    await_checkpoint(cluster, m)?;
+    let member = &cluster.members[m];
+    let Member { driver: Some(driver), written, .. } = member else { return Ok(()) };
+
+    // Under load, the log also grows while a checkpoint is written.
+    let checkpoint_bytes =
+        driver.checkpoints.indexes().filter_map(|it| member.disk.length(&checkpoint_file(it))).max();
+    let slice_count =
+        checkpoint_bytes.unwrap_or(0) / member.setup.config.limits.checkpoint_piece_bytes_max as u64 + 5;
+    let append_count = (slice_count * (member.step_ns + member.turn_ns) + 2 * HEARTBEAT_NS) / (15 * MS);
+    let interval_bytes = DUE_BYTES + append_count * holdfast_core::disk::BLOCK_LEN;
+    let bytes_max = 2 * interval_bytes + 2 * Setup::LAYOUT.segment_bytes;
+    let log_bytes = driver.layout.bytes();
+    require!(
+        "memory",
+        "checkpoint-frees-the-log",
+        log_bytes <= bytes_max,
+        "m{m} keeps {log_bytes} bytes of log, not {bytes_max}"
+    );
+
+    // Each trial may add a few: for repairs, snapshots and restarts.
+    let count_max = written.log_bytes / DUE_BYTES + 8;
+    let count = written.checkpoint_count;
+    require!(
+        "busy",
+        "checkpoint-only-when-due",
+        count <= count_max,
+        "m{m} begins {count} checkpoints for {} bytes of log, and one is due after {DUE_BYTES}",
+        written.log_bytes
+    );
+    Ok(())
+}

@@ -1,0 +1,425 @@
+//! Members with small and unequal memory limits, and clients that take too much. The limits and budgets hold, and
+//! modest clients are served. Source: docs/operate/memory.md.
+
+use holdfast_core::boundary::UNREAD_NS;
+use holdfast_core::memory::Shares;
+use holdfast_core::request::{DeleteRangeRequest, RequestOp, TxnRequest};
+use holdfast_core::sizes::Sizes;
+use holdfast_core::{Request, Response, Status};
+
+use super::calls::{Call, NEVER, delete, list};
+use super::cluster::{Cluster, HEARTBEAT_NS, Member, REQUEST_NS};
+use super::load::PREFIX;
+use super::watchers::WatcherState;
+use super::{Outcome, require};
+use crate::plan::{MS, SECOND};
+use crate::rng::Rng;
+
+/// The smallest limit of a world. With the sizes below, it stands for about 64 MiB.
+pub const LIMIT_BYTES: u64 = 1 << 20;
+
+/// The data is in so many pages of equal size.
+const PAGE_COUNT: u64 = 10;
+
+/// A response with more is certainly counted.
+const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
+
+/// The floors of the core, scaled down with the limit.
+pub fn scaled_sizes() -> Sizes {
+    let mut sizes = Sizes::default();
+    sizes.floor_share_bytes = 32 << 10;
+    sizes.floor_write_bytes = 1 << 10;
+    sizes.floor_encoded_bytes = 8 << 10;
+    sizes.floor_batch_bytes = 1 << 10;
+    sizes.floor_client_bytes = 4 << 10;
+    sizes.floor_tail_bytes = 8 << 10;
+    sizes.floor_backlog_bytes = 128 << 10;
+    sizes.batch_bytes_max = 16 << 10;
+    sizes.record_bytes_max = 8 << 10;
+    sizes.revision_events_max = 8;
+    sizes
+}
+
+/// Gives a member a limit, with the settings that the server derives from it.
+pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
+    let setup = &mut member.setup;
+    setup.options.memory_limit_bytes = Some(limit_bytes);
+    setup.sizes = scaled_sizes();
+
+    let Shares { queue_bytes, backlog_bytes, .. } = Shares::of(limit_bytes);
+    let limits = &mut setup.config.limits;
+    limits.log_tail_bytes_max = queue_bytes;
+    limits.log_lag_bytes_max = backlog_bytes;
+    limits.proposals_bytes_max = queue_bytes;
+    limits.append_bytes_max = 16 << 10;
+    limits.checkpoint_piece_bytes_max = 16 << 10;
+    limits.watch_credit_bytes = 32 << 10;
+}
+
+fn configure(member: &mut Member, rng: &mut Rng) {
+    let limit_bytes = rng.between(LIMIT_BYTES, 2 * LIMIT_BYTES);
+    limit_memory(member, limit_bytes);
+
+    // The default of `--client-memory-bytes` is far above a small limit.
+    let client_bytes = *rng.pick(&[limit_bytes / 4, limit_bytes / 2, 16 * limit_bytes]);
+    member.setup.options.response_budget_bytes = Some(client_bytes / 2);
+    member.setup.options.event_budget_bytes = Some(client_bytes / 4);
+    member.setup.config.limits.work_max = *rng.pick(&[30, 10_000]);
+}
+
+/// The member whose clients take too much, and its data.
+#[derive(Clone, Copy)]
+struct Site {
+    m: usize,
+    page_key_count: u64,
+    value_len: u64,
+}
+
+type Greed = fn(&mut Cluster, Site) -> Outcome;
+
+const GREEDS: [(&str, Greed); 7] = [
+    ("lists that are read at once", read_pages),
+    ("lists that are never read", freeze_readers),
+    ("slow readers beside a compaction", compact_beside_readers),
+    ("watchers that stop reading", freeze_watchers),
+    ("a client that leaks watchers", leak_watchers),
+    ("a burst of large writes", flood_with_writes),
+    ("a large deletion with watchers", delete_pages),
+];
+
+pub fn run(cluster: &mut Cluster) -> Outcome {
+    let size = *cluster.rng.pick(&[1, 3]);
+    cluster.found(size, configure)?;
+
+    // Short values are copied into responses, and long ones are shared with the store.
+    let value_len = *cluster.rng.pick(&[200, 400, 2000]);
+    let data_bytes = cluster.rng.between(LIMIT_BYTES / 8, LIMIT_BYTES / 3);
+    let page_key_count = data_bytes / PAGE_COUNT / (value_len + 200);
+    let site = Site { m: cluster.other_than(&[]), page_key_count, value_len };
+    (0..PAGE_COUNT).try_for_each(|page| write_page(cluster, site, page))?;
+
+    cluster.begin_load(80 * MS, 10, 100)?;
+    let modest_watcher = cluster.watch(site.m, PREFIX, MS);
+    for _ in 0..2 {
+        let (name, greed) = *cluster.rng.pick(&GREEDS);
+        let since_ns = cluster.now_ns;
+        cluster.log(|| format!("m{} has {name}\n{}", site.m, cluster.describe_members()));
+
+        greed(cluster, site)?;
+        cluster.check_load(since_ns, &[], SECOND, &format!("a modest client is beside {name}"))?;
+        cluster.pass(2 * HEARTBEAT_NS)?;
+        cluster.compact(site.m)?;
+    }
+
+    let state = cluster.watchers[modest_watcher].state;
+    require!(
+        "watch",
+        "memory-modest-watcher-stays",
+        state == WatcherState::Open,
+        "a modest watcher is {state:?}"
+    );
+    let election_count = cluster.election_count();
+    require!("election", "memory-no-election", election_count == 1, "{election_count} leaders were elected");
+    Ok(())
+}
+
+fn page(number: u64) -> String {
+    format!("page/{number}/")
+}
+
+fn write_page(cluster: &mut Cluster, site: Site, number: u64) -> Outcome {
+    let keys: Vec<String> = (0..site.page_key_count).map(|key| format!("{}{key}", page(number))).collect();
+    for keys in keys.chunks((6000 / site.value_len) as usize) {
+        let success = keys.iter().map(|key| RequestOp::Put(cluster.calls.put(key, site.value_len))).collect();
+        let txn = Request::Txn(TxnRequest { success, ..TxnRequest::default() });
+        cluster.succeed(site.m, txn, "the data is far below its share")?;
+    }
+    Ok(())
+}
+
+fn send_list(cluster: &mut Cluster, site: Site, prefix: &str, reading_ns: u64) -> usize {
+    let number = cluster.send(site.m, Request::Range(list(prefix)));
+    cluster.calls.list[number].reading_ns = reading_ns;
+    number
+}
+
+/// Lists wait for each other, but none that fits by itself is refused. Some of their clients leave meanwhile.
+fn read_pages(cluster: &mut Cluster, site: Site) -> Outcome {
+    const LIST_COUNT: u64 = 40;
+    const READING_NS: u64 = 20 * MS;
+    let lists: Vec<usize> = (0..LIST_COUNT)
+        .map(|number| send_list(cluster, site, &page(number % PAGE_COUNT), READING_NS))
+        .collect();
+
+    cluster.pass_up_to(cluster.prompt_ns())?;
+    lists.iter().step_by(5).for_each(|number| cluster.abandon(*number));
+
+    let within_ns = cluster.prompt_ns() + LIST_COUNT * (READING_NS + 5 * MS);
+    for number in
+        lists.into_iter().filter(|number| !cluster.calls.list[*number].is_given_up).collect::<Vec<_>>()
+    {
+        cluster.expect_reply(number, Ok(()), within_ns, "each page fits, and is read at once")?;
+    }
+    cluster.pass(2 * READING_NS)?;
+
+    // The whole data may not fit, but it does not wait.
+    let whole = send_list(cluster, site, "page/", 0);
+    let result = cluster.await_reply(whole)?;
+    let call = &cluster.calls.list[whole];
+    let is_right =
+        matches!(result, Ok(_) | Err(Status::TooManyRequests)) && call.took_ns(cluster.now_ns) <= SECOND;
+    require!(
+        "refusal",
+        "memory-lone-list",
+        is_right,
+        "{}, but no other one is open",
+        call.describe(cluster.now_ns)
+    );
+    Ok(())
+}
+
+/// "The others may wait two seconds for each full budget that those clients were about to receive."
+fn freeze_readers(cluster: &mut Cluster, site: Site) -> Outcome {
+    let frozen_count = cluster.rng.between(1, 3);
+    let prefix = |cluster: &mut Cluster| if cluster.rng.chance(0.5) { "page/".to_owned() } else { page(0) };
+    let mut frozen = Vec::new();
+    for _ in 0..frozen_count {
+        let prefix = prefix(cluster);
+        frozen.push(send_list(cluster, site, &prefix, NEVER));
+    }
+    cluster.pass_up_to(SECOND)?;
+
+    let within_ns = frozen_count * (UNREAD_NS + 2 * HEARTBEAT_NS) + SECOND;
+    for number in 0..3 {
+        let reader = send_list(cluster, site, &page(number), 5 * MS);
+        cluster.expect_reply(reader, Ok(()), within_ns, "clients that do not read lose their responses")?;
+    }
+
+    for number in frozen {
+        cluster.abandon(number);
+        cluster.release_response(number);
+    }
+    Ok(())
+}
+
+/// The values of a response stay in memory until it is sent. The compaction may wait for that, and no longer.
+fn compact_beside_readers(cluster: &mut Cluster, site: Site) -> Outcome {
+    let reading_ns = cluster.rng.between(SECOND / 2, 3 * SECOND);
+    let prefixes = ["page/".to_owned(), page(0), page(1)];
+    let readers = prefixes.map(|prefix| send_list(cluster, site, &prefix, reading_ns));
+    cluster.pass(cluster.prompt_ns())?;
+
+    for number in 0..PAGE_COUNT / 2 {
+        write_page(cluster, site, number)?;
+    }
+    cluster.compact(site.m)?;
+    readers.into_iter().try_for_each(|number| cluster.await_reply(number).map(drop))?;
+    cluster.pass(reading_ns)
+}
+
+/// A watcher that reads gets all events, however many others have stopped.
+fn freeze_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
+    let frozen: Vec<usize> =
+        (0..cluster.rng.between(1, 12)).map(|_| cluster.watch(site.m, "page/", NEVER)).collect();
+    let slow = cluster.watch(site.m, "page/", 150 * MS);
+    let quick = cluster.watch(site.m, "page/", MS);
+
+    for number in 0..PAGE_COUNT / 2 {
+        write_page(cluster, site, number)?;
+    }
+    let event_count = (PAGE_COUNT / 2 * site.page_key_count) as usize;
+    await_events(cluster, [quick, slow], event_count, frozen.len())?;
+
+    frozen.into_iter().chain([quick, slow]).for_each(|number| cluster.close_watcher(number));
+    Ok(())
+}
+
+/// Each stream that is not read may hold up the others once.
+fn await_events(
+    cluster: &mut Cluster,
+    watchers: [usize; 2],
+    event_count: usize,
+    frozen_count: usize,
+) -> Outcome {
+    let within_ns = frozen_count as u64 * (UNREAD_NS + 2 * HEARTBEAT_NS) + REQUEST_NS;
+    for number in watchers {
+        let is_done = |cluster: &Cluster| {
+            let watcher = &cluster.watchers[number];
+            watcher.events.len() >= event_count || watcher.state != WatcherState::Open
+        };
+        cluster.pass_until(within_ns, is_done)?;
+
+        let watcher = &cluster.watchers[number];
+        require!(
+            "watch",
+            "memory-reader-gets-its-events",
+            watcher.events.len() >= event_count,
+            "watcher {number} reads, but is {:?} with {} of {event_count} events, beside {frozen_count} that do not",
+            watcher.state,
+            watcher.events.len()
+        );
+    }
+    Ok(())
+}
+
+/// The leaking client gets much of what clients share, and is then refused. A new client is not.
+fn leak_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
+    const BATCH_COUNT: u64 = 100;
+    let limit_bytes = cluster.members[site.m].setup.options.memory_limit_bytes.expect("each member has one");
+    let leaker = cluster.watch(site.m, "unused/", MS);
+
+    while cluster.watchers[leaker].refused_count == 0 && cluster.watchers[leaker].state == WatcherState::Open
+    {
+        (0..BATCH_COUNT).for_each(|_| cluster.leak_watcher(leaker));
+        cluster.pass(HEARTBEAT_NS + 10 * MS)?;
+    }
+
+    let account = cluster.node(site.m).memory();
+    let shared_bytes = account.client_bytes_max(limit_bytes);
+    require!(
+        "refusal",
+        "memory-watchers-get-their-share",
+        account.watcher_bytes >= shared_bytes / 2,
+        "m{} refuses a watcher when they take {} of {shared_bytes} bytes",
+        site.m,
+        account.watcher_bytes
+    );
+
+    let newcomer = cluster.watch(site.m, PREFIX, MS);
+    cluster.pass(SECOND / 2)?;
+    let state = cluster.watchers[newcomer].state;
+    let is_open = state == WatcherState::Open;
+    require!(
+        "refusal",
+        "memory-new-watcher-fits",
+        is_open,
+        "beside a leaking client, a new one is {state:?}"
+    );
+
+    cluster.close_watcher(leaker);
+    cluster.close_watcher(newcomer);
+    Ok(())
+}
+
+/// "Writes in flight: at most a sixteenth." The others are refused at once, and fit when those have been applied.
+fn flood_with_writes(cluster: &mut Cluster, site: Site) -> Outcome {
+    const VALUE_LEN: u64 = 8 << 10;
+    let limit_bytes = cluster.members[site.m].setup.options.memory_limit_bytes.expect("each member has one");
+    let interval_ns = cluster.load.interval_ns.take();
+    cluster.pass(cluster.prompt_ns())?;
+
+    let mut accepted_bytes = 0;
+    let puts: Vec<Request> =
+        (0..40).map(|key| Request::Put(cluster.calls.put(&format!("flood/{key}"), VALUE_LEN))).collect();
+    for number in puts.into_iter().map(|put| cluster.send(site.m, put)).collect::<Vec<_>>() {
+        let result = cluster.await_reply(number)?;
+        accepted_bytes += if result.is_ok() { VALUE_LEN } else { 0 };
+
+        let is_right = matches!(result, Ok(_) | Err(Status::TooManyRequests));
+        let what = cluster.calls.list[number].describe(cluster.now_ns);
+        require!("refusal", "memory-flood-is-refused", is_right, "{what}; the data is far below its share");
+    }
+    require!(
+        "memory",
+        "memory-writes-in-flight",
+        (VALUE_LEN..=limit_bytes / 16).contains(&accepted_bytes),
+        "m{} accepts {accepted_bytes} bytes of writes at once, with a limit of {limit_bytes}",
+        site.m
+    );
+
+    cluster.succeed(site.m, Request::DeleteRange(delete("flood/")), "a deletion always fits")?;
+    for _ in 0..2 {
+        let puts = [0, 1].map(|key| Request::Put(cluster.calls.put(&format!("flood/{key}"), VALUE_LEN)));
+        for number in puts.map(|put| cluster.send(site.m, put)) {
+            cluster.expect_reply(number, Ok(()), SECOND, "the earlier writes have ended")?;
+        }
+    }
+    cluster.load.interval_ns = interval_ns;
+    Ok(())
+}
+
+/// One revision has many events, and the response lists them all. It is applied even if that has no memory.
+fn delete_pages(cluster: &mut Cluster, site: Site) -> Outcome {
+    let frozen: Vec<usize> =
+        (0..cluster.rng.below(3)).map(|_| cluster.watch(site.m, "page/", NEVER)).collect();
+    let readers = [cluster.watch(site.m, &page(0), MS), cluster.watch(site.m, &page(1), 150 * MS)];
+    let deletion = DeleteRangeRequest { prev_kv: cluster.rng.chance(0.5), ..delete("page/") };
+
+    let result = cluster.call(site.m, Request::DeleteRange(deletion))?;
+    let key_count = (PAGE_COUNT * site.page_key_count) as i64;
+    let is_right = match &result {
+        Ok(Response::DeleteRange(response)) => response.deleted == key_count,
+        other => *other == Err(Status::Canceled),
+    };
+    let what = crate::describe::response(&result);
+    require!(
+        "write",
+        "memory-deletion-is-applied",
+        is_right,
+        "the deletion of {key_count} keys returns {what}"
+    );
+
+    await_events(cluster, readers, site.page_key_count as usize, frozen.len())?;
+    frozen.into_iter().chain(readers).for_each(|number| cluster.close_watcher(number));
+
+    cluster.succeed(site.m, Request::Range(list("page/")), "there are no pages")?;
+    cluster.pass(2 * HEARTBEAT_NS)?;
+    cluster.compact(site.m)?;
+    (0..PAGE_COUNT).try_for_each(|number| write_page(cluster, site, number))
+}
+
+fn bytes_of(call: &Call) -> u64 {
+    let kvs = match call.response() {
+        Some(Response::Range(range)) => &range.kvs[..],
+        Some(Response::DeleteRange(deletion)) => &deletion.prev_kvs,
+        _ => &[],
+    };
+    kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64).sum()
+}
+
+impl Cluster {
+    /// After a reply: large responses count until they are read, and all except for the largest one fit the budget.
+    pub(super) fn check_response_budget(&self, number: usize) -> Outcome {
+        let call = &self.calls.list[number];
+        let m = call.member;
+        let what = || call.describe(self.now_ns);
+        let is_counted = call.is_being_read || call.is_given_up || bytes_of(call) <= SMALL_RESPONSE_BYTES;
+        require!("memory", "small-response-counts", is_counted, "{}, but counts no memory for it", what());
+        if !call.is_being_read {
+            return Ok(());
+        }
+
+        let unread = self.calls.list.iter().filter(|call| call.member == m && call.is_being_read);
+        let sizes: Vec<u64> = unread.map(bytes_of).collect();
+        let budgeted_bytes = sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0);
+        let budget_bytes = self.members[m].setup.options.response_budget_bytes.unwrap_or(u64::MAX);
+        require!(
+            "memory",
+            "small-response-budget",
+            budgeted_bytes <= budget_bytes,
+            "m{m} holds responses of {sizes:?} bytes, with a budget of {budget_bytes}"
+        );
+        Ok(())
+    }
+
+    /// After events for a stream that had `earlier_bytes` unread: only its first batch may exceed its credit or the
+    /// budget.
+    pub(super) fn check_event_budget(&self, number: usize, earlier_bytes: u64) -> Outcome {
+        let m = self.watchers[number].member;
+        let setup = &self.members[m].setup;
+        let credit_bytes = setup.config.limits.watch_credit_bytes;
+        let budget_bytes = setup.options.event_budget_bytes.unwrap_or(u64::MAX);
+
+        let others =
+            self.watchers.iter().enumerate().filter(|(other, it)| *other != number && it.member == m);
+        let held_bytes = earlier_bytes + others.map(|(_, watcher)| watcher.unread_bytes).sum::<u64>();
+        require!(
+            "memory",
+            "small-event-budget",
+            earlier_bytes == 0 || (earlier_bytes < credit_bytes && held_bytes <= budget_bytes),
+            "m{m} sends more events to a stream with {earlier_bytes} of {credit_bytes} bytes unread, while all \
+             streams have {held_bytes} of {budget_bytes}"
+        );
+        Ok(())
+    }
+}

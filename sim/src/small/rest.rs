@@ -1,0 +1,284 @@
+//! The end of every small world: without clients and faults, nothing is left over, and each member has stored what it
+//! believes that it has stored.
+
+use holdfast_core::base::{LogIndex, Lsn};
+use holdfast_core::checkpoint::CheckpointStep;
+use holdfast_core::checkpoint::files::checkpoint_file;
+use holdfast_core::driver::Disk;
+use holdfast_core::ledger::{self, Ledger};
+use holdfast_core::recover::Found;
+use holdfast_core::request::RangeRequest;
+use holdfast_core::state::STATE_VERSION;
+use holdfast_core::wal::watermark;
+use holdfast_core::{Instant, Request};
+
+use super::calls::{NEVER, bytes, end_of};
+use super::cluster::{Cluster, RECOVERY_NS};
+use super::watchers::WatcherState;
+use super::{Outcome, require};
+use crate::plan::SECOND;
+use crate::world::boot::recover_disk;
+
+/// "Members tell each other their positions once a second, and store them within ten seconds" (guarantees.md).
+const LEDGER_NS: u64 = 11 * SECOND + SECOND / 2;
+
+impl Cluster {
+    pub(super) fn come_to_rest(&mut self) -> Outcome {
+        self.log(|| "the clients leave".to_owned());
+        self.load.interval_ns = None;
+        self.heal();
+        self.settle("a cluster without faults")?;
+
+        self.dismiss_clients()?;
+        self.catch_up()?;
+        self.read_everything()?;
+        self.audit()?;
+
+        (0..self.watchers.len()).for_each(|number| self.close_watcher(number));
+        self.await_empty_hands()?;
+        self.check_ledgers()?;
+        self.running().try_for_each(|m| self.check_stored(m))?;
+        self.restart_all()
+    }
+
+    /// Waits for the open calls, and ends the clients that do not read.
+    fn dismiss_clients(&mut self) -> Outcome {
+        for number in 0..self.watchers.len() {
+            let watcher = &self.watchers[number];
+            if watcher.reading_ns == NEVER || watcher.state == WatcherState::Canceled {
+                self.close_watcher(number);
+            }
+        }
+        for number in 0..self.calls.list.len() {
+            self.calls.list[number].reading_ns = 0;
+            self.release_response(number);
+        }
+
+        let open: Vec<usize> =
+            (0..self.calls.list.len()).filter(|it| self.calls.list[*it].is_open()).collect();
+        open.into_iter().try_for_each(|number| self.await_reply(number).map(drop))
+    }
+
+    /// Waits until all members and their watchers have all that the leader has.
+    fn catch_up(&mut self) -> Outcome {
+        let leader = self.settle("a cluster without clients")?;
+        let last_index = self.node(leader).gauges().last_index;
+
+        for m in self.running() {
+            let has_caught_up = |cluster: &Cluster| {
+                let node = cluster.node(m);
+                node.gauges().applied >= last_index && node.watch_counts().2 == 0
+            };
+            let has_caught_up = self.pass_until(RECOVERY_NS, has_caught_up)?;
+            let applied = self.node(m).gauges().applied;
+            require!(
+                "no_progress",
+                "small-catches-up",
+                has_caught_up,
+                "m{m} has applied {applied} of {last_index} entries, and {} of its watchers lag",
+                self.node(m).watch_counts().2
+            );
+        }
+        Ok(())
+    }
+
+    /// Periodic work may never leave all queues empty at once, so it is enough that each is empty at some time.
+    fn await_empty_hands(&mut self) -> Outcome {
+        for m in self.running() {
+            let holdings = |cluster: &Cluster| cluster.node(m).holdings(Instant(cluster.now_ns)).0;
+            let mut left = holdings(self);
+            self.pass_until(RECOVERY_NS, |cluster| {
+                let held = holdings(cluster);
+                left.retain(|(name, _)| held.iter().any(|(held, _)| held == name));
+                left.is_empty()
+            })?;
+            require!(
+                "leftover",
+                "small-nothing-left",
+                left.is_empty(),
+                "without clients, m{m} keeps {left:?}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Reads all keys at each voter, in as many parts as they have first letters, since the memory may be tight.
+    fn read_everything(&mut self) -> Outcome {
+        let leader = self.leader().unwrap_or(0);
+        let keys = self.node(leader).state().kv.history(0, 0).map(|record| record.key[0]);
+        let letters: std::collections::BTreeSet<u8> = keys.chain([b'l']).collect();
+
+        for m in self.running() {
+            for letter in letters.iter().map(|letter| char::from(*letter).to_string()) {
+                let serializable = self.node(m).gauges().is_learner;
+                let range = RangeRequest {
+                    key: bytes(&letter),
+                    range_end: end_of(&letter),
+                    serializable,
+                    ..RangeRequest::default()
+                };
+                // A refusal for lack of memory is judged by the world of memory.
+                let _refused = self.call(m, Request::Range(range))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each member has stored how far the others have come.
+    fn check_ledgers(&mut self) -> Outcome {
+        let frame_of =
+            |m: usize| self.members[m].driver.as_ref()?.flushed.as_ref().map(|append| append.through);
+        let frames: Vec<Lsn> = (0..self.members.len()).map(|m| frame_of(m).unwrap_or_default()).collect();
+        self.pass(LEDGER_NS)?;
+
+        for m in self.running() {
+            let contents = self.members[m].disk.read_whole(ledger::FILE);
+            let ledger = contents.and_then(|contents| Ledger::decode(contents).ok()).unwrap_or_default();
+
+            for other in self.running().filter(|other| *other != m) {
+                let stored = ledger.frame_of(self.id(other), self.node(other).epoch());
+                require!(
+                    "durability",
+                    "small-ledger-is-stored",
+                    stored >= Some(frames[other]) && ledger.doubt().is_none(),
+                    "m{other} has had frame {} for 11 s, but m{m} has stored {stored:?}, in {ledger:?}",
+                    frames[other]
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// What a member would find after a power failure.
+    fn found_after_power_loss(&self, m: usize) -> Outcome<Found> {
+        let mut disk = self.members[m].disk.clone();
+        disk.lose_power();
+
+        let found = recover_disk(&disk, STATE_VERSION).map(|recovered| recovered.found);
+        let problem = found.as_ref().err();
+        require!(
+            "recovery",
+            "small-could-start",
+            matches!(found, Ok(Some(_))),
+            "m{m} could not start: {problem:?}"
+        );
+        Ok(found.ok().flatten().expect("that was required"))
+    }
+
+    /// Compares the files of an idle member with its memory.
+    fn check_stored(&mut self, m: usize) -> Outcome {
+        self.pass_until(RECOVERY_NS, |cluster| {
+            let holdings = cluster.node(m).holdings(Instant(cluster.now_ns));
+            holdings.0.is_empty() && cluster.members[m].driver.as_ref().is_some_and(|it| !it.is_flushing())
+        })?;
+        let found = self.found_after_power_loss(m)?;
+        let driver = self.members[m].driver.as_ref().expect("it runs");
+
+        let gauges = driver.node.gauges();
+        let vote = driver.node.election_status().vote.unwrap_or_default();
+        let believed = (gauges.term, vote, gauges.last_index, driver.checkpoints.indexes().max());
+        let last_index = found.log.entries.last().map_or(LogIndex(0), |entry| entry.index);
+        let checkpoint = found.checkpoint.as_ref().map(|(_, index, _)| *index);
+        let stored = (
+            found.log.hard.term.0,
+            found.log.hard.vote,
+            last_index.max(found.checkpoint_index()).0,
+            checkpoint,
+        );
+        require!(
+            "durability",
+            "small-stored-as-believed",
+            stored == believed && found.skipped.is_empty(),
+            "m{m} believes in the term, vote, last entry and checkpoint {believed:?}, but has stored {stored:?}, \
+             and the damaged checkpoints {:?}",
+            found.skipped
+        );
+
+        let checkpoints = driver.checkpoints.indexes().map(checkpoint_file);
+        let mut known: Vec<String> = driver.layout.files().chain(checkpoints).collect();
+        known.sort();
+        let is_listed = |name: &&str| ![ledger::FILE, watermark::FILE].contains(name);
+        let files: Vec<&str> = self.members[m].disk.names().filter(is_listed).collect();
+        require!(
+            "leftover",
+            "small-files-are-known",
+            files == known,
+            "m{m} knows {known:?}, but has {files:?}"
+        );
+        Ok(())
+    }
+
+    /// Checks that all members have the same data after a power failure as before it.
+    fn restart_all(&mut self) -> Outcome {
+        let running: Vec<usize> = self.running().collect();
+        let data = |cluster: &Cluster, m: usize| {
+            let gauges = cluster.node(m).gauges();
+            (gauges.revision, gauges.keys)
+        };
+        let before = data(self, running[0]);
+        running.iter().try_for_each(|m| {
+            let applied = self.node(*m).gauges().applied;
+            self.compare_state(*m, applied)
+        })?;
+
+        running.iter().for_each(|m| self.lose_power(*m));
+        running.iter().try_for_each(|m| self.start(*m))?;
+        self.catch_up()?;
+        self.await_empty_hands()?;
+
+        for m in running {
+            let after = data(self, m);
+            require!(
+                "durability",
+                "small-data-survives",
+                after == before,
+                "m{m} has the revision and number of keys {after:?} after a restart, not {before:?}"
+            );
+            self.compare_state(m, self.node(m).gauges().applied)?;
+        }
+
+        self.read_everything()?;
+        self.audit()
+    }
+
+    pub(super) fn on_checkpoint_step(&mut self, m: usize, step: &CheckpointStep) -> Outcome {
+        let CheckpointStep::Begin { index, .. } = step else { return Ok(()) };
+        self.members[m].written.checkpoint_count += 1;
+        self.compare_state(m, index.0)
+    }
+
+    /// Compares the state of a member with those that others have had, if it is the one after this entry.
+    pub(super) fn compare_state(&mut self, m: usize, index: u64) -> Outcome {
+        let node = self.node(m);
+        if node.state().applied.0 != index || node.is_applying() || node.is_loading() {
+            return Ok(());
+        }
+
+        let hash = node.state().hash();
+        let first = *self.state_hashes.entry(index).or_insert(hash);
+        require!(
+            "state_hash",
+            "small-states-agree",
+            hash == first,
+            "m{m} has the hash {hash:016x} after entry {index}, and another member {first:016x}"
+        );
+        Ok(())
+    }
+
+    /// Checks that a checkpoint which a member reports as written has the state after its entry.
+    pub(super) fn check_written(&self, m: usize, index: LogIndex) -> Outcome {
+        if self.members[m].disk.counts.damaged > 0 {
+            return Ok(());
+        }
+        let found = self.found_after_power_loss(m)?;
+        let stored = found.checkpoint.map(|(state, index, _)| (index.0, state.hash()));
+        let believed = self.state_hashes.get(&index.0).map(|hash| (index.0, *hash));
+        require!(
+            "durability",
+            "small-checkpoint-is-stored",
+            stored.is_some() && stored == believed,
+            "m{m} reports a checkpoint with the index and hash {believed:x?}, but has stored {stored:x?}"
+        );
+        Ok(())
+    }
+}
