@@ -11,7 +11,7 @@ fewer than {RARE_BELOW} seeds reach is shown, and a little more, because two see
 and the share without the accepted lines. It fails if the second share is too low, or if the list names a function
 that does not exist. A seed that fails is printed, and counts as far as it has run.
 
-The build is in target/coverage. The seeds change with the sources, or with HOLDFAST_SIM_BASE.
+The build is in target/coverage. The seeds are those of `cargo test`; HOLDFAST_SIM_BASE chooses others.
 """
 
 import argparse

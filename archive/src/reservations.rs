@@ -71,27 +71,3 @@ impl Catalog {
         (at(steps.saturating_mul(REVISION_STEP)), precedent)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::Precedent::{Joined, OtherMoment, Raised, Repeated};
-    use super::*;
-
-    #[test]
-    fn members_agree_in_any_order_and_another_moment_is_noticed() {
-        let mut catalog = Catalog::default();
-        let mut reserve = |cluster, member| {
-            let other_members = (1..=3).filter(|other| *other != member).collect();
-            let (reservation, precedent) = catalog.reserve(&Claim { cluster, member, other_members });
-            catalog.reservations.insert(reservation);
-            (reservation.revision / REVISION_STEP, precedent)
-        };
-
-        assert_eq!(reserve(7, 2), (1, Precedent::None));
-        assert_eq!(reserve(7, 1), (1, Joined));
-        assert_eq!(reserve(7, 2), (1, Repeated));
-        assert_eq!(reserve(8, 3), (2, OtherMoment));
-        assert_eq!(reserve(7, 3), (1, Joined));
-        assert_eq!(reserve(9, 3), (3, Raised));
-    }
-}

@@ -34,7 +34,7 @@ const CORE: Floors = &[
     &["admit", "recover", "watch"],
     &["trust"],
     &["node"],
-    &["to_etcd"],
+    &["driver", "to_etcd"],
 ];
 
 const MEMBER: Floors = &[

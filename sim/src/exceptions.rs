@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn quoted_guarantees_are_in_the_manual() {
         let manual =
-            std::fs::read_to_string("../docs/use/guarantees.md").expect("tests run in their package");
+            std::fs::read_to_string("../../docs/use/guarantees.md").expect("tests run in their package");
         let manual = manual.split_whitespace().collect::<Vec<_>>().join(" ");
 
         for words in Exception::ALL.iter().map(|exception| exception.guarantee()) {

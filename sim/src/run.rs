@@ -19,8 +19,8 @@ use crate::threads::{panic_message, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
 
-/// The number of seeds that `cargo test` runs with the group `ring-1`.
-pub const TEST_SEEDS: u64 = 3200;
+/// The number of seeds that `cargo test` runs, a third of them in the full mix.
+pub const TEST_SEEDS: u64 = 3300;
 
 /// Smallest percentage of all operations of a set of runs that must be acknowledged. It is not checked for fewer than
 /// `CHECKED_SEEDS_MIN` runs, since single runs vary widely.

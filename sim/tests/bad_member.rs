@@ -1,49 +1,30 @@
-//! Runs the worlds in which the disks of a minority go bad.
+//! What the seeds of ring 1 leave out of the worlds of bad disks: every mishap, every combination, and earlier bugs.
 
 use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
-use holdfast_report::{Group, number, show};
+use holdfast_report::{Group, or_skip, show};
 use holdfast_sim::bad_member::{self, Combination, Help, Mishap};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::threads::{map, panic_message, processor_count};
 
-const SAMPLE_SEEDS: u64 = 500;
-const SEEDS: u64 = 3000;
-/// Of the combinations of three voters, and of five.
-const SAMPLE_OF_THREE: u64 = 240;
-const SAMPLE_OF_FIVE: u64 = 40;
-const ALL_OF_FIVE: u64 = 1000;
-const FAILURES_MAX: usize = 10;
+/// `cargo test` has at least so many seeds with bad disks.
+const SEEDS: u64 = 400;
+const COMBINATIONS_OF_FIVE: u64 = 1000;
 
 #[test]
-fn bad_minority_costs_no_acknowledged_write() {
-    if let Ok(seed) = std::env::var("HOLDFAST_BAD_MEMBER_SEED") {
-        bad_member::run(parse_seed(&seed).expect("it is a seed"), true);
-        return;
-    }
-
+fn every_mishap_happens_within_the_seeds_of_a_test() {
     let base = holdfast_sim::seeds::base();
-    let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, SEEDS));
-    let run = |number| (number, catch_unwind(|| bad_member::run(derive(base, number), false)));
+    let mut missing: BTreeSet<Mishap> = Mishap::COMMON.into_iter().chain([Mishap::EarlyCopy]).collect();
 
-    let mut mishaps = BTreeSet::new();
-    let mut failed = Vec::new();
-    for (number, result) in map(processor_count(), 0..count, run) {
-        match result {
-            Ok(happened) => mishaps.extend(happened),
-            Err(_) if failed.len() == FAILURES_MAX => break,
-            Err(_) => failed.push(format!("{} (number {number})", derive(base, number))),
+    for number in 0..SEEDS {
+        let happened = bad_member::run(derive(base, number), false);
+        missing.retain(|mishap| !happened.contains(mishap));
+        if missing.is_empty() {
+            return;
         }
     }
-
-    assert!(
-        failed.is_empty(),
-        "replay each of {failed:?} with HOLDFAST_BAD_MEMBER_SEED, in the test `bad_member`"
-    );
-    let all = Mishap::COMMON.into_iter().chain([Mishap::EarlyCopy]).collect();
-    assert!(count < SAMPLE_SEEDS || mishaps == all, "only these have happened: {mishaps:?}");
-    show(&format!("bad members: {count} seeds have passed"));
+    panic!("these have not happened: {missing:?}");
 }
 
 /// The numbers up to `Combination::COUNT` are those of three voters, and all others draw five.
@@ -60,13 +41,13 @@ fn every_combination_of_volumes_has_a_way_out() {
         return;
     }
 
+    if request != "all" && or_skip(Group::Ring1.check_selected()).is_none() {
+        return;
+    }
+
+    let _part = super::begin_part("all volumes");
     let base = holdfast_sim::seeds::base();
-    let numbers: Vec<u64> = if request == "all" || Group::Ring1.sample_or_full(false, true) {
-        (0..Combination::COUNT + ALL_OF_FIVE).collect()
-    } else {
-        let of_three = (0..SAMPLE_OF_THREE).map(|draw| derive(base, draw) % Combination::COUNT);
-        of_three.chain(Combination::COUNT..Combination::COUNT + SAMPLE_OF_FIVE).collect()
-    };
+    let numbers = 0..Combination::COUNT + COMBINATIONS_OF_FIVE;
     let run = |number: u64| {
         let seed = derive(base, number);
         let combination = combination(number, seed);
@@ -75,7 +56,7 @@ fn every_combination_of_volumes_has_a_way_out() {
     };
 
     let (passed, failed): (Vec<_>, Vec<_>) =
-        map(processor_count(), numbers.into_iter(), run).into_iter().partition(Result::is_ok);
+        map(processor_count(), numbers, run).into_iter().partition(Result::is_ok);
     let failed: Vec<String> = failed.into_iter().filter_map(Result::err).collect();
     assert!(failed.is_empty(), "replay each with HOLDFAST_VOLUMES=NUMBER/SEED:\n{}", failed.join("\n"));
 

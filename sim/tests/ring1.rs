@@ -1,19 +1,20 @@
-//! Ring 1: seeds of every profile, some of them twice.
+//! Ring 1: seeds of the full mix and of every small world, some of them twice.
 
 use std::time::Instant;
 
 use holdfast_report::rings::{self, Ring};
 use holdfast_report::{Group, number, show};
-use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS};
+use holdfast_sim::run::{SeedResults, SeedRunner, TEST_SEEDS, Worlds};
 
-/// The number of seeds in a plain `cargo test`.
-const SAMPLE_SEEDS: u64 = 2000;
+/// The number of seeds with the group `ring-1`.
+const FULL_SEEDS: u64 = 3 * TEST_SEEDS;
 
 fn runner() -> SeedRunner {
     SeedRunner {
         base: holdfast_sim::seeds::base(),
-        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, TEST_SEEDS)),
+        seeds: number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(TEST_SEEDS, FULL_SEEDS)),
         jobs: holdfast_sim::threads::processor_count(),
+        worlds: Worlds::All,
         profile: None,
         members: None,
         twice: false,
@@ -24,7 +25,7 @@ fn runner() -> SeedRunner {
 }
 
 fn show_progress(results: &SeedResults) {
-    if results.seeds.is_multiple_of(200) {
+    if results.seeds.is_multiple_of(500) {
         show(&format!(
             "ring 1: {} seeds have run, and {} have failed",
             results.seeds,
@@ -41,7 +42,8 @@ fn fail_if_any(results: &SeedResults) {
 }
 
 #[test]
-fn seeds_of_every_profile_pass_all_checks() {
+fn seeds_of_every_world_pass_all_checks() {
+    let _part = super::begin_part("seeds");
     let start = Instant::now();
     let runner = SeedRunner { progress: Some(show_progress), ..runner() };
     show(&format!("ring 1: running {} seeds from the base {:#x}", runner.seeds, runner.base));
@@ -50,10 +52,10 @@ fn seeds_of_every_profile_pass_all_checks() {
     show(&format!("ring 1: {summary}"));
     rings::record(Ring::Core, &summary);
     fail_if_any(&all);
-    if runner.seeds >= SAMPLE_SEEDS {
+    if runner.seeds >= TEST_SEEDS {
         check_coverage(&all);
     }
-    if runner.seeds >= TEST_SEEDS {
+    if runner.seeds >= FULL_SEEDS {
         check_rare_situations(&all);
     }
 }
@@ -102,6 +104,7 @@ fn check_rare_situations(all: &SeedResults) {
 
 #[test]
 fn repeated_seed_has_an_identical_trace() {
+    let _part = super::begin_part("repeated seeds");
     let runner = runner();
     fail_if_any(
         &SeedRunner {

@@ -18,6 +18,7 @@ const SEEDS_FOR_MARKS: u64 = 200;
 
 #[test]
 fn every_scenario_passes_and_hits_its_marks() {
+    let _part = super::begin_part("scenarios");
     let workspace = &workspace();
     let scenarios = scenarios(workspace).unwrap_or_else(|error| panic!("{error}"));
     let base = holdfast_sim::seeds::base();

@@ -3,6 +3,9 @@
 
 #![cfg(not(madsim))]
 
+// Tests start in the order of their names, so these run beside all others.
+#[path = "../../sim/tests/seeds.rs"]
+mod a_simulated_core;
 mod access;
 mod archives;
 mod bad_member;
@@ -69,7 +72,6 @@ mod traces;
 mod waiting;
 mod whole_volumes;
 
-/// Tests start in the order of their names, so this one runs beside all others.
 #[test]
 fn a_simulated_server_passes_ring_2() {
     ring2::run();

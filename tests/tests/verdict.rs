@@ -1,4 +1,4 @@
-//! Runs after all other tests, and prints the figures of each ring and the checks that were skipped.
+//! Runs after all other tests, and prints the figures of each ring, the checks that were skipped, and the times.
 
 #![cfg(not(madsim))]
 

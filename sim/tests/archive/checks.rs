@@ -11,8 +11,8 @@ use holdfast_archive::spans::{Span, Spans};
 use holdfast_archive::tables::Tables;
 use holdfast_core::base::KeyRange;
 
-use crate::cluster::Cluster;
-use crate::world::{SKEW_MS_MAX, World};
+use super::cluster::Cluster;
+use super::world::{SKEW_MS_MAX, World};
 
 impl World {
     pub fn catalog(&self) -> Catalog {

@@ -11,7 +11,7 @@ use holdfast_core::mvcc::Record;
 use holdfast_core::request::Member;
 use holdfast_sim::rng::Rng;
 
-use crate::store::Snapshot;
+use super::store::Snapshot;
 
 #[derive(Clone, Default)]
 pub struct Cluster {

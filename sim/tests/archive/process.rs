@@ -9,8 +9,8 @@ use holdfast_archive::objects::{Fault, Objects as _, ReadError};
 use holdfast_archive::tables::Tables;
 use holdfast_archive::uploader::{Download, Effect, Input, Note, Now, Reading, Task, Uploader};
 
-use crate::store::{Object, Snapshot};
-use crate::world::{Event, World};
+use super::store::{Object, Snapshot};
+use super::world::{Event, World};
 
 pub struct Process {
     pub uploader: Uploader,

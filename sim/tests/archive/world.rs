@@ -12,9 +12,9 @@ use holdfast_archive::uploader::{Input, Settings, Uploader};
 use holdfast_core::base::KeyRange;
 use holdfast_sim::rng::Rng;
 
-use crate::cluster::Cluster;
-use crate::process::{Process, Request};
-use crate::store::{Object, Store};
+use super::cluster::Cluster;
+use super::process::{Process, Request};
+use super::store::{Object, Store};
 
 const TICK_MS: u64 = 100;
 const START_UNIX_MS: i64 = 1_800_000_000_000;

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use holdfast_core::sizes::Sizes;
 use holdfast_sim::plan::{Plan, Profile};
+use holdfast_sim::small::scaled_sizes;
 use holdfast_sim::workspace::workspace;
 
 /// The constants of the core that limit something, by reason.
@@ -110,6 +111,13 @@ fn seeds_lower_every_size() {
             if size < default {
                 unchanged.remove(name);
             }
+        }
+    }
+
+    let mut scaled = scaled_sizes();
+    for ((name, size), (_, default)) in scaled.each_mut().zip(Sizes::default().each_mut()) {
+        if size < default {
+            unchanged.remove(name);
         }
     }
     assert_eq!(unchanged, BTreeSet::new());

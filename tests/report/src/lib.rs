@@ -1,4 +1,4 @@
-//! The closing lines of `cargo test`: the figures of the rings, and the checks that were skipped.
+//! The closing lines of `cargo test`: the figures of the rings, the checks that were skipped, and the times.
 //!
 //! cargo hides the output of successful tests, and runs them package by package. Therefore tests write what they want
 //! to report to files. The last test, `tests/tests/verdict.rs`, prints it.
@@ -7,11 +7,16 @@ mod groups;
 mod records;
 pub mod rings;
 mod skips;
+pub mod times;
 
 use std::io::Write;
 
 pub use groups::Group;
 pub use skips::{Skip, chromium, find_program, is_installed, is_linux, on_path, or_skip, skip};
+
+/// The priority of the simulated rings. One of their threads gets a third of the CPU time of another, so that it hardly
+/// delays the heartbeats of real members. With the lowest priority, it would take hours beside a busy program.
+pub const BACKGROUND_NICE: i32 = 5;
 
 /// The number in a variable of the environment: decimal, or hexadecimal after `0x`.
 pub fn number(variable: &str) -> Option<u64> {
@@ -30,7 +35,9 @@ pub fn show(line: &str) {
 
 /// Returns the closing lines. Removes the records of this run, and those of aborted runs.
 pub fn take_closing_lines() -> Vec<String> {
-    let lines = [rings::closing_lines(), skips::closing_lines(), groups::closing_lines()].concat();
+    let lines =
+        [rings::closing_lines(), skips::closing_lines(), groups::closing_lines(), times::closing_lines()]
+            .concat();
     records::clear();
     lines
 }

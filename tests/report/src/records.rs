@@ -4,6 +4,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Adds a line to a file of this run. Does nothing outside of tests.
 pub fn append(file: &str, line: &str) {
@@ -48,6 +49,16 @@ fn name_of(process: u32) -> String {
 fn started(process: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()
+}
+
+/// The time since the cargo process that runs this test has started, where the system shows it.
+pub fn running_time() -> Option<Duration> {
+    /// Linux reports the start in these units on all architectures that Rust supports.
+    const TICK: Duration = Duration::from_millis(10);
+
+    let uptime_s: f64 = fs::read_to_string("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
+    let started_ticks = started(std::os::unix::process::parent_id())?;
+    Duration::from_secs_f64(uptime_s).checked_sub(TICK.mul_f64(started_ticks as f64))
 }
 
 #[cfg(test)]

@@ -162,7 +162,7 @@ impl TestCluster {
         let process = |id| self.machines.get(&id).map(|machine| (id, machine.driver.node.epoch()));
         let has_refused = process(from.min(to))
             .zip(process(from.max(to)))
-            .is_some_and(|pair| self.meetings.get(&pair.into()) == Some(&false));
+            .is_some_and(|(one, other)| self.meetings.get(&[one, other]) == Some(&false));
         self.machines.contains_key(&to)
             && !has_refused
             && [from, to].iter().all(|id| !self.disconnected.contains(id))

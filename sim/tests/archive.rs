@@ -3,6 +3,7 @@
 //! The cluster is a model, because the checks of ring 1 know only one history, and these worlds need several. Ring 1
 //! compares what this model stands for: watches, snapshots and linearizable reads.
 
+mod catalog;
 mod checks;
 mod cluster;
 mod process;
@@ -21,7 +22,7 @@ use holdfast_report::{Group, number, show};
 use holdfast_sim::rng::{derive, parse_seed};
 use holdfast_sim::threads::{map, processor_count};
 
-use crate::world::World;
+use self::world::World;
 
 const SAMPLE_SEEDS: u64 = 200;
 const SEEDS: u64 = 1000;
@@ -97,6 +98,7 @@ fn archives_offer_only_true_moments_and_keep_their_bases() {
         World::new(parse_seed(&seed).expect("it is a seed"), true).run();
         return;
     }
+    let _part = super::begin_part("archives");
     let base = holdfast_sim::seeds::base();
     let count = number("HOLDFAST_SIM_SEEDS").unwrap_or(Group::Ring1.sample_or_full(SAMPLE_SEEDS, SEEDS));
     let mut marks = BTreeSet::new();

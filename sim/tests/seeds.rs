@@ -1,0 +1,18 @@
+//! The seeds and scenarios of ring 1. `cargo test` runs them inside the program `processes`, whose other tests mostly
+//! wait. `cargo quick` runs them alone.
+
+mod archive;
+mod bad_member;
+mod ring1;
+mod scenarios;
+
+use holdfast_report::times::Part;
+
+/// Lets the threads that this one starts give way to real members, and times them as a part of `cargo test`.
+fn begin_part(name: &'static str) -> Part {
+    // On other systems, the priority is that of the whole process.
+    if cfg!(target_os = "linux") {
+        rustix::process::nice(holdfast_report::BACKGROUND_NICE).expect("any thread may lower its priority");
+    }
+    Part::begin(name)
+}
