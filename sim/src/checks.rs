@@ -2,7 +2,7 @@
 //!
 //! | module | looks at | when | example |
 //! | --- | --- | --- | --- |
-//! | `process` | the inputs, effects and clock of one process | in each turn | a lost write is forwarded again |
+//! | `process` | the inputs, effects and clock of one process | in each turn | no request times out early |
 //! | `cluster` | the logs and states of all members | in each step | a term has at most one leader |
 //! | `history` | the requests, the responses and the log | after the run | a read is not stale |
 //!
@@ -14,10 +14,12 @@ pub mod history;
 #[cfg(not(madsim))]
 mod process;
 
+use std::fmt;
+
 use crate::history::Moment;
 
-/// The names of all checks of ring 1.
-pub const NAMES: [&str; 56] = [
+/// The names of all checks of ring 1. A check is a family of rules.
+pub const NAMES: [&str; 54] = [
     "append",
     "assert",
     "auto_compaction",
@@ -26,7 +28,6 @@ pub const NAMES: [&str; 56] = [
     "calm_expiry",
     "calm_service",
     "codec",
-    "comparison",
     "corruption",
     "determinism",
     "downgrade",
@@ -58,7 +59,6 @@ pub const NAMES: [&str; 56] = [
     "replay",
     "reply",
     "report",
-    "retry",
     "script",
     "scrub",
     "send",
@@ -76,11 +76,43 @@ pub const NAMES: [&str; 56] = [
     "write",
 ];
 
+/// Checks that no longer exist. Scenario files may still name them.
+pub const FORMER_NAMES: [&str; 2] = ["comparison", "retry"];
+
 /// A guarantee that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Name of the check that found it.
     pub check: &'static str,
+    /// Name of the rule, which occurs in one place of the sources.
+    pub rule: &'static str,
     pub what: String,
     pub at: Moment,
 }
+
+/// A broken rule, found by code that does not know its check or the moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broken {
+    pub rule: &'static str,
+    pub what: String,
+}
+
+impl Broken {
+    pub fn into_violation(self, check: &'static str, at: Moment) -> Violation {
+        Violation { check, rule: self.rule, what: self.what, at }
+    }
+}
+
+impl fmt::Display for Broken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.what)
+    }
+}
+
+/// Makes a `Broken` from the name of its rule and the arguments of `format!`.
+macro_rules! broken {
+    ($rule:literal, $($text:tt)+) => {
+        $crate::checks::Broken { rule: $rule, what: format!($($text)+) }
+    };
+}
+use broken;

@@ -28,54 +28,15 @@ macro_rules! exceptions {
 }
 
 exceptions! {
-    NoLeader = "no-leader",
-        "A request times out at a member that has lately had no leader, or another one.",
-        "Without a quorum, writes and linearizable reads fail or time out until it is back.";
-    SlowQuorum = "slow-quorum",
-        "A request times out while its member, the leader, or one of every quorum is slow.",
-        "No latency is guaranteed.";
-    DelayedMessages = "delayed-messages",
-        "A request times out while messages are held back.",
-        "That costs only availability.";
-    LostQuestions = "lost-questions",
-        "A read or a renewal times out while messages are lost again and again.",
-        "That costs only availability.";
-    LostCopies = "lost-copies",
-        "A write times out while forwarded proposals are lost again and again.",
-        "That costs only availability.";
-    LateRevocation = "late-revocation",
-        "A renewal times out while the revocation of its lease waits.",
-        "A lease can expire late";
-    MoveFromEtcd = "move-from-etcd",
-        "A request times out while etcd may lead, since nothing is repeated then.",
-        "During a move from etcd, it does not.";
-    FailedTransfer = "failed-transfer",
-        "A transfer of leadership times out after a lost message, an election, or trouble of a voter.",
-        "No latency is guaranteed.";
-    ForwardedPromotion = "forwarded-promotion",
-        "A forwarded promotion of a learner is refused, and a leader has been overloaded since its call.",
-        "A write gets `too many requests` while earlier ones fill";
-    HeldTransfer = "held-transfer",
-        "The chunks of a snapshot are not timed if the members change during its transfer.",
-        "No latency is guaranteed.";
     SkippedBySnapshot = "skipped-by-snapshot",
-        "A write gets a timeout in the turn that installs a snapshot.",
-        "if a snapshot has skipped the write";
-    ResponseAfterSnapshot = "response-after-snapshot",
-        "A write gets an early timeout, since a snapshot has replaced the keys that it was listing.",
-        "has removed the history that its response lists";
+        "A write gets an early timeout, since its member has installed a snapshot.",
+        "if a snapshot has skipped the write, or has removed the history that its response lists";
     UnsafeChange = "unsafe-change",
-        "A forwarded change of members gets a timeout instead of being repeated.",
+        "A change of members gets an early timeout instead of being repeated.",
         "if a lost change of members is no longer safe to repeat";
-    UnappliedEntries = "unapplied-entries",
-        "A request is refused while too many entries wait to be applied.",
-        "A write gets `too many requests` while earlier ones fill";
-    UncommittedBytes = "uncommitted-bytes",
-        "A leader refuses a write while its unapplied entries may fill their limit.",
-        "A write gets `too many requests` while earlier ones fill";
-    PromisedMemory = "promised-memory",
-        "A write is refused while the other writes of its member may fill their memory.",
-        "A write gets `too many requests` while earlier ones fill";
+    LateRevocation = "late-revocation",
+        "Without a fault, a renewal times out while a slow leader has not revoked its lease yet.",
+        "A lease can expire late";
     LeaderOutOfReach = "leader-out-of-reach",
         "A member of the healed majority is not served, since it is cut off from the leader.",
         "A member that is cut off only from the leader";
@@ -100,6 +61,9 @@ exceptions! {
     VanishedAppend = "vanished-append",
         "A member is kept down if its last append has vanished, and another voter lacks it.",
         "The last write of B has vanished";
+    NoLeader = "no-leader",
+        "In ring 2, a write may be lost during a single fault if an election is slow.",
+        "Without a quorum, writes and linearizable reads fail or time out until it is back.";
     BlockedConnections = "blocked-connections",
         "In ring 2, a failover is not timed while a firewall blocks connections.",
         "That costs only availability.";
@@ -155,7 +119,7 @@ impl Excuses {
 
 #[cfg(test)]
 mod tests {
-    use super::Exception::{NoLeader, SlowQuorum};
+    use super::Exception::{LateJoin, NoLeader};
     use super::*;
 
     #[test]
@@ -173,10 +137,10 @@ mod tests {
     fn only_a_sole_excuse_is_counted() {
         let mut excuses = Excuses::default();
 
-        assert!(!excuses.accept_any(&[(NoLeader, false), (SlowQuorum, false)]));
-        assert!(excuses.accept_any(&[(NoLeader, true), (SlowQuorum, true)]));
-        assert!(excuses.accept_any(&[(NoLeader, false), (SlowQuorum, true)]));
-        assert_eq!([excuses.of(NoLeader), excuses.of(SlowQuorum)], [0, 1]);
-        assert_eq!(excuses.describe(), "slow-quorum:1");
+        assert!(!excuses.accept_any(&[(NoLeader, false), (LateJoin, false)]));
+        assert!(excuses.accept_any(&[(NoLeader, true), (LateJoin, true)]));
+        assert!(excuses.accept_any(&[(NoLeader, false), (LateJoin, true)]));
+        assert_eq!([excuses.of(NoLeader), excuses.of(LateJoin)], [0, 1]);
+        assert_eq!(excuses.describe(), "late-join:1");
     }
 }

@@ -41,7 +41,7 @@ pub fn check_digests(history: &History, seed: u64) -> Result<u64, Violation> {
             applier = Applier::new(STATE_VERSION);
         } else if let Err(error) = applier.step(&mut state, &mut queue, &mut work) {
             let what = format!("entry {} cannot be applied again: {}", error.index, error.why);
-            return Err(Violation { check: "replay", what, at: history.end });
+            return Err(Violation { check: "replay", rule: "log-applies-again", what, at: history.end });
         }
         if rng.chance(0.3) {
             state.kv.compact_step(&mut work);
@@ -57,7 +57,7 @@ pub fn check_digests(history: &History, seed: u64) -> Result<u64, Violation> {
                     "the state after entry {} has the hash {:016x} in run {}, and {hash:016x} in a replay of the log",
                     digest.applied, digest.hash, digest.run
                 );
-                return Err(Violation { check: "replay", what, at: digest.at });
+                return Err(Violation { check: "replay", rule: "same-state-in-replay", what, at: digest.at });
             }
         }
     }

@@ -34,7 +34,7 @@ pub struct Failure {
     pub origin: Origin,
     /// Arguments that identify the run on the command line.
     pub arguments: Box<str>,
-    pub violation: Violation,
+    pub violation: Box<Violation>,
     pub trace_hash: u64,
     /// A plan whose script contains everything that happened in the run.
     pub recorded_plan: Option<Box<Plan>>,
@@ -54,7 +54,12 @@ impl Failure {
             seed: plan.seed,
             origin: Origin::Profile(plan.profile),
             arguments: arguments(plan).into(),
-            violation: Violation { check: "assert", what: String::new(), at: Default::default() },
+            violation: Box::new(Violation {
+                check: "assert",
+                rule: "",
+                what: String::new(),
+                at: Default::default(),
+            }),
             trace_hash: 0,
             recorded_plan: None,
         }
@@ -67,7 +72,7 @@ impl Failure {
             "assert" => 10,
             "no_progress" | "busy" | "memory" | "stalled_leader" | "work" => 12,
             "calm_election" | "calm_expiry" | "calm_service" => 12,
-            "leftover" | "retry" | "timeout" => 12,
+            "leftover" | "timeout" => 12,
             "determinism" => 13,
             _ => 11,
         }
@@ -84,7 +89,7 @@ impl fmt::Display for Failure {
             _ => "safety",
         };
         let seconds = violation.at.at_ns as f64 / 1e9;
-        writeln!(f, "FAIL {kind}/{}  {}", violation.check, violation.what)?;
+        writeln!(f, "FAIL {kind}/{}  [{}] {}", violation.check, violation.rule, violation.what)?;
         let what = match (arguments.split_once(" --seed"), self.origin) {
             (Some((file, _)), _) if !file.starts_with("--") => format!("scenario {file}"),
             (_, Origin::Profile(profile)) => format!("profile  {}", profile.name()),
@@ -163,12 +168,17 @@ pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
     let checked =
         panicked.and_then(|()| std::panic::catch_unwind(AssertUnwindSafe(|| check_output(&output, seed))));
     let result = checked.unwrap_or_else(|panic| {
-        Err(Violation { check: "assert", what: panic_message(&*panic), at: output.history.end })
+        Err(Violation {
+            check: "assert",
+            rule: "panic",
+            what: panic_message(&*panic),
+            at: output.history.end,
+        })
     });
     let trace_hash = output.trace.hash();
     let result = result.map_err(|violation| {
         let recorded_plan = Some(Box::new(recorded_plan(&output)));
-        Failure { violation, trace_hash, recorded_plan, ..failure }
+        Failure { violation: violation.into(), trace_hash, recorded_plan, ..failure }
     });
     (result, output)
 }

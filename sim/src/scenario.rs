@@ -118,7 +118,9 @@ impl Metadata {
                 return Err(FileError::new(place, "every check is always on, so `all` must be true"));
             }
             f.field("hits", List(MARK), &mut self.hits)?;
-            f.option("failed_check", OneOf(&checks::NAMES.map(|name| (name, name))), &mut self.failed_check)?;
+            let names: Vec<_> =
+                checks::NAMES.into_iter().chain(checks::FORMER_NAMES).map(|name| (name, name)).collect();
+            f.option("failed_check", OneOf(&names), &mut self.failed_check)?;
             f.field("detects", List(MUTANT), &mut self.detects)
         })
     }

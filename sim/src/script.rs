@@ -129,13 +129,13 @@ pub trait Stage: Cluster + Sized {
     fn member_states(&self) -> String;
 
     /// Ends the run, since a check failed.
-    fn fail(&mut self, check: &'static str, what: String);
+    fn fail(&mut self, check: &'static str, rule: &'static str, what: String);
 
-    fn fail_step(&mut self, check: &'static str, step: usize, what: String) {
+    fn fail_step(&mut self, check: &'static str, rule: &'static str, step: usize, what: String) {
         if self.accepts_steps() {
             self.script_mut().failed_step = Some(step);
         }
-        self.fail(check, what);
+        self.fail(check, rule, what);
     }
 
     /// Prepares the next step.
@@ -191,7 +191,7 @@ pub trait Stage: Cluster + Sized {
                     describe::condition(condition),
                     self.member_states()
                 );
-                self.fail_step("no_progress", number as usize, what);
+                self.fail_step("no_progress", "condition-of-step", number as usize, what);
             }
             WaitingFor::Result(_) | WaitingFor::Nothing => {}
         }
@@ -231,7 +231,14 @@ pub trait Stage: Cluster + Sized {
                     self.script_mut().names.insert(name, named);
                 }
             }
-            Err(error) => return self.fail_step("script", number, format!("line {}: {error}", step.line)),
+            Err(error) => {
+                return self.fail_step(
+                    "script",
+                    "step-is-possible",
+                    number,
+                    format!("line {}: {error}", step.line),
+                );
+            }
         }
         if self.script().waiting_for == WaitingFor::Nothing {
             self.prepare_next_step();
@@ -272,7 +279,7 @@ pub trait Stage: Cluster + Sized {
                 describe::outcome(outcome),
                 describe::expectation(&call.expect)
             );
-            self.fail_step("expect", step, what);
+            self.fail_step("expect", "result-of-step", step, what);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub mod commands;
 mod compactions;
-mod connections;
 pub mod damage;
 mod deadlines;
 mod disasters;
@@ -12,27 +11,24 @@ mod forgeries;
 pub mod leftovers;
 pub mod liveness;
 pub mod load;
-pub(super) mod member_log;
+mod member_log;
 pub mod members;
 mod memory;
-pub(super) mod notes;
+mod notes;
 pub mod past;
-mod pressure;
 mod quorum;
 mod quotas;
 mod raft;
 pub mod recovery;
-mod refusals;
 mod releases;
+mod replies;
 mod reports;
 mod rest;
 mod stalls;
 pub mod takeover;
 pub mod timeline;
-pub(super) mod timeouts;
 pub mod to_etcd;
 mod turn;
-pub mod waits;
 mod work;
 
 use std::collections::BTreeMap;
@@ -43,7 +39,7 @@ use holdfast_core::boundary::{EtcdDifference, Input, Note};
 use holdfast_core::request::{AuthRequest, Request, Response};
 use holdfast_core::status::Status;
 
-use super::process::{LogEnd, Monitors};
+use super::process::ProcessChecks;
 use crate::checks::history::matching::goes_through_log;
 use crate::history::{Digest, Leadership, LogEntry, RecordedResponse};
 use crate::marks::Mark;
@@ -53,7 +49,6 @@ use crate::record::{Class, MemberState};
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
 use compactions::Compactions;
-use connections::Connections;
 use deadlines::Deadlines;
 use downgrades::VersionHistory;
 use forgeries::Forged;
@@ -63,15 +58,13 @@ use member_log::MemberLog;
 use members::Configs;
 use memory::Sending;
 use notes::Noted;
-use pressure::Pressure;
 use quotas::QuotaUse;
 use raft::{Elections, FirstSeen};
+use replies::OpenRequests;
 use reports::{Replayed, Reportable};
 use takeover::{Takeover, check_inputs_of_etcd};
 use timeline::Witness;
-use timeouts::{Pace, Troubles};
 pub use turn::Turn;
-use waits::Waits;
 use work::LastTurn;
 
 /// A wrong shape of the store lasts, so it is checked only with some digests.
@@ -98,12 +91,8 @@ pub struct Checks {
     pub load: Load,
     pub takeover: Takeover,
     forced_start: Option<disasters::ForcedStart>,
-    pub troubles: Troubles,
-    /// No leader has had a newer log.
-    pub(super) newest_log: LogEnd,
-    /// The member that has campaigned as soon as it gave up the leader of a term. A restore repeats terms, so the key
-    /// begins with the number of leaders so far.
-    pub(super) first_candidates: BTreeMap<(usize, u64), usize>,
+    /// Whether a NOSPACE alarm has been committed.
+    has_had_space_alarm: bool,
     reportable: Reportable,
     leftovers: Leftovers,
     /// The member to which a planted fault has sent another value.
@@ -139,20 +128,17 @@ pub struct RunObservations {
     was_replaying: bool,
     /// Whether the node had no work left after its last turn.
     pub is_idle: bool,
-    pub(super) wake_at: Option<Instant>,
+    wake_at: Option<Instant>,
     /// Whether the current turn has no reason to do any work.
     pub is_needless: bool,
-    pub waits: Waits,
-    pace: Pace,
-    pub(super) pressure: Pressure,
+    requests: OpenRequests,
     pub deadlines: Deadlines,
     pub replayed: Replayed,
     noted: Noted,
     /// `None`: the member has been removed.
-    pub(super) monitors: Option<Monitors>,
+    pub(super) process: Option<ProcessChecks>,
     /// `None`: it keeps no timeline.
     pub witness: Option<Witness>,
-    connections: Connections,
     sending: Sending,
     pub quota: QuotaUse,
     /// How the node has been told that it differs from etcd.
@@ -176,14 +162,10 @@ pub struct MemberObservations {
     supported_version_max: u32,
     /// Whether a process has had the release to which the cluster is downgraded.
     pub has_run_older_release: bool,
-    /// Whether a request may have exceeded its quota.
-    pub may_have_been_full: bool,
     /// Whether it has been well below its quota while its own alarm was raised.
     pub has_had_room_in_alarm: bool,
     /// The last entry that any of its processes has applied.
     applied_max: u64,
-    /// The highest index that its log has had, even if that entry was overwritten.
-    pub(super) last_index_max: u64,
     /// Largest size that its state has had.
     state_bytes_max: u64,
     /// The revisions of its state, with the true time at which it reached each. A process may receive them when it
@@ -234,7 +216,7 @@ impl Checks {
         applied: LogIndex,
     ) {
         self.begin_run(m, applied.0);
-        self.begin_monitors(env, machines, m, checkpoint_index);
+        self.begin_process(machines, m);
         self.note_first_revision(env, machines, m);
         self.note_replayed(env, machines, m);
         env.marks.hit_if(Mark::AppliedDuringRecovery, applied > checkpoint_index);
@@ -256,7 +238,6 @@ impl Checks {
         self.count_turn(env, machines, m, inputs);
         self.count_forged(env, machines, m, inputs);
         self.note_writes(env, machines, m, inputs);
-        self.judge_membership_requests(env, machines, m, inputs);
         self.follow_inputs(env, machines, m, inputs);
     }
 
@@ -270,7 +251,7 @@ impl Checks {
         self.observe(env, machines, m);
         if env.failed.is_none() {
             self.observe_quota(env, machines, m, self.statuses[m].applied_before);
-            self.note_fullness(env, machines, m);
+            self.note_room(env, machines, m);
             self.check_stalled_leader(env, machines, m);
             self.check_work(env, m);
             self.check_versions(env, machines, m);
@@ -309,9 +290,10 @@ impl Checks {
         let op = op_of(waiter);
         self.check_service(env, machines, m, op, result);
         self.check_limits(env, m, op, result);
-        self.check_reason(env, m, op, result);
-        self.check_verdict(env, m, op, result);
-        self.check_memory(env, machines, m, waiter, result);
+        self.check_refusal(env, m, op, result);
+        if let Ok(response) = result {
+            self.check_response_memory(env, machines, m, waiter, response);
+        }
         self.check_sliced(env, m, op, result);
         work::check_backup_chunk(env, m, result);
         self.check_downgrade_response(env, m, op, result);
@@ -319,7 +301,6 @@ impl Checks {
 
     fn on_snapshot_installed(&mut self, env: &mut Environment, machines: &Machines, m: usize) {
         env.marks.hit(Mark::SnapshotInstalled);
-        self.runs[m].connections.on_members_replaced();
         let state = machines[m].process.as_ref().map(|process| process.node.state());
         let has_auth = state.is_some_and(|state| state.auth.is_enabled());
         env.marks.hit_if(Mark::SnapshotUnderAuth, has_auth);
@@ -337,6 +318,7 @@ impl Checks {
                 self.observe_completeness(env, m, *term);
                 self.check_votes(env, machines, m, *term);
                 self.check_program_of_leader(env, m);
+                liveness::check_first_election(env, m, *term);
                 let at = env.moment();
                 let member = machines[m].id;
                 let run = machines[m].run_number().expect("it is running");
@@ -368,7 +350,6 @@ impl Checks {
     /// Handles an event that a member reports about itself or the cluster.
     pub fn observe_member_note(&mut self, env: &mut Environment, machines: &Machines, m: usize, note: &Note) {
         match note {
-            Note::Published { .. } => self.runs[m].connections.is_serving = true,
             Note::Removed if self.configs.is_removed(machines[m].id) => {
                 env.marks.hit_if(Mark::LeaderRemovedItself, self.statuses[m].led);
             }
@@ -378,7 +359,9 @@ impl Checks {
             Note::CompactionHash { revision, compact_revision, hash } => {
                 self.check_compaction_hash(env, m, (*revision, *compact_revision), *hash);
             }
-            Note::Removed => env.fail("members", format!("m{m} reports that it was removed")),
+            Note::Removed => {
+                env.fail("members", "removal-is-committed", format!("m{m} reports that it was removed"))
+            }
             _ => {}
         }
     }
@@ -405,7 +388,7 @@ impl Checks {
                 "the state after entry {applied} has the hash {hash:016x} on m{m} in run {run}, and {:016x} in run {}",
                 known.hash, known.run
             );
-            env.fail("state_hash", what);
+            env.fail("state_hash", "same-state-on-members", what);
         }
     }
 
@@ -443,8 +426,12 @@ impl Checks {
     pub fn check_durable(&self, env: &mut Environment, m: usize, applied: u64, does: &str) {
         let log = &self.logs[m];
         if applied > 0 && !(log.is_booted() && log.is_durable(applied)) {
-            let what = format!("m{m} {does} the state at entry {applied}, which is not on its disk");
-            env.fail("durability", what);
+            let what = format!(
+                "m{m} {does} the state at entry {applied}, but its disk has {} entries (boot record flushed: {})",
+                log.last_durable(),
+                log.is_booted()
+            );
+            env.fail("durability", "shown-state-on-disk", what);
         }
     }
 }

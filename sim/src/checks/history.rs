@@ -132,7 +132,12 @@ fn check_digests(history: &History, checked: &mut Checked) -> Result<(), Violati
                 "the state after entry {} has the hash {:016x} in run {}, and {:016x} in run {}",
                 digest.applied, known.hash, known.run, digest.hash, digest.run
             );
-            return Err(Violation { check: "state_hash", what, at: digest.at });
+            return Err(Violation {
+                check: "state_hash",
+                rule: "same-state-in-history",
+                what,
+                at: digest.at,
+            });
         }
     }
     Ok(())

@@ -1,70 +1,53 @@
-//! Checks of what one process does with its settings: its timers, limits and figures. A `Monitor` follows each.
+//! Checks of one process against the contract of the boundary, the manual and its settings.
 //!
-//! A member that compacts too seldom or repeats a message too often still gives correct responses, so no history shows
-//! it. A monitor sees only the inputs, the effects and the clock of its process, so its rules hold under any fault.
+//! They follow the inputs, the effects and the gauges of the process, and predict nothing. So they hold under any
+//! fault.
 
-mod admission;
-mod auto_compaction;
-mod checkpoints;
-mod comparisons;
+mod elections;
 mod etcd_move;
-mod figures;
-mod forwarding;
-mod leadership;
-mod lease_timers;
-mod loyalty;
-mod peers;
-mod pre_votes;
-pub mod prefix_quotas;
-mod promptness;
-mod replication;
-mod slow_disks;
-mod space;
+mod limits;
+mod status;
 mod streams;
-mod transfers;
-mod vacancies;
 
 use holdfast_core::Node;
-use holdfast_core::base::{Instant, LogIndex, MemberId, WaiterId};
-use holdfast_core::boundary::{Effect, EtcdDifference, Input, Note};
+use holdfast_core::base::{Instant, MemberId, WaiterId};
+use holdfast_core::boundary::{Effect, Input, Note};
 use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
+use holdfast_core::status::Status;
 
-pub use self::pre_votes::LogEnd;
-use super::cluster::member_log::MemberLog;
-use super::cluster::timeouts::{REVOCATION_RETRY_NS, request_ns};
+use super::Broken;
 use super::cluster::{Checks, Turn};
-use crate::exceptions::Exception;
 use crate::oracle::model::ModelCommand;
 use crate::plan::MemberPlan;
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
+pub use limits::limited_puts;
 
-/// A broken rule: the name of its check, and what the member does.
-type Verdict = Result<(), (&'static str, String)>;
+/// Errors: the name of a check, and its broken rule.
+type Verdict = Result<(), (&'static str, Broken)>;
 
-/// Returns a `Verdict` with this check and text unless the condition holds.
+/// Returns a `Verdict` with this check, rule and text unless the condition holds.
 macro_rules! require {
-    ($check:literal, $condition:expr, $($text:tt)+) => {
+    ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err(($check, format!($($text)+)));
+            return Err(($check, $crate::checks::broken!($rule, $($text)+)));
         }
     };
 }
 use require;
 
-/// Follows a process. In each turn, the methods are called in this order.
-trait Monitor {
-    fn on_input(&mut self, _: &Before<'_>, _: &Input) {}
-
-    fn on_effect(&mut self, _: &After<'_>, _: &Effect) -> Verdict {
-        Ok(())
-    }
-
-    fn on_end(&mut self, _: &After<'_>) -> Verdict {
-        Ok(())
-    }
+/// What the checks have observed in a process.
+#[derive(Debug)]
+pub struct ProcessChecks {
+    /// Those of the last turn.
+    gauges: Gauges,
+    is_booted: bool,
+    elections: elections::Elections,
+    limits: limits::Limits,
+    status: status::Reports,
+    streams: streams::Streams,
 }
 
 /// A process that is about to take an input.
@@ -72,7 +55,6 @@ struct Before<'a> {
     env: &'a Environment,
     plan: &'a MemberPlan,
     election_ticks: u32,
-    election_ns: u64,
     node: &'a Node,
     gauges: &'a Gauges,
     now: Instant,
@@ -80,6 +62,50 @@ struct Before<'a> {
     is_booted: bool,
     /// Whether no other input of the turn precedes this one.
     is_first: bool,
+}
+
+/// A process that has just taken a turn.
+struct After<'a> {
+    env: &'a Environment,
+    plan: &'a MemberPlan,
+    election_ticks: u32,
+    turn: &'a Turn<'a>,
+    /// The gauges before the turn.
+    before: &'a Gauges,
+    /// Whether a snapshot has replaced the state between two inputs of the turn.
+    has_new_state: bool,
+    /// Whether its disk had not responded for an election timeout at some moment of the turn.
+    is_stalled: bool,
+}
+
+impl ProcessChecks {
+    pub fn on_inputs(&mut self, env: &Environment, m: usize, node: &Node, now: Instant, inputs: &[Input]) {
+        for (number, input) in inputs.iter().enumerate() {
+            self.is_booted |= matches!(input, Input::Persisted { .. });
+            let before = &Before {
+                env,
+                plan: env.plan.member(m),
+                election_ticks: env.plan.election_ticks_of(m),
+                node,
+                gauges: &self.gauges,
+                now,
+                is_booted: self.is_booted,
+                is_first: number == 0,
+            };
+
+            self.elections.on_input(before, input);
+            self.limits.on_input(before, input);
+            self.status.on_input(before, input);
+            self.streams.on_input(before, input);
+        }
+    }
+
+    fn check(&mut self, after: &After<'_>) -> Verdict {
+        self.elections.check(after)?;
+        self.limits.check(after)?;
+        self.status.check(after)?;
+        self.streams.check(after)
+    }
 }
 
 impl Before<'_> {
@@ -91,264 +117,88 @@ impl Before<'_> {
     }
 }
 
-/// A process that has just taken a turn.
-struct After<'a> {
-    env: &'a Environment,
-    plan: &'a MemberPlan,
-    election_ticks: u32,
-    election_ns: u64,
-    turn: &'a Turn<'a>,
-    /// The gauges before the turn.
-    before: &'a Gauges,
-    log: &'a MemberLog,
-    /// The logs of all members.
-    logs: &'a [MemberLog],
-    /// No member has ever had a newer log.
-    newest_log: LogEnd,
-    is_booted: bool,
-    /// Whether the process may ever have been in doubt about its log.
-    has_doubted: bool,
-    /// Whether a snapshot has replaced the state between two inputs of the turn.
-    has_new_state: bool,
-    wake_at: Option<Instant>,
-    /// When the process, as a leader, has last had a reason to drop proposals.
-    dropped_at: Option<Instant>,
-    has_damaged_files: bool,
-    etcd_difference: Option<EtcdDifference>,
-}
-
 impl After<'_> {
-    fn may_drop(&self) -> bool {
-        self.dropped_at == Some(self.turn.now)
-    }
-
-    /// Whether the leader may still wait for a command of its own that it has dropped.
-    fn may_have_dropped(&self) -> bool {
-        let retry_ns =
-            request_ns(self.env, self.turn.member).max(REVOCATION_RETRY_NS) + self.env.plan.election_ns();
-        self.dropped_at.is_some_and(|at| self.turn.now.since_ns(at) <= retry_ns)
-    }
-
     /// Whether the member has led during the whole turn.
     fn has_led(&self) -> bool {
         self.before.is_leader && self.turn.gauges.is_leader && self.before.term == self.turn.gauges.term
     }
 
-    /// Whether the member has applied a change of the members after the entry `index`.
-    fn has_changed_members(&self, index: u64) -> bool {
-        let entries = &self.env.history.log[index as usize..self.turn.gauges.applied as usize];
+    /// Whether the turn has applied a change of the members.
+    fn has_changed_members(&self) -> bool {
+        let entries = &self.env.history.log[self.before.applied as usize..self.turn.gauges.applied as usize];
         entries
             .iter()
             .any(|entry| matches!(entry.command, ModelCommand::Member(_) | ModelCommand::Restore(_)))
     }
 
-    fn holds(&self, name: &str) -> bool {
-        self.turn.node.holdings(self.turn.now).0.iter().any(|(held, _)| *held == name)
+    /// Whether inputs wait in the node, so that it may not know of a credit yet.
+    fn has_delayed_inputs(&self) -> bool {
+        self.turn.node.holdings(self.turn.now).0.iter().any(|(held, _)| *held == "delayed inputs")
     }
 
     fn request(&self, waiter: WaiterId) -> &Request {
         &self.env.history.ops[op_of(waiter)].request
     }
-}
 
-/// The monitors of a process.
-#[derive(Debug)]
-pub struct Monitors {
-    /// Those of the last turn.
-    gauges: Gauges,
-    is_booted: bool,
-    has_doubted: bool,
-    admission: admission::Admission,
-    auto_compaction: auto_compaction::AutoCompactions,
-    checkpoints: checkpoints::Checkpoints,
-    comparisons: comparisons::Comparisons,
-    etcd_move: etcd_move::EtcdMove,
-    figures: figures::Figures,
-    forwarding: forwarding::Forwarding,
-    leadership: leadership::Leadership,
-    lease_timers: lease_timers::LeaseTimers,
-    loyalty: loyalty::Loyalty,
-    peers: peers::Peers,
-    pre_votes: pre_votes::PreVotes,
-    prefix_quotas: prefix_quotas::PrefixQuotas,
-    promptness: promptness::Promptness,
-    replication: replication::Replication,
-    slow_disks: slow_disks::SlowDisks,
-    space: space::Space,
-    streams: streams::Streams,
-    transfers: transfers::Transfers,
-    vacancies: vacancies::Vacancies,
-}
-
-/// Makes the same call on each monitor. Dynamic calls would take longer than most monitors do.
-macro_rules! each_monitor {
-    ($monitors:ident.$($call:tt)+) => {
-        $monitors.admission.$($call)+;
-        $monitors.auto_compaction.$($call)+;
-        $monitors.checkpoints.$($call)+;
-        $monitors.comparisons.$($call)+;
-        $monitors.etcd_move.$($call)+;
-        $monitors.figures.$($call)+;
-        $monitors.forwarding.$($call)+;
-        $monitors.leadership.$($call)+;
-        $monitors.lease_timers.$($call)+;
-        $monitors.loyalty.$($call)+;
-        $monitors.peers.$($call)+;
-        $monitors.pre_votes.$($call)+;
-        $monitors.prefix_quotas.$($call)+;
-        $monitors.promptness.$($call)+;
-        $monitors.replication.$($call)+;
-        $monitors.slow_disks.$($call)+;
-        $monitors.space.$($call)+;
-        $monitors.streams.$($call)+;
-        $monitors.transfers.$($call)+;
-        $monitors.vacancies.$($call)+;
-    };
-}
-
-impl Monitors {
-    pub fn on_inputs(&mut self, env: &Environment, m: usize, node: &Node, now: Instant, inputs: &[Input]) {
-        let plan = env.plan.member(m);
-        for (number, input) in inputs.iter().enumerate() {
-            self.is_booted |= matches!(input, Input::Persisted { .. });
-            let is_booted = self.is_booted;
-            let before = &Before {
-                env,
-                plan,
-                election_ticks: env.plan.election_ticks_of(m),
-                election_ns: env.plan.election_ns_of(m),
-                node,
-                gauges: &self.gauges,
-                now,
-                is_booted,
-                is_first: number == 0,
-            };
-            each_monitor!(self.on_input(before, input));
-        }
-    }
-
-    fn judge(&mut self, after: &After<'_>) -> Verdict {
-        for effect in after.turn.effects {
-            each_monitor!(self.on_effect(after, effect)?);
-        }
-        each_monitor!(self.on_end(after)?);
-        Ok(())
+    /// The error with which the turn responds to a request.
+    fn refusal(&self, waiter: WaiterId) -> Option<Status> {
+        self.turn.effects.iter().find_map(|effect| match effect {
+            Effect::Reply { waiter: answered, result: Err(status) } if *answered == waiter => Some(*status),
+            _ => None,
+        })
     }
 }
 
 impl Checks {
-    /// Begins to monitor a process that has just started from the checkpoint with this index.
-    pub fn begin_monitors(&mut self, env: &Environment, machines: &Machines, m: usize, checkpoint: LogIndex) {
+    /// Begins to follow a process that has just started.
+    pub fn begin_process(&mut self, machines: &Machines, m: usize) {
         let process = machines[m].process.as_ref().expect("it has just started");
-        let now = process.clock.at(env.clock.now_ns);
-        let gauges = process.node.gauges();
-        let last_index_max = self.members[m].last_index_max.max(gauges.last_index);
-        self.runs[m].monitors = Some(Monitors {
-            gauges,
+        self.runs[m].process = Some(ProcessChecks {
+            gauges: process.node.gauges(),
             is_booted: false,
-            has_doubted: process.node.is_in_doubt(),
-            admission: Default::default(),
-            auto_compaction: auto_compaction::AutoCompactions::new(now),
-            checkpoints: checkpoints::Checkpoints::new(checkpoint.0, last_index_max),
-            comparisons: comparisons::Comparisons::new(now),
-            etcd_move: Default::default(),
-            figures: figures::Figures::new(machines[m].directory.past_size),
-            forwarding: Default::default(),
-            leadership: Default::default(),
-            lease_timers: Default::default(),
-            loyalty: loyalty::Loyalty::new(env.plan.orders_elections(m)),
-            peers: peers::Peers::new(gauges.committed),
-            pre_votes: Default::default(),
-            prefix_quotas: Default::default(),
-            promptness: Default::default(),
-            replication: Default::default(),
-            slow_disks: Default::default(),
-            space: Default::default(),
+            elections: Default::default(),
+            limits: Default::default(),
+            status: status::Reports::new(machines[m].directory.past_size),
             streams: Default::default(),
-            transfers: Default::default(),
-            vacancies: Default::default(),
         });
     }
 
     pub fn on_evidence(&mut self, m: usize, ended: MemberId) {
-        if let Some(monitors) = &mut self.runs[m].monitors {
-            monitors.loyalty.ended.push(ended);
+        if let Some(process) = &mut self.runs[m].process {
+            process.elections.follower.ended.push(ended);
         }
     }
 
     /// The next turn of a member may act on a doubt about its log.
     pub fn on_doubt(&mut self, m: usize) {
         self.runs[m].is_idle = false;
-        if let Some(monitors) = &mut self.runs[m].monitors {
-            monitors.has_doubted = true;
-            monitors.loyalty.has_reason = true;
-            monitors.leadership.has_reason = true;
-            monitors.vacancies.vacancy = None;
+        if let Some(process) = &mut self.runs[m].process {
+            process.elections.follower.may_give_up = true;
         }
     }
 
-    /// A leader may send entries again that this follower has acknowledged and lost.
-    pub fn on_forgetful_follower(&mut self, m: usize, follower: MemberId) {
-        if let Some(monitors) = &mut self.runs[m].monitors {
-            monitors.replication.acknowledged.remove(&follower);
-            monitors.leadership.forget(follower);
-        }
-    }
-
-    pub fn check_monitors(&mut self, env: &mut Environment, machines: &Machines, turn: &Turn<'_>) {
+    pub fn check_process(&mut self, env: &mut Environment, turn: &Turn<'_>) {
         let m = turn.member;
-        self.members[m].last_index_max = self.members[m].last_index_max.max(turn.gauges.last_index);
-        // A leader may log entries in the turn in which it steps down.
-        if turn.gauges.is_leader || self.statuses[m].led {
-            let log_end = LogEnd { term: turn.gauges.term, index: turn.gauges.last_index };
-            self.newest_log = self.newest_log.max(log_end);
-        }
-
+        let is_stalled = self.is_stalled(env, m);
         let run = &mut self.runs[m];
         // A removed member has no duties.
-        if turn.node.state().members.is_removed(turn.node.id()) {
-            run.monitors = None;
-        }
-        let Some(monitors) = &mut run.monitors else { return };
-        monitors.has_doubted |= turn.node.is_in_doubt();
+        run.process.take_if(|_| turn.node.state().members.is_removed(turn.node.id()));
+        let Some(process) = &mut run.process else { return };
 
-        let plan = env.plan.member(m);
         let is_installed = |effect: &Effect| matches!(effect, Effect::Note(Note::SnapshotInstalled { .. }));
         let after = After {
             env,
-            plan,
+            plan: env.plan.member(m),
             election_ticks: env.plan.election_ticks_of(m),
-            election_ns: env.plan.election_ns_of(m),
             turn,
-            before: &std::mem::replace(&mut monitors.gauges, turn.gauges),
-            log: &self.logs[m],
-            logs: &self.logs,
-            newest_log: self.newest_log,
-            is_booted: monitors.is_booted,
-            has_doubted: monitors.has_doubted,
+            before: &std::mem::replace(&mut process.gauges, turn.gauges),
             has_new_state: turn.effects.iter().any(is_installed),
-            wake_at: run.wake_at,
-            dropped_at: run.pressure.dropped_at,
-            etcd_difference: run.etcd_difference,
-            has_damaged_files: machines[m].disk.counts.damaged > 0,
+            is_stalled,
         };
-        if let Err((check, what)) = monitors.judge(&after) {
-            env.fail(check, format!("m{m} {what}"));
-        }
-        env.excuses.accept(Exception::HeldTransfer, monitors.transfers.newly_held_count > 0);
 
-        // Members that know different voters also compute different orders.
-        if monitors.vacancies.is_first_candidate && env.plan.members_max() == env.plan.members.len() {
-            self.check_first_candidate(env, turn);
-        }
-    }
-
-    /// Checks that only one voter campaigns without waiting for its turn. Two would often split the votes.
-    fn check_first_candidate(&mut self, env: &mut Environment, turn: &Turn<'_>) {
-        let (m, term) = (turn.member, turn.gauges.term);
-        let first = *self.first_candidates.entry((env.history.leaderships.len(), term)).or_insert(m);
-        if first != m {
-            env.fail("election", format!("m{m} and m{first} both take the first turn after term {term}"));
+        let verdict = process.check(&after).and_then(|()| etcd_move::check(turn, run.etcd_difference));
+        if let Err((check, Broken { rule, what })) = verdict {
+            env.fail(check, rule, format!("m{m} {what}"));
         }
     }
 }

@@ -45,6 +45,22 @@ impl Plan {
         }
     }
 
+    /// Whether the run has no fault and no greedy client, and is fast enough for a stable leader. By guarantees.md,
+    /// that needs "round trips and flushes that are much shorter than the election timeout".
+    pub fn is_good(&self) -> bool {
+        /// The tail of the delays is exponential. One message in 500 million exceeds this multiple of its mean.
+        const TAIL_TIMES: f64 = 20.0;
+
+        let message_ns = (self.network.base_ns.1 as f64 * (1.0 + TAIL_TIMES * self.network.tail)) as u64;
+        let sync_ns = self.all_members().map(|member| member.disk.sync_ns.1).max().unwrap_or(0);
+        let step_ns = message_ns + sync_ns + self.timing.completion_ns.1 + 2 * self.timing.turn_ns.1;
+        let is_fast = self.settings.heartbeat_ns + 2 * step_ns < self.election_ns_of(0);
+        // The settings of a scenario can add operators and limits.
+        let is_drawn = self.scenario.is_none() || self.recording.is_some();
+
+        self.properties().is_undisturbed && self.greed.is_none() && is_fast && is_drawn
+    }
+
     /// The number of the cluster's events that precede a step at its instant. `None`: the plan does not determine it.
     pub fn events_before(&self, step: usize) -> Option<u64> {
         let recording = self.recording.as_ref()?;

@@ -165,7 +165,7 @@ impl World {
         copy_disk(&self.env, &mut self.machines, m);
         match self.checks.logs[m].restart(found) {
             Ok(lost) => self.env.counts.entries_lost += lost,
-            Err(error) => return self.env.fail("recovery", format!("m{m}: {error}")),
+            Err(error) => return self.env.fail("recovery", error.rule, format!("m{m}: {error}")),
         }
         let term = found.map_or(0, |found| found.log.hard.term.0);
         if self.checks.is_forced(m) {
@@ -201,9 +201,11 @@ impl World {
         check_skipped(&mut self.env, m, disk, &read, found.map_or(LogIndex(0), Found::checkpoint_index));
         match caught_up {
             Ok(recovered) => self.open(m, recovered),
-            Err(error) => {
-                self.env.fail("recovery", format!("m{m} cannot apply a log that it can read: {error}"))
-            }
+            Err(error) => self.env.fail(
+                "recovery",
+                "readable-log-applies",
+                format!("m{m} cannot apply a log that it can read: {error}"),
+            ),
         }
     }
 
@@ -297,15 +299,23 @@ impl World {
     pub(super) fn refuse(&mut self, m: usize, why: String) {
         self.env.log(Some(m), Class::Start, || format!("m{m} refuses its data directory: {why}"));
         if self.machines[m].disk.counts.damaged == 0 && !self.machines[m].directory.is_mishandled {
-            return self.env.fail("recovery", format!("m{m} refuses a data directory without damage: {why}"));
+            return self.env.fail(
+                "recovery",
+                "intact-directory-starts",
+                format!("m{m} refuses a data directory without damage: {why}"),
+            );
         }
         if self.env.phase == Phase::FinalRestart && !self.machines[m].directory.has_damaged_end {
-            return self.env.fail("scrub", format!("m{m} has not repaired its damage while it ran: {why}"));
+            return self.env.fail(
+                "scrub",
+                "damage-repaired-while-running",
+                format!("m{m} has not repaired its damage while it ran: {why}"),
+            );
         }
         if !self.machines.may_refuse(m) {
             let what =
                 format!("m{m} refuses its data directory because of one damaged checkpoint of two: {why}");
-            return self.env.fail("recovery", what);
+            return self.env.fail("recovery", "second-checkpoint-suffices", what);
         }
         self.env.counts.refused_damage += 1;
         self.env.marks.hit(Mark::DamageRefused);

@@ -207,7 +207,7 @@ impl World {
             return self.checks.on_inconsistent_start(&mut self.env, &self.machines, m);
         }
         if !self.checks.configs.is_removed(self.machines[m].id) || !why.contains("permanently removed") {
-            return self.env.fail("halt", format!("m{m} stopped: {why}"));
+            return self.env.fail("halt", "halt-has-cause", format!("m{m} stopped: {why}"));
         }
         self.stop_removed_member(m, why);
     }

@@ -29,6 +29,8 @@ use random::Random;
 pub struct Environment {
     pub plan: Plan,
     pub properties: RunProperties,
+    /// `Plan::is_good` at the start. The recovery phase changes the plan.
+    pub is_good: bool,
     pub phase: Phase,
     pub clock: Clock,
     pub random: Random,
@@ -63,6 +65,7 @@ impl Environment {
     pub fn new(plan: Plan, keeps_lines: bool) -> Environment {
         Environment {
             properties: plan.properties(),
+            is_good: plan.is_good(),
             phase: Phase::Faults,
             clock: Clock::default(),
             random: Random::new(plan.seed),
@@ -86,12 +89,12 @@ impl Environment {
     }
 
     /// Ends the run, since a guarantee is broken. Only the first failure is kept.
-    pub fn fail(&mut self, check: &'static str, what: String) {
+    pub fn fail(&mut self, check: &'static str, rule: &'static str, what: String) {
         if self.planted() == Some(PlantedFault::DivergentValue) && check != "corruption" {
             return;
         }
         let at = self.moment();
-        self.failed.get_or_insert(Violation { check, what, at });
+        self.failed.get_or_insert(Violation { check, rule, what, at });
     }
 
     /// The fault that the plan or its profile plants.
@@ -101,6 +104,12 @@ impl Environment {
 
     pub fn expects_divergence(&self) -> bool {
         self.plan.profile == Profile::Divergence && self.plan.planted.is_none()
+    }
+
+    /// Whether no request may time out, and no leader be replaced. A tool may add a crash to any plan, and
+    /// each run ends with one.
+    pub fn is_known_to_be_good(&self) -> bool {
+        self.is_good && self.counts.crashes == 0
     }
 
     pub fn schedule_fault(&mut self, mean_ns: u64, event: Event) {

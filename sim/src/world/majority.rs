@@ -187,9 +187,12 @@ impl World {
             return self.end_majority();
         }
 
-        let what =
-            format!("the majority {members:?} does not serve steadily while the links {cut_links:?} are cut");
-        self.env.fail("no_progress", what);
+        let what = format!(
+            "the majority {members:?} does not serve for {STEADY_TIMEOUTS} election timeouts by {} ns, \
+             while the links {cut_links:?} are cut",
+            self.ending.majority.due_ns
+        );
+        self.env.fail("no_progress", "healed-majority-serves", what);
     }
 
     fn end_majority(&mut self) {

@@ -17,9 +17,11 @@ use crate::record::DeliveryResult;
 impl World {
     pub fn on_send(&mut self, m: usize, to: MemberId, message: PeerMessage) {
         let Some(number) = self.machines.number_of(to).filter(|number| *number != m) else {
-            return self
-                .env
-                .fail("send", format!("m{m} sends to {to:x}: {}", describe::peer_message(&message)));
+            return self.env.fail(
+                "send",
+                "receiver-is-member",
+                format!("m{m} sends to {to:x}: {}", describe::peer_message(&message)),
+            );
         };
         self.checks.observe_send(&mut self.env, &self.machines, m, &message);
         self.checks.count_send(&mut self.env, &self.machines, m, &message);
@@ -108,7 +110,7 @@ impl World {
         match PeerMessage::decode(bytes) {
             Ok(decoded) if decoded == message => Some(decoded),
             other => {
-                self.env.fail("codec", format!("{message:?} is decoded as {other:?}"));
+                self.env.fail("codec", "message-round-trip", format!("{message:?} is decoded as {other:?}"));
                 None
             }
         }

@@ -316,7 +316,7 @@ impl World {
         self.checks.check_log_matching(&mut self.env, &self.machines);
         if let Some((m, request)) = self.clients.final_requests_left.front() {
             let what = format!("{request:?} was not sent to m{m} yet, members {:?}", self.checks.statuses);
-            return self.env.fail("no_progress", what);
+            return self.env.fail("no_progress", "final-requests-sent", what);
         }
         self.checks.check_final_responses(&mut self.env, &self.machines);
         leaks::check_way_out(&mut self.env);

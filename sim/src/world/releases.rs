@@ -69,6 +69,7 @@ impl World {
         if self.checks.versions.state_version <= known && !is_next {
             return self.env.fail(
                 "version",
+                "stop-for-state-version",
                 format!("m{m} supports state version {known}, and there is no later one: {why}"),
             );
         }
@@ -91,7 +92,7 @@ impl World {
     pub fn on_older_release(&mut self, m: usize, why: &str) {
         let process = self.machines[m].process.as_ref().expect("it is running");
         if process.release >= process.node.state().versions.cluster {
-            return self.env.fail("downgrade", format!("m{m} stopped: {why}"));
+            return self.env.fail("downgrade", "stop-for-downgrade", format!("m{m} stopped: {why}"));
         }
         self.env.log(Some(m), Class::Start, || format!("m{m} stops: {why}"));
         self.end_run(m, false, "because its release is too old");

@@ -149,8 +149,8 @@ impl Stage for World {
         states.collect::<Vec<_>>().join(", ")
     }
 
-    fn fail(&mut self, check: &'static str, what: String) {
-        self.env.fail(check, what);
+    fn fail(&mut self, check: &'static str, rule: &'static str, what: String) {
+        self.env.fail(check, rule, what);
     }
 
     fn perform(&mut self, number: usize, step: &ScenarioStep) -> Result<Option<Named>, String> {

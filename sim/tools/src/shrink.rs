@@ -2,7 +2,7 @@
 //!
 //! First, everything after the failure is removed. Then delta debugging removes consecutive steps, from half of them
 //! down to single steps. Then settings become simpler and requests smaller. All of this is repeated until nothing more
-//! can be removed, or the effort is used up. A candidate is accepted if it fails the check of the same name, and
+//! can be removed, or the effort is used up. A candidate is accepted if it breaks the same rule, and
 //! an `expect` for the same reasons.
 
 mod lines;
@@ -48,6 +48,8 @@ pub struct Shrink<'a> {
     pub plan: Plan,
     /// The check that every candidate must fail.
     pub check: &'static str,
+    /// The rule of that check which the plan breaks, and every candidate must. `None`: the plan passes.
+    rule: Option<&'static str>,
     surprise: Option<Surprise>,
     pub jobs: usize,
     pub effort: Effort,
@@ -92,8 +94,9 @@ impl<'a> Shrink<'a> {
         effort: Effort,
         report: &'a mut dyn FnMut(&Size, u64),
     ) -> Shrink<'a> {
-        let (_, output) = run_world(World::new(plan.clone(), false));
-        Shrink { plan, check, surprise: Surprise::of(&output), jobs, effort, tried: 0, report }
+        let (result, output) = run_world(World::new(plan.clone(), false));
+        let rule = result.err().map(|failure| failure.violation.rule);
+        Shrink { plan, check, rule, surprise: Surprise::of(&output), jobs, effort, tried: 0, report }
     }
 
     /// Shrinks the plan; returns the smallest one and the number of runs. Errors: the plan does not fail the check.
@@ -172,10 +175,10 @@ impl<'a> Shrink<'a> {
     /// Runs candidates in parallel and keeps the first that fails the check. Returns its index.
     fn keep_first_failing(&mut self, candidates: Vec<Plan>) -> Option<usize> {
         self.tried += candidates.len() as u64;
-        let check = self.check;
+        let rule = self.rule?;
         let surprise = self.surprise.as_ref();
         let is_small = self.plan.script.len() <= SMALL_PLAN_STEPS;
-        let run = |plan| with_failing_seed(plan, check, surprise, if is_small { SEEDS } else { 1 });
+        let run = |plan| with_failing_seed(plan, rule, surprise, if is_small { SEEDS } else { 1 });
         let found = threads::map(candidates.len(), candidates.into_iter(), run);
         let index = found.iter().position(Option::is_some)?;
         self.plan = found.into_iter().flatten().next()?;
@@ -184,13 +187,13 @@ impl<'a> Shrink<'a> {
     }
 }
 
-/// The plan with the first of a few seeds for which it fails the check.
-fn with_failing_seed(plan: Plan, check: &str, surprise: Option<&Surprise>, seeds: u64) -> Option<Plan> {
+/// The plan with the first of a few seeds for which it breaks the rule.
+fn with_failing_seed(plan: Plan, rule: &str, surprise: Option<&Surprise>, seeds: u64) -> Option<Plan> {
     let seed = plan.seed;
     (0..seeds).find_map(|n| {
         let candidate = Plan { seed: if n == 0 { seed } else { derive(seed, n) }, ..plan.clone() };
         let (result, output) = run_world(World::new(candidate, false));
-        let is_same = result.err()?.violation.check == check && Surprise::of(&output).as_ref() == surprise;
+        let is_same = result.err()?.violation.rule == rule && Surprise::of(&output).as_ref() == surprise;
         is_same.then_some(*output.plan)
     })
 }

@@ -7,6 +7,7 @@ use holdfast_sim::blackbox::CHECKS;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::replay;
 use holdfast_sim::run::run_plan;
+use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::workspace;
 use holdfast_sim::world::World;
 
@@ -31,7 +32,7 @@ enum Canary {
 }
 
 /// All checks except for those of the black-box checker. Those are listed in `CHECKS`, and each has an example.
-const TABLE: [(&str, Canary); 56] = [
+const TABLE: [(&str, Canary); 54] = [
     ("append", Canary::Fault(PlantedFault::GarbledAppend)),
     ("assert", Canary::Untested("any panic of the core")),
     ("auto_compaction", Canary::Fault(PlantedFault::EarlyCompaction)),
@@ -40,7 +41,6 @@ const TABLE: [(&str, Canary); 56] = [
     ("calm_expiry", Canary::Example),
     ("calm_service", Canary::Example),
     ("codec", Canary::Fault(PlantedFault::GarbledMessage)),
-    ("comparison", Canary::Example),
     ("corruption", Canary::Fault(PlantedFault::DivergentValue)),
     (
         "determinism",
@@ -78,7 +78,6 @@ const TABLE: [(&str, Canary); 56] = [
     ("replay", Canary::ThisFile),
     ("reply", Canary::Fault(PlantedFault::RepeatedResponse)),
     ("report", Canary::Example),
-    ("retry", Canary::Example),
     ("script", Canary::Script),
     ("scrub", Canary::Example),
     ("send", Canary::Fault(PlantedFault::WrongReceiver)),
@@ -99,29 +98,71 @@ const TABLE: [(&str, Canary); 56] = [
     ("write", Canary::Example),
 ];
 
-/// Collects the names of checks from the code that reports violations.
-fn names_in(dir: &Path, names: &mut BTreeSet<String>) {
+/// The text of the sources in a directory.
+fn sources_in(dir: &Path) -> String {
+    let mut text = String::new();
     for entry in std::fs::read_dir(dir).expect("the sources are here") {
         let path = entry.expect("the sources are here").path();
         if path.is_dir() {
-            names_in(&path, names);
+            text += &sources_in(&path);
         } else if path.extension().is_some_and(|ext| ext == "rs") {
-            let text = std::fs::read_to_string(&path).expect("a source is text");
-            for start in ["check: ", "fail(", "fail_step(", "broken(", "require!(", "Conflict::of("] {
-                for part in text.split(start).skip(1) {
-                    if let Some(quoted) = part.trim_start().strip_prefix('"') {
-                        names.extend(quoted.split_once('"').map(|(name, _)| name.to_owned()));
-                    }
-                }
-            }
+            text += &std::fs::read_to_string(&path).expect("a source is text");
         }
+    }
+    text
+}
+
+/// The string literal with which a text begins, and what follows its comma.
+fn literal(text: &str) -> Option<(&str, &str)> {
+    let (name, rest) = text.trim_start().strip_prefix('"')?.split_once('"')?;
+    Some((name, rest.trim_start_matches(',')))
+}
+
+/// The literals that follow one of `starts`, each with the text after it.
+fn literals_after<'a>(text: &'a str, starts: &'a [&str]) -> impl Iterator<Item = (&'a str, &'a str)> {
+    starts.iter().flat_map(|start| text.split(*start).skip(1)).filter_map(literal)
+}
+
+#[test]
+fn no_two_places_share_the_name_of_a_rule() {
+    let text = sources_in(&workspace().join("sim/src"));
+    let after_checks =
+        literals_after(&text, &["fail(", "fail_step(", "require!("]).filter_map(|(_, rest)| literal(rest));
+    let rules = literals_after(&text, &["rule: ", "broken!("]).chain(after_checks);
+    let mut rules: Vec<&str> = rules.map(|(rule, _)| rule).filter(|rule| !rule.is_empty()).collect();
+    assert!(rules.len() > 4 * TABLE.len(), "only {} rules are found", rules.len());
+
+    rules.sort_unstable();
+    for [rule, next] in rules.array_windows() {
+        assert_ne!(rule, next, "two places have this name");
+    }
+}
+
+#[test]
+fn failure_names_its_check_and_its_rule() {
+    let failure = planted::results(PlantedFault::WrongSender).flatten().next().expect("it is detected");
+
+    assert!(failure.to_string().starts_with("FAIL safety/raft  [own-sender] m"), "{failure}");
+}
+
+#[test]
+fn scenario_that_names_a_former_check_still_runs() {
+    for name in ["comparison", "retry"] {
+        let text = format!("about = \"x\"\nnodes = 1\n[check]\nfailed_check = \"{name}\"\n");
+        let scenario =
+            Scenario::parse(Path::new("former.toml"), text).unwrap_or_else(|error| panic!("{error}"));
+
+        assert_eq!(scenario.failed_check, Some(name));
+        assert!(run_plan(scenario.plan(1), false).0.is_ok());
     }
 }
 
 #[test]
 fn every_check_has_a_canary() {
-    let mut names = BTreeSet::new();
-    names_in(&workspace().join("sim/src"), &mut names);
+    let text = sources_in(&workspace().join("sim/src"));
+    let starts =
+        ["check: ", "fail(", "fail_step(", "broken(", "require!(", "into_violation(", "Conflict::of("];
+    let names: BTreeSet<String> = literals_after(&text, &starts).map(|(name, _)| name.to_owned()).collect();
     let mut listed: BTreeSet<String> = TABLE.iter().map(|(name, _)| (*name).to_owned()).collect();
     listed.extend(CHECKS.map(str::to_owned));
     assert_eq!(names, listed);

@@ -32,9 +32,13 @@ fn shrunk_plan_fails_the_same_check_after_reading_its_file() {
     for (planted, profile, members) in cases {
         let (plan, check) = find_failure(planted, profile, members);
         let before = Size::of(&plan);
+        let rule_of =
+            |plan: &Plan| run_plan(plan.clone(), false).0.err().map(|failure| failure.violation.rule);
+        let rule = rule_of(&plan);
         let (small, tried) =
             Shrink::new(plan, check, 2, RUNS, &mut |_, _| {}).run().expect("the plan breaks the check");
         let after = Size::of(&small);
+        assert_eq!(rule_of(&small), rule);
         assert!(
             after.ops <= 10 && after.faults <= 4,
             "{planted:?}: {before:?} became {after:?} in {tried} tries"

@@ -110,6 +110,7 @@ impl Checks {
             self.compactions.differing_ns = env.clock.now_ns;
             env.fail(
                 "hash_kv",
+                "same-compaction-hash",
                 format!(
                     "m{m} computes the hash {hash} for the compaction {compaction:?}, another member {known}"
                 ),
@@ -139,15 +140,21 @@ impl Checks {
             }
         };
         if newest.is_none_or(|newest| revision > newest) {
-            let what = format!("m{m} compacts at revision {revision}, but must not compact after {newest:?}");
-            return env.fail("auto_compaction", what);
+            let what = format!(
+                "m{m} compacts at revision {revision}, but {:?} allows only {newest:?}",
+                env.plan.settings.auto_compaction
+            );
+            return env.fail("auto_compaction", "retention-by-own-clock", what);
         }
         self.check_true_age(env, m, revision);
         // A leader that applied its own removal in this turn was still leader when it decided to compact.
         let status = self.statuses[m];
         if !status.leads && !status.led {
-            return env
-                .fail("auto_compaction", format!("m{m} compacts at {revision} although it does not lead"));
+            return env.fail(
+                "auto_compaction",
+                "only-leader-compacts",
+                format!("m{m} compacts at {revision} although it does not lead"),
+            );
         }
         if let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction {
             // Clocks run less than twice as fast as true time.
@@ -171,7 +178,11 @@ impl Checks {
             self.revision_at(m, turn.now.0.cast_signed() - retention_ns.cast_signed())
         });
         if newest.is_none_or(|newest| revision > newest) {
-            env.fail("auto_compaction", format!("m{m} frees space at revision {revision}, after {newest:?}"));
+            let retention_ns = env.plan.member(m).free_space_ns;
+            let what = format!(
+                "m{m} compacts at {revision}, but a retention of {retention_ns:?} ns allows {newest:?}"
+            );
+            env.fail("auto_compaction", "retention-of-free-space", what);
         }
         self.compactions.automatic.insert((turn.run, counter));
         env.marks.hit(Mark::SpaceFreed);
@@ -191,7 +202,7 @@ impl Checks {
             let what = format!(
                 "m{m} compacts at revision {revision}, but {kept_s} s ago the newest revision was {newest:?}"
             );
-            env.fail("auto_compaction", what);
+            env.fail("auto_compaction", "retention-in-true-time", what);
         }
     }
 }

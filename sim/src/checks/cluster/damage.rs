@@ -25,6 +25,7 @@ impl Checks {
             {
                 env.fail(
                     "scrub",
+                    "damaged-checkpoint-replaced",
                     format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept)),
                 );
             }
@@ -71,16 +72,20 @@ impl Checks {
         let may_have_lost = |m: usize| self.wiped_logs.contains_key(&m);
         match verdict {
             Ok(()) if self.knows_lost_run(machines, to, from) && self.statuses[from].applied == 0 => {
-                env.fail("wiped", format!("m{to} accepts m{from}, which has lost a run that it knows"));
+                env.fail(
+                    "wiped",
+                    "witness-refuses-wiped",
+                    format!("m{to} accepts m{from}, which has lost a run that it knows"),
+                );
             }
             Err(objection) if !may_have_lost(from) && !may_have_lost(to) => {
-                env.fail("wiped", format!("m{to} refuses m{from}, although both are intact: {objection}"));
+                env.fail(
+                    "wiped",
+                    "intact-members-meet",
+                    format!("m{to} refuses m{from}, although both are intact: {objection}"),
+                );
             }
             _ => {}
-        }
-
-        if self.wiped_logs.contains_key(&from) {
-            self.on_forgetful_follower(to, machines[from].id);
         }
     }
 
@@ -117,9 +122,11 @@ impl Checks {
         }
         if process.inbox.inputs.is_empty() && self.runs[m].required_index > process.node.gauges().last_index {
             let what = format!(
-                "m{m} lost its disk and continues, although a message showed which entries it had acknowledged"
+                "m{m} lost its disk and continues, although it had acknowledged entry {} and has only {}",
+                self.runs[m].required_index,
+                process.node.gauges().last_index
             );
-            return env.fail("wiped", what);
+            return env.fail("wiped", "stops-without-entries", what);
         }
         let epoch = process.node.epoch();
         let status = self.statuses[m];
@@ -133,9 +140,9 @@ impl Checks {
         let is_current = |entry: &&LogEntry| !matches!(entry.command, ModelCommand::Restore(_));
         if applied.iter().rev().take_while(is_current).any(is_of_later_run) {
             let what = format!(
-                "m{m} lost its disk and continues, although it received an entry of a later run of its own"
+                "m{m} lost its disk and continues, although it received an entry of its own with an epoch after {epoch}"
             );
-            env.fail("wiped", what);
+            env.fail("wiped", "stops-at-later-run", what);
         }
     }
 }
@@ -143,6 +150,10 @@ impl Checks {
 /// Checks that a scrub has found all damage.
 pub fn check_scrub(env: &mut Environment, machines: &Machines, m: usize, found: &[LogIndex]) {
     if let Some(missed) = machines.damaged_checkpoints(m).into_iter().find(|index| !found.contains(index)) {
-        env.fail("scrub", format!("m{m} does not find the damage in {}", checkpoint_file(missed)));
+        env.fail(
+            "scrub",
+            "scrub-finds-damage",
+            format!("m{m} does not find the damage in {}", checkpoint_file(missed)),
+        );
     }
 }

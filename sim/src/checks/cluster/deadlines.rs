@@ -1,7 +1,7 @@
 //! Follows the deadline of each lease on a leader, by the leader's own clock.
 //!
 //! A confirmed renewal sets it to exactly one TTL later. A renewal without a definite result may do so at any moment of
-//! its wait. Nothing else moves it, in particular no request that is refused.
+//! its wait. Nothing else moves it, in particular no request that is refused. Source: guarantees.md (Leases).
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use holdfast_core::request::{Credentials, Request, Response};
 use holdfast_scenarios::is_unknown;
 
 use super::{Checks, Turn};
+use crate::checks::{Broken, broken};
 use crate::plan::SECOND;
 use crate::world::boot::TTL_MIN_S;
 use crate::world::environment::Environment;
@@ -93,7 +94,7 @@ impl Deadlines {
     }
 
     /// The first lease whose deadline is not one that it may have.
-    fn find_wrong(&mut self, env: &Environment, turn: &Turn<'_>) -> Option<String> {
+    fn find_wrong(&mut self, env: &Environment, turn: &Turn<'_>) -> Option<Broken> {
         let leases = &turn.node.state().leases;
         self.allowed.retain(|id, allowed| leases.granted(*id) == Some(allowed.granted));
         for id in leases.ids().filter(|id| self.open.iter().all(|renewal| renewal.id != *id)) {
@@ -108,24 +109,32 @@ impl Deadlines {
                 Allowed { latest: ttl_ns.map_or(deadline, |ttl_ns| turn.now.plus_ns(ttl_ns)), ..exact }
             });
             if !(earliest..=latest).contains(&deadline) {
-                let moved_s =
-                    (deadline.0 as f64 - deadline.max(earliest).min(latest).0 as f64) / SECOND as f64;
-                return Some(format!("moves the deadline of lease {id} by {moved_s:.3} s without a renewal"));
+                return Some(broken!(
+                    "only-renewal-moves-deadline",
+                    "gives lease {id} a deadline at {} ns of its clock, but its renewals allow {} to {}",
+                    deadline.0,
+                    earliest.0,
+                    latest.0
+                ));
             }
         }
         None
     }
 
     /// The first renewal that has arrived in this turn, and has not moved its deadline although it must.
-    fn find_ignored(&mut self, turn: &Turn<'_>, is_same_term: bool) -> Option<String> {
+    fn find_ignored(&mut self, turn: &Turn<'_>, is_same_term: bool) -> Option<Broken> {
         let has_users = turn.node.state().auth.is_enabled();
         let mut ignored = None;
         for renewal in self.open.iter_mut().rev().take_while(|renewal| renewal.arrived == turn.now) {
             let renewed = ttl_ns(turn.node, renewal.id).map(|ttl_ns| turn.now.plus_ns(ttl_ns));
             let is_due = std::mem::take(&mut renewal.is_due) && is_same_term && !has_users;
             if is_due && turn.node.lease_deadline(renewal.id).is_some_and(|at| Some(at) != renewed) {
-                ignored =
-                    Some(format!("lets the time of lease {} run out while its renewal waits", renewal.id));
+                ignored = Some(broken!(
+                    "waiting-renewal-counts",
+                    "lets lease {} end at {:?} while its renewal waits, not at {renewed:?}",
+                    renewal.id,
+                    turn.node.lease_deadline(renewal.id)
+                ));
             }
         }
         ignored
@@ -148,8 +157,8 @@ impl Checks {
         if wrong.is_none() && is_followed && turn.has_tick {
             wrong = deadlines.find_wrong(env, turn);
         }
-        if let Some(what) = wrong {
-            env.fail("lease_deadline", format!("m{} {what}", turn.member));
+        if let Some(Broken { rule, what }) = wrong {
+            env.fail("lease_deadline", rule, format!("m{} {what}", turn.member));
         }
     }
 }

@@ -31,7 +31,11 @@ impl Checks {
         let comment = if is_right { "which is true" } else { "which is wrong" };
         let differing =
             machines.number_of(member).map_or("an unknown member".to_owned(), |m| format!("m{m}"));
-        env.fail("corruption", format!("m{m} reports that the data of {differing} differs, {comment}"));
+        env.fail(
+            "corruption",
+            "only-differing-data-reported",
+            format!("m{m} reports that the data of {differing} differs, {comment}"),
+        );
     }
 
     /// Ends the run if a newly committed entry raises the alarm.
@@ -45,6 +49,7 @@ impl Checks {
         if !env.expects_divergence() || !self.may_be_named(machines, member) {
             return env.fail(
                 "corruption",
+                "alarm-names-right-member",
                 format!("entry {index} raises the alarm for member {member:x}, which is wrong"),
             );
         }
@@ -55,7 +60,11 @@ impl Checks {
     /// Ends the run if the member that has stopped because of its data is the right one.
     pub fn on_inconsistent_start(&self, env: &mut Environment, machines: &Machines, m: usize) {
         if self.divergent_member(machines) != Some(m) {
-            return env.fail("corruption", format!("m{m} stops, but its data is right"));
+            return env.fail(
+                "corruption",
+                "only-differing-member-stops",
+                format!("m{m} stops, but its data is right"),
+            );
         }
         env.marks.hit(Mark::DivergentMemberStopped);
         env.phase = Phase::Over;
@@ -81,6 +90,7 @@ impl Checks {
         let m = self.divergent_member(machines).expect("a report is expected only after a change");
         env.fail(
             "corruption",
+            "difference-is-reported",
             format!("the data of m{m} differs, but {:?} reports nothing", env.plan.settings.integrity),
         );
     }

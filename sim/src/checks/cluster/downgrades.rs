@@ -74,6 +74,7 @@ impl Checks {
                 if version != ClusterVersion::OURS && !was_target {
                     env.fail(
                         "downgrade",
+                        "version-falls-on-request",
                         format!("entry {index} sets the cluster version {version} without a request"),
                     );
                 }
@@ -92,7 +93,7 @@ impl Checks {
         if state.versions != expected {
             let what =
                 format!("m{m} has {:?} after entry {}, not {expected:?}", state.versions, state.applied);
-            env.fail("downgrade", what);
+            env.fail("downgrade", "versions-follow-log", what);
         }
     }
 
@@ -125,7 +126,11 @@ impl Checks {
             (Ok(_), _) => false,
         };
         if !is_right {
-            env.fail("downgrade", format!("m{m} answers {action:?} {version} with {result:?}"));
+            env.fail(
+                "downgrade",
+                "downgrade-response",
+                format!("m{m} answers {action:?} {version} with {result:?}"),
+            );
         }
     }
 
@@ -138,6 +143,7 @@ impl Checks {
         if let Some(newer) = members.into_iter().filter_map(|id| machines.number_of(id)).find(is_newer) {
             env.fail(
                 "downgrade",
+                "downgrade-waits-for-all",
                 format!("m{m} ends the downgrade, but m{newer} has never run the older release"),
             );
         }
@@ -154,6 +160,7 @@ impl Checks {
         if newer_count == self.configs.member_table().list().len() && versions.cluster != expected {
             env.fail(
                 "downgrade",
+                "cluster-version-after-faults",
                 format!("all members run the newer release, but the cluster has {versions:?}"),
             );
         }

@@ -56,7 +56,11 @@ impl Checks {
         self.runs[m].forged.refused += 1;
         env.marks.hit(Mark::InvalidMessageRefused);
         if self.runs[m].forged.refused > self.runs[m].forged.received {
-            env.fail("peer", format!("m{m} refuses a valid message: from {from:x}: {what}"));
+            env.fail(
+                "peer",
+                "valid-message-accepted",
+                format!("m{m} refuses a valid message: from {from:x}: {what}"),
+            );
         }
     }
 
@@ -64,7 +68,11 @@ impl Checks {
     pub fn check_forged(&self, env: &mut Environment, m: usize) {
         let Forged { received, refused, maybe_refused } = self.runs[m].forged;
         if refused + maybe_refused < received {
-            env.fail("peer", format!("m{m} received {received} forged messages and refused {refused}"));
+            env.fail(
+                "peer",
+                "forged-message-refused",
+                format!("m{m} received {received} forged messages and refused {refused}"),
+            );
         }
     }
 

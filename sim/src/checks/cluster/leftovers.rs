@@ -32,7 +32,15 @@ impl Checks {
         if let Some((m, held)) = self.leftovers.by_member.first_key_value() {
             if env.clock.now_ns - self.leftovers.listed_ns > LEFTOVER_NS_MAX {
                 let held: Vec<String> = held.iter().map(|(name, size)| format!("{name} ({size})")).collect();
-                env.fail("leftover", format!("without clients and faults, m{m} keeps: {}", held.join(", ")));
+                env.fail(
+                    "leftover",
+                    "nothing-held-at-rest",
+                    format!(
+                        "after {} s without clients and faults, m{m} keeps: {}",
+                        LEFTOVER_NS_MAX / SECOND,
+                        held.join(", ")
+                    ),
+                );
             }
             return false;
         }
@@ -58,7 +66,7 @@ impl Checks {
         let Some(process) = &machines[m].process else { return Vec::new() };
         let mut held = process.node.holdings(process.clock.at(env.clock.now_ns)).0;
         // A node may also lose a request altogether.
-        let open_count = self.runs[m].waits.open_count();
+        let open_count = self.runs[m].requests.count();
         held.extend((open_count > 0).then_some(("requests without a response", open_count)));
         held
     }

@@ -25,7 +25,7 @@ impl Checks {
             let what = format!(
                 "no leader after {LEADER_TIMEOUTS_MAX} election timeouts without faults: {statuses:?}"
             );
-            env.fail("no_progress", what);
+            env.fail("no_progress", "leader-after-faults", what);
         }
     }
 
@@ -35,12 +35,16 @@ impl Checks {
         let healthy: Vec<usize> = self.healthy(machines).collect();
         for m in healthy {
             let Some(process) = &machines[m].process else {
-                return env.fail("no_progress", format!("m{m} is not running at the end"));
+                return env.fail(
+                    "no_progress",
+                    "running-after-faults",
+                    format!("m{m} is not running at the end"),
+                );
             };
             let LogIndex(applied) = process.node.state().applied;
             if applied < committed {
                 let what = format!("m{m} has applied only {applied} of {committed} entries");
-                return env.fail("no_progress", what);
+                return env.fail("no_progress", "caught-up-after-faults", what);
             }
             self.take_digest(env, machines, m);
             self.check_log_space(env, machines, m);
@@ -72,7 +76,11 @@ impl Checks {
         let due_bytes = member.limits.checkpoint_log_bytes_min.max(self.members[m].state_bytes_max);
         let limit = LOG_DUE_TIMES_MAX * due_bytes.max(member.layout.segment_bytes);
         if on_disk > limit {
-            env.fail("memory", format!("m{m} keeps {on_disk} bytes of log on disk, more than {limit}"));
+            let what = format!(
+                "m{m} keeps {on_disk} bytes of log on disk, more than {limit}: {LOG_DUE_TIMES_MAX} times a \
+                 segment, or the {due_bytes} bytes that make a checkpoint due"
+            );
+            env.fail("memory", "log-on-disk", what);
         }
     }
 
@@ -94,7 +102,7 @@ impl Checks {
             });
             if !is_successful {
                 let what = format!("m{} responded to {:?} with {:?}", op.member, op.request, op.response);
-                return env.fail("no_progress", what);
+                return env.fail("no_progress", "final-requests-served", what);
             }
         }
         let quotas: Vec<bool> = env.plan.all_members().map(|member| member.quota_bytes.is_some()).collect();
@@ -102,6 +110,17 @@ impl Checks {
             Mark::NoSpaceOnOne,
             quotas.contains(&true) && quotas.contains(&false) && has_no_space_refusal(env),
         );
+    }
+}
+
+/// Checks that the first leader stays while the world is known to be good.
+pub fn check_first_election(env: &mut Environment, m: usize, term: u64) {
+    if let Some(first) = env.history.leaderships.first().filter(|_| env.is_known_to_be_good()) {
+        let what = format!(
+            "there is no fault, but m{m} is elected in term {term}, after a leader of term {}",
+            first.term
+        );
+        env.fail("calm_election", "first-leader-stays", what);
     }
 }
 

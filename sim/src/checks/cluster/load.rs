@@ -90,7 +90,7 @@ impl Work {
             Work::Vote => others * 200,
             // 14 with 18 requests, 85 with 603.
             Work::Forward => 60 + requests,
-            // Once in four ticks for each waiting client: 161. `repeated_requests` adds those that are refused.
+            // 161. `repeated_requests` adds those that are refused.
             Work::Request => 400 + requests,
             // To each member that follows this one, although it no longer leads: 810.
             Work::Response => others * (2_400 + 10 * requests),
@@ -198,7 +198,14 @@ impl Checks {
             * self.requested_bytes();
         let sent = self.load.done[m].sent_bytes;
         if sent > limit {
-            env.fail("busy", format!("m{m} sent {sent} bytes in a second, more than {limit}"));
+            env.fail(
+                "busy",
+                "sent-bytes",
+                format!(
+                    "m{m} sent {sent} bytes in a second, more than {limit} for requests of {} bytes",
+                    self.requested_bytes()
+                ),
+            );
         }
     }
 
@@ -212,7 +219,11 @@ impl Checks {
             self.load.proposed = (term, BTreeSet::new());
         }
         if !self.load.proposed.1.insert(id) {
-            env.fail("busy", format!("the leader of term {term} has {id:?} twice in its log"));
+            env.fail(
+                "busy",
+                "leader-proposes-once",
+                format!("the leader of term {term} has {id:?} twice in its log"),
+            );
         }
     }
 
@@ -224,7 +235,11 @@ impl Checks {
         }
         let before = &self.load.forwarded.1;
         if commands.iter().any(|command| before.contains(command)) {
-            return env.fail("busy", format!("m{m} forwards a command to a leader twice in a turn"));
+            return env.fail(
+                "busy",
+                "one-forward-per-turn",
+                format!("m{m} forwards a command to a leader twice in a turn"),
+            );
         }
         self.load.forwarded.1.extend_from_slice(commands);
     }
@@ -235,7 +250,11 @@ impl Checks {
         let written = self.load.done[m].written_bytes;
         let limit = WRITTEN_AGAIN_MAX * self.requested_bytes();
         if written > limit {
-            env.fail("busy", format!("m{m} wrote {written} bytes of log in a second, more than {limit}"));
+            let what = format!(
+                "m{m} wrote {written} bytes of log in a second, more than {limit} for requests of {} bytes",
+                self.requested_bytes()
+            );
+            env.fail("busy", "written-bytes", what);
         }
     }
 
@@ -267,7 +286,7 @@ impl Checks {
                 "m{m}: {work:?} {times} times in second {}, more than {limit} for {requests} requests",
                 self.load.second
             );
-            env.fail("busy", what);
+            env.fail("busy", "turns-and-messages", what);
         }
     }
 
@@ -294,7 +313,13 @@ impl Checks {
         ];
         for (what, held, limit) in bounds {
             if held > limit {
-                env.fail("memory", format!("m{m} holds {held} {what}, more than {limit}"));
+                env.fail(
+                    "memory",
+                    "queue-lengths",
+                    format!(
+                        "m{m} holds {held} {what}; its limits and {requests} recent requests allow {limit}"
+                    ),
+                );
             }
         }
     }

@@ -7,6 +7,7 @@ use holdfast_core::base::{LogIndex, MemberId, Term};
 use holdfast_core::recover::Found;
 use holdfast_core::wal::{Entry, EntryKind, FrameKind, HardState, RawFrame};
 
+use crate::checks::{Broken, broken};
 use crate::history::LogEntry;
 
 /// A log entry of a member.
@@ -131,14 +132,16 @@ impl MemberLog {
         frames: &Bytes,
         through: u64,
         committed: &[LogEntry],
-    ) -> Result<AppendSummary, String> {
+    ) -> Result<AppendSummary, Broken> {
         let mut summary = AppendSummary::default();
         let mut offset = 0;
         while offset < frames.len() {
-            let raw = RawFrame::read(&frames.slice(offset..))
-                .ok_or_else(|| format!("no frame at offset {offset} of append {through}"))?;
+            let raw = RawFrame::read(&frames.slice(offset..)).ok_or_else(|| {
+                broken!("append-of-whole-frames", "no frame at offset {offset} of append {through}")
+            })?;
             offset += raw.encoded_len();
-            let frame = raw.decode().map_err(|error| format!("frame {}: {}", raw.lsn, error.0))?;
+            let frame =
+                raw.decode().map_err(|error| broken!("frame-decodes", "frame {}: {}", raw.lsn, error.0))?;
             if matches!(frame.kind, FrameKind::Boot { .. }) {
                 self.boot = Some(raw.lsn.0);
             }
@@ -162,20 +165,28 @@ impl MemberLog {
     /// leader of an earlier term than the one in which it was committed: that leader may lack it, and a member that
     /// receives its messages late was not counted for the entry. Leaders of that term or a later one must not overwrite
     /// it.
-    fn take_entry(&mut self, entry: Entry, through: u64, committed: &[LogEntry]) -> Result<bool, String> {
+    fn take_entry(&mut self, entry: Entry, through: u64, committed: &[LogEntry]) -> Result<bool, Broken> {
         let Entry { index: LogIndex(index), term: Term(term), kind, data } = entry;
         let Some(position) = index.checked_sub(self.base.0 + 1).map(|position| position as usize) else {
-            return Err(format!("entry {index} is written although there is a snapshot at {}", self.base.0));
+            return Err(broken!(
+                "no-entry-below-snapshot",
+                "entry {index} is written although there is a snapshot at {}",
+                self.base.0
+            ));
         };
         if position > self.entries.len() {
-            return Err(format!("entry {index} leaves a gap after {}", self.last()));
+            return Err(broken!("no-gap-in-log", "entry {index} leaves a gap after {}", self.last()));
         }
         let overwrites = position < self.entries.len();
         if let Some(known) = committed.get(index as usize - 1).filter(|_| overwrites)
             && self.entries[position].is(known)
             && term >= known.committed_in
         {
-            return Err(format!("the committed entry {index} of term {} is overwritten", known.term));
+            return Err(broken!(
+                "committed-entry-stays",
+                "the committed entry {index} of term {} is overwritten",
+                known.term
+            ));
         }
         self.entries.truncate(position);
         self.entries.push(LogRecord { term, kind, data, through });
@@ -188,10 +199,13 @@ impl MemberLog {
         term: u64,
         through: u64,
         committed: &[LogEntry],
-    ) -> Result<(), String> {
+    ) -> Result<(), Broken> {
         let known = (index as usize).checked_sub(1).and_then(|position| committed.get(position));
         if known.is_none_or(|known| known.term != term) {
-            return Err(format!("a snapshot at entry {index} of term {term}, which is not committed"));
+            return Err(broken!(
+                "snapshot-is-committed",
+                "a snapshot at entry {index} of term {term}, which is not committed"
+            ));
         }
         self.kept = self.last_durable();
         self.entries.clear();
@@ -199,15 +213,20 @@ impl MemberLog {
         Ok(())
     }
 
-    fn take_hard(&mut self, hard: HardState, through: u64) -> Result<(), String> {
+    fn take_hard(&mut self, hard: HardState, through: u64) -> Result<(), Broken> {
         let is_older = hard.term < self.newest.term || hard.commit < self.newest.commit;
         let changes_vote =
             hard.term == self.newest.term && hard.vote != self.newest.vote && self.newest.vote != MemberId(0);
         if is_older || changes_vote {
-            return Err(format!("{hard:?} follows {:?}", self.newest));
+            return Err(broken!("hard-state-advances", "{hard:?} follows {:?}", self.newest));
         }
         if hard.commit.0 > self.last() {
-            return Err(format!("commit index {} is beyond the last entry {}", hard.commit, self.last()));
+            return Err(broken!(
+                "commit-within-log",
+                "commit index {} is beyond the last entry {}",
+                hard.commit,
+                self.last()
+            ));
         }
         self.newest = hard;
         self.pending_hard_states.push_back((through, hard));
@@ -256,16 +275,20 @@ impl MemberLog {
 
     /// Records a restart with an empty directory. `before` is the last entry of the previous log. Returns the number of
     /// lost entries.
-    fn restart_with_empty_directory(&mut self, before: u64) -> Result<u64, String> {
+    fn restart_with_empty_directory(&mut self, before: u64) -> Result<u64, Broken> {
         if self.durable > 0 {
-            return Err(format!("the directory is empty, but frame {} had been flushed", self.durable));
+            return Err(broken!(
+                "flushed-directory-stays",
+                "the directory is empty, but frame {} had been flushed",
+                self.durable
+            ));
         }
         *self = MemberLog::default();
         Ok(before)
     }
 
     /// Records what a restarted process found. Everything flushed must be there. Returns the number of lost entries.
-    pub fn restart(&mut self, found: Option<&Found>) -> Result<u64, String> {
+    pub fn restart(&mut self, found: Option<&Found>) -> Result<u64, Broken> {
         self.boot = None;
         self.pending_hard_states.clear();
         let before = self.last();
@@ -275,22 +298,10 @@ impl MemberLog {
         let end = found.log.writer.last().0;
         let is_older =
             found.log.entries.iter().any(|e| e.index.0 == checkpoint.0 && e.term.0 != checkpoint.1);
-        let entries: Vec<LogRecord> = found
-            .log
-            .entries
-            .iter()
-            .filter(|entry| entry.index.0 > checkpoint.0 && !is_older)
-            .map(|entry| {
-                let term = entry.term.0;
-                let kind = entry.kind;
-                let data = entry.data.clone();
-                let known =
-                    self.at(entry.index.0).filter(|record| record.term == term && record.data == data);
-                // Entries that were read again are durable at the latest with the boot record.
-                let through = known.map_or(end + 1, |record| record.through.min(end + 1));
-                LogRecord { term, kind, data, through }
-            })
-            .collect();
+        let after_checkpoint =
+            found.log.entries.iter().filter(|entry| entry.index.0 > checkpoint.0 && !is_older);
+        let entries: Vec<LogRecord> = after_checkpoint.map(|entry| self.read_again(entry, end)).collect();
+
         let kept = self.last_required(found, checkpoint.0, is_older);
         let last = checkpoint.0 + entries.len() as u64;
         // A log without the checkpoint that it continues is useless; the member refuses to start.
@@ -300,7 +311,10 @@ impl MemberLog {
         }
         // Entries after one that contradicts a leader's checkpoint can never be committed.
         if last < kept && !is_older {
-            return Err(format!("entry {kept} had been flushed, but the log ends with {last}"));
+            return Err(broken!(
+                "flushed-log-length",
+                "entry {kept} had been flushed, but the log ends with {last}"
+            ));
         }
         if let Some(old) = self.at(kept)
             && kept > checkpoint.0
@@ -308,12 +322,17 @@ impl MemberLog {
         {
             let new = &entries[(kept - checkpoint.0 - 1) as usize];
             if new.term != old.term || new.data != old.data {
-                return Err(format!("entry {kept} of term {} had been flushed, but is missing", old.term));
+                return Err(broken!(
+                    "flushed-entry-stays",
+                    "entry {kept} of term {} had been flushed, but is missing",
+                    old.term
+                ));
             }
         }
         let last = checkpoint.0 + entries.len() as u64;
         if self.base.2 <= self.durable && last < self.base.0 {
-            return Err(format!(
+            return Err(broken!(
+                "installed-snapshot-stays",
                 "a snapshot at entry {} had been installed, but the log ends at {last}",
                 self.base.0
             ));
@@ -336,6 +355,15 @@ impl MemberLog {
         Ok(before.saturating_sub(self.last()))
     }
 
+    /// An entry that a start has found in a log that ends with the frame `end`. It is durable at the latest with the
+    /// boot record.
+    fn read_again(&self, entry: &Entry, end: u64) -> LogRecord {
+        let term = entry.term.0;
+        let known = self.at(entry.index.0).filter(|record| record.term == term && record.data == entry.data);
+        let through = known.map_or(end + 1, |record| record.through.min(end + 1));
+        LogRecord { term, kind: entry.kind, data: entry.data.clone(), through }
+    }
+
     /// The last entry that must be found after a restart. A received state of another history replaces the log, even if
     /// the record of it reached the disk without a flush.
     fn last_required(&self, found: &Found, checkpoint: u64, is_older: bool) -> u64 {
@@ -344,13 +372,13 @@ impl MemberLog {
         if is_older || replaced_log { self.base.0.min(checkpoint) } else { self.last_durable() }
     }
 
-    fn check_hard(&self, found: HardState) -> Result<(), String> {
+    fn check_hard(&self, found: HardState) -> Result<(), Broken> {
         let is_lost = found.term < self.hard.term
             || (found.term == self.hard.term
                 && self.hard.vote != MemberId(0)
                 && found.vote != self.hard.vote);
         if is_lost {
-            Err(format!("{:?} had been flushed, but the log has {found:?}", self.hard))
+            Err(broken!("flushed-vote-stays", "{:?} had been flushed, but the log has {found:?}", self.hard))
         } else {
             Ok(())
         }

@@ -157,7 +157,11 @@ impl Checks {
             // Every member has the initial ones from the start.
             Some(_) if is_bootstrap => self.configs.list[0].member_table = member_table,
             Some(voters) => self.use_membership(env, index, change, member_table, voters),
-            None => env.fail("members", format!("entry {index} adds a member without a machine: {change:?}")),
+            None => env.fail(
+                "members",
+                "added-member-has-machine",
+                format!("entry {index} adds a member without a machine: {change:?}"),
+            ),
         }
     }
 
@@ -178,13 +182,19 @@ impl Checks {
 
     /// Checks that a promoted learner had at least nine tenths of the entries that every voter had on disk when the
     /// promotion was requested. The leader that approved the promotion has at least these entries, and the learner's
-    /// log has only grown since.
+    /// log has only grown since. Source: etcd 3.7.4 server/etcdserver/server.go (readyPercentThreshold).
     pub fn check_caught_up(&self, env: &mut Environment, machines: &Machines, id: MemberId) {
         let Some(m) = machines.number_of(id) else { return };
         let floor = self.members[m].promotion_floor.unwrap_or(0);
         let last = self.logs[m].last();
         if !machines[m].directory.is_wiped && !machines[m].is_destroyed && last * 10 < floor * 9 {
-            env.fail("members", format!("m{m} is promoted with {last} entries, but all voters had {floor}"));
+            env.fail(
+                "members",
+                "promoted-learner-caught-up",
+                format!(
+                    "m{m} is promoted with {last} entries, less than nine tenths of the {floor} of all voters"
+                ),
+            );
         }
     }
 
@@ -216,7 +226,7 @@ impl Checks {
                 "m{m} reports the membership change {change} as committed, but the commit index on its \
                  disk is {on_disk}"
             );
-            env.fail("durability", what);
+            env.fail("durability", "change-on-disk-before-sent", what);
         }
     }
 
@@ -246,7 +256,7 @@ impl Checks {
         let what = format!(
             "m{m} has the members {listed:?}, and raft has {raft:?}, after entry {applied}; expected {expected:?}"
         );
-        env.fail("members", what);
+        env.fail("members", "members-follow-log", what);
     }
 }
 

@@ -69,20 +69,20 @@ impl Noted {
     }
 
     /// A change of the state that has no note.
-    fn omission(&self, turn: &Turn<'_>) -> Option<&'static str> {
+    fn omission(&self, turn: &Turn<'_>) -> Option<String> {
         let gauges = &turn.gauges;
         let is_compaction_noted = self.compacted.max(self.inherited) >= Some(gauges.compact_revision);
         let leader = turn.node.election_status().leader.map(|leader| (leader, gauges.term));
         if self.leads != gauges.is_leader {
-            Some("its leadership")
+            Some(format!("its leadership from {} to {}", self.leads, gauges.is_leader))
         } else if self.leader != leader && !turn.effects.iter().any(acknowledges_snapshot) {
-            Some("its leader")
+            Some(format!("its leader from {:?} to {leader:?}", self.leader))
         } else if turn.node.is_replaying() {
             None
         } else if !self.alarms.iter().eq(&turn.node.state().alarms) {
-            Some("the alarms")
+            Some(format!("the alarms from {:?} to {:?}", self.alarms, turn.node.state().alarms))
         } else if !gauges.is_compacting && !is_compaction_noted && !turn.node.is_loading() {
-            Some("the compacted history")
+            Some(format!("the compact revision from {:?} to {}", self.compacted, gauges.compact_revision))
         } else {
             None
         }
@@ -99,7 +99,11 @@ impl Checks {
             let Effect::Note(note) = effect else { continue };
             has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
             if !noted.take(env, turn, note, has_new_state) {
-                return env.fail("report", format!("m{m} reports {note:?}, which has not happened now"));
+                return env.fail(
+                    "report",
+                    "note-is-true",
+                    format!("m{m} reports {note:?}, which has not happened now"),
+                );
             }
         }
         if has_new_state {
@@ -109,12 +113,12 @@ impl Checks {
             noted.inherited = Some(turn.gauges.compact_revision);
         }
         if let Some(what) = noted.omission(turn) {
-            env.fail("report", format!("m{m} does not report a change of {what}"));
+            env.fail("report", "change-has-note", format!("m{m} does not report a change of {what}"));
         }
     }
 }
 
 /// Raft receives a complete snapshot at the end of a turn. If that shows a new leader, the next turn has the note.
-pub fn acknowledges_snapshot(effect: &Effect) -> bool {
+fn acknowledges_snapshot(effect: &Effect) -> bool {
     matches!(effect, Effect::Send { message: PeerMessage::SnapshotAck { .. }, .. })
 }

@@ -28,6 +28,7 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
             Err(why) if journal.must_know(recorded) => {
                 return env.fail(
                     "read",
+                    "recorded-revision-known",
                     format!("m{m} has recorded the revision at {at_ns} ns, but answers {why:?}"),
                 );
             }
@@ -39,7 +40,7 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
             let second = at_ns as f64 / SECOND as f64;
             let what =
                 format!("m{m} reports revision {revision} for {second} s, but it was {correct_revision:?}");
-            return env.fail("read", what);
+            return env.fail("read", "past-revision", what);
         }
         env.marks.hit(Mark::PastRevisionReported);
     }
@@ -54,6 +55,7 @@ pub fn check_recalled(env: &mut Environment, m: usize, journal: &Journal, recall
     if !recalled.iter().any(|past| past.age_ns >= retention_ns && past.revision >= revision) {
         env.fail(
             "auto_compaction",
+            "ages-survive-restart",
             format!("m{m} has forgotten the age of revision {revision}: {recalled:?}"),
         );
     }

@@ -5,6 +5,7 @@ use holdfast_core::status::Status;
 
 use super::members::is_quorum;
 use super::{Checks, MemberStatus};
+use crate::checks::{Broken, broken};
 use crate::marks::Mark;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
@@ -21,11 +22,17 @@ impl Checks {
         if !is_right {
             let voters = self.configs.voters();
             let what = format!(
-                "m{m} commits entry {index} of term {}, which no quorum has on disk; voters are {voters:?}",
-                now.term
+                "m{m} commits entry {index} of term {}, which only {:?} have on disk; voters are {voters:?}",
+                now.term,
+                self.keepers(index, now.term)
             );
-            env.fail("durability", what);
+            env.fail("durability", "commit-needs-quorum", what);
         }
+    }
+
+    /// The members that have this entry on disk.
+    pub(super) fn keepers(&self, index: u64, term: u64) -> Vec<usize> {
+        (0..self.logs.len()).filter(|m| self.keeps(*m, index, term)).collect()
     }
 
     /// Whether a quorum has this entry on disk. This must be so when it is first applied, whichever member committed
@@ -48,9 +55,10 @@ impl Checks {
         };
         if !is_right {
             let voters = self.configs.voters();
+            let got: Vec<usize> = (0..machines.len()).filter(|voter| has_voted(*voter)).collect();
             let what =
-                format!("m{m} leads in term {term} without the votes of a quorum; voters are {voters:?}");
-            env.fail("election", what);
+                format!("m{m} leads in term {term} with only the votes of {got:?}; voters are {voters:?}");
+            env.fail("election", "leader-has-votes", what);
         }
     }
 
@@ -81,23 +89,23 @@ impl Checks {
             Request::Range(range) => range.serializable,
             _ => false,
         };
-        let what = match result {
+        let Broken { rule, what } = match result {
             // A voter never becomes a learner.
             Ok(_) if !is_served && self.is_learner(machines, m) => {
-                format!("the learner m{m} serves {request:?}")
+                broken!("learner-serves-little", "the learner m{m} serves {request:?}")
             }
             Ok(Response::Status(status)) if !self.was_learner(machines, m, status.is_learner) => {
-                format!("m{m} reports a wrong learner status: {}", status.is_learner)
+                broken!("learner-status", "m{m} reports a wrong learner status: {}", status.is_learner)
             }
             Err(Status::NotSupportedForLearner) => {
                 let before = self.statuses[m].applied_before;
                 if !is_served && !self.configs.is_voter_at(machines[m].id, before) {
                     return env.marks.hit(Mark::LearnerRefuses);
                 }
-                format!("m{m} refuses {request:?} as if it were a learner")
+                broken!("only-learner-refuses", "m{m} refuses {request:?} as if it were a learner")
             }
             _ => return,
         };
-        env.fail("learner", what);
+        env.fail("learner", rule, what);
     }
 }

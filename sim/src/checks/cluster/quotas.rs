@@ -13,16 +13,12 @@ use holdfast_core::status::Status;
 use super::Checks;
 use crate::checks::history::matching::goes_through_log;
 use crate::describe;
-use crate::history::{LogEntry, Op};
 use crate::oracle::model::ModelCommand;
 use crate::oracle::wire::{entry_bytes, quota_bytes};
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
 
-/// A request counts against a quota with at most this many times its size.
-const COST_PER_BYTE_MAX: u64 = 3;
-
-/// A member disarms its own alarm below this share of its quota.
+/// A member disarms its own alarm below this share of its quota. Source: docs/operate/memory.md.
 const DISARMING_PERCENT: u64 = 90;
 
 /// What a process has done with its quota.
@@ -34,11 +30,6 @@ pub struct QuotaUse {
     beyond: BTreeSet<usize>,
     /// The revision of its state after the last turn.
     revision: i64,
-    /// The records that compactions had removed after the last turn.
-    removed_count: u64,
-    /// Whether it was nearly full or knew an alarm after its last turn, and the time of the last turn in which it did.
-    may_refuse: bool,
-    pub refusing_until_ns: u64,
     /// Since when the data has exceeded the quota without an alarm.
     pub alarm_due_since: Option<u64>,
 }
@@ -76,18 +67,27 @@ impl Checks {
         op: usize,
         result: &Result<Response, Status>,
     ) {
-        let request = &env.history.ops[op].request;
-        let why = if self.runs[m].quota.beyond.remove(&op) {
-            "although it has no space"
-        } else if goes_through_log(request)
-            && entry_bytes(request, "", 0) > Some(env.plan.member(m).request_bytes_max)
-        {
-            "which is too large"
-        } else {
+        let is_beyond_quota = self.runs[m].quota.beyond.remove(&op);
+        if result.is_err() {
             return;
-        };
-        if result.is_ok() {
-            env.fail("refusal", format!("m{m} accepts {}, {why}", describe::request(request)));
+        }
+
+        let plan = env.plan.member(m);
+        let request = &env.history.ops[op].request;
+        let accepts = || format!("m{m} accepts {}", describe::request(request));
+        let bytes = entry_bytes(request, "", 0).filter(|_| goes_through_log(request)).unwrap_or(0);
+        if is_beyond_quota {
+            let what = format!(
+                "{}, whose {} bytes exceed its quota of {:?}",
+                accepts(),
+                quota_bytes(request),
+                plan.quota_bytes
+            );
+            env.fail("refusal", "write-beyond-quota-refused", what);
+        } else if bytes > plan.request_bytes_max {
+            let what =
+                format!("{}, which has {bytes} bytes; the limit is {}", accepts(), plan.request_bytes_max);
+            env.fail("refusal", "large-request-refused", what);
         }
     }
 
@@ -120,46 +120,26 @@ impl Checks {
         };
         let late = self.healthy(machines).find(is_late);
         if let Some(m) = late {
-            env.fail("no_progress", format!("m{m} has reached its quota, but does not raise the alarm"));
+            env.fail(
+                "no_progress",
+                "full-member-raises-alarm",
+                format!(
+                    "m{m} has been at its quota of {:?} bytes since {:?} ns, but does not raise the alarm",
+                    env.plan.member(m).quota_bytes,
+                    self.runs[m].quota.alarm_due_since
+                ),
+            );
         }
     }
 
-    /// Records after a turn whether some request may have exceeded the member's quota. A compaction in the same turn
-    /// may have removed records since.
-    pub fn note_fullness(&mut self, env: &Environment, machines: &Machines, m: usize) {
+    /// Records after a turn whether the member may disarm its own alarm.
+    pub fn note_room(&mut self, env: &Environment, machines: &Machines, m: usize) {
         let Some(process) = &machines[m].process else { return };
-        let removed_count = process.node.state().kv.compacted_records();
-        let removed_now = removed_count
-            .saturating_sub(std::mem::replace(&mut self.runs[m].quota.removed_count, removed_count));
-        let unseen_bytes = (1 + removed_now) * COST_PER_BYTE_MAX * self.load.request_bytes_max;
-        let plan = env.plan.member(m);
-        let is_near_quota = |quota| process.node.state().kv.bytes() + unseen_bytes >= quota;
-        let is_near_limit = |limit_bytes| {
-            let account = process.node.memory();
-            account.data_bytes() + unseen_bytes >= account.data_bytes_max(limit_bytes)
-        };
-        let is_full =
-            plan.quota_bytes.is_some_and(is_near_quota) || plan.memory_limit_bytes.is_some_and(is_near_limit);
-        self.members[m].may_have_been_full |= is_full;
-
         let state = process.node.state();
+        let has_room = |quota| 100 * state.kv.bytes() < DISARMING_PERCENT * quota;
+
         self.members[m].has_had_room_in_alarm |= state.alarms.contains(&(machines[m].id, Alarm::NoSpace))
-            && plan.quota_bytes.is_none_or(|quota| 100 * state.kv.bytes() < DISARMING_PERCENT * quota);
-
-        let quota_use = &mut self.runs[m].quota;
-        let may_refuse = is_full || process.node.state().has_alarm(Alarm::NoSpace);
-        if std::mem::replace(&mut quota_use.may_refuse, may_refuse) || may_refuse {
-            quota_use.refusing_until_ns = env.clock.now_ns;
-        }
-    }
-
-    /// Whether its member has been full or has known an alarm while a request was open.
-    pub(super) fn may_lack_space(&self, env: &Environment, op: usize) -> bool {
-        let Op { member, call, .. } = &env.history.ops[op];
-        let is_alarm = |entry: &LogEntry| matches!(entry.command, ModelCommand::NoSpace(_));
-
-        self.runs[*member].quota.refusing_until_ns >= call.at_ns
-            || env.history.log[self.arrival(env, op).applied as usize..].iter().any(is_alarm)
+            && env.plan.member(m).quota_bytes.is_none_or(has_room);
     }
 
     /// Checks a newly committed end of a NOSPACE alarm.
@@ -172,15 +152,23 @@ impl Checks {
         if !has_cause {
             env.fail(
                 "refusal",
-                format!("the alarm of {member:x} is disarmed without a request, and without room"),
+                "disarmed-with-cause",
+                format!(
+                    "the alarm of {member:x} ends unrequested, at {DISARMING_PERCENT} % of its quota or more"
+                ),
             );
         }
     }
 
     /// Checks a newly committed NOSPACE alarm.
-    pub fn check_space_alarm(&self, env: &mut Environment, machines: &Machines, member: MemberId) {
-        if !machines.number_of(member).is_some_and(|m| self.members[m].may_have_been_full) {
-            env.fail("refusal", format!("member {member:x} raises NOSPACE, but was never close to a quota"));
+    pub fn check_space_alarm(&mut self, env: &mut Environment, machines: &Machines, member: MemberId) {
+        self.has_had_space_alarm = true;
+
+        let plan = machines.number_of(member).map(|m| env.plan.member(m));
+        if plan.and_then(|plan| plan.quota_bytes.or(plan.memory_limit_bytes)).is_none() {
+            let what =
+                format!("member {member:x} raises NOSPACE, but has neither a quota nor a memory limit");
+            env.fail("refusal", "alarm-needs-limit", what);
         }
     }
 }

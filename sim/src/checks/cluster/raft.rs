@@ -112,7 +112,7 @@ impl Checks {
         let before = self.logs[m].last();
         let summary = match self.logs[m].take(frames, through, &env.history.log) {
             Ok(summary) => summary,
-            Err(why) => return env.fail("append", format!("m{m}: {why}")),
+            Err(why) => return env.fail("append", why.rule, format!("m{m}: {why}")),
         };
         let run = machines[m].run_number().expect("it is running");
         let epoch = machines[m].process.as_ref().expect("it is running").node.epoch();
@@ -141,7 +141,7 @@ impl Checks {
         let before = self.statuses[m];
         if before.leads && gauges.is_leader && gauges.term == before.term {
             let what = format!("m{m} leads in term {} and overwrites entries of its own", gauges.term);
-            env.fail("raft", what);
+            env.fail("raft", "leader-only-appends", what);
         }
     }
 
@@ -168,18 +168,27 @@ impl Checks {
         let before = std::mem::replace(&mut self.statuses[m], status);
         if status.term < before.term || status.committed < before.committed || status.applied < before.applied
         {
-            return env.fail("raft", format!("m{m} went back from {before:?} to {status:?}"));
+            return env.fail(
+                "raft",
+                "indexes-never-fall",
+                format!("m{m} went back from {before:?} to {status:?}"),
+            );
         }
         let version = process.node.state().version;
         let known = env.plan.member(m).state_version;
         if version > known {
             return env.fail(
                 "version",
+                "state-version-supported",
                 format!("m{m} supports state versions up to {known}, but has version {version}"),
             );
         }
         if status.applied > status.committed {
-            return env.fail("raft", format!("m{m} has applied beyond its commit index: {status:?}"));
+            return env.fail(
+                "raft",
+                "applied-within-commit",
+                format!("m{m} has applied beyond its commit index: {status:?}"),
+            );
         }
         if before.leads && status.leads && status.term == before.term && status.committed > before.committed {
             self.observe_commit(env, m, &status);
@@ -221,7 +230,7 @@ impl Checks {
                 "m{m} leads in term {} and commits entry {} of term {term}",
                 status.term, status.committed
             );
-            env.fail("raft", what);
+            env.fail("raft", "commits-own-term", what);
         }
     }
 
@@ -233,7 +242,15 @@ impl Checks {
             if index <= log.base().0 && index <= committed {
                 return;
             }
-            return env.fail("raft", format!("m{m} applied entry {index}, which is not in its log"));
+            return env.fail(
+                "raft",
+                "applied-from-log",
+                format!(
+                    "m{m} applied entry {index}, but its log has the entries {} to {}",
+                    log.base().0 + 1,
+                    log.last()
+                ),
+            );
         };
         if let Some(known) = env.history.log.get(index as usize - 1) {
             if !record.is(known) {
@@ -241,13 +258,14 @@ impl Checks {
                     "m{m} applied entry {index} of term {}, another member one of term {}",
                     record.term, known.term
                 );
-                env.fail("state_machine", what);
+                env.fail("state_machine", "same-entry-applied", what);
             }
             return;
         }
         if index != committed + 1 {
             return env.fail(
                 "raft",
+                "applied-in-order",
                 format!("m{m} applied entry {index}, but the last committed one is {committed}"),
             );
         }
@@ -256,8 +274,12 @@ impl Checks {
         // The first entries add the initial members, and every member has them from the start.
         let is_bootstrap = index <= env.plan.members.len() as u64 && record.kind == EntryKind::Conf;
         if !is_bootstrap && !self.is_kept_by_quorum(index, term) && !self.is_committed_by_force(index) {
-            let what = format!("m{m} applied entry {index} of term {term}, which no quorum has on disk");
-            return env.fail("durability", what);
+            let what = format!(
+                "m{m} applied entry {index} of term {term}, which only the members {:?} have on disk; voters are {:?}",
+                self.keepers(index, term),
+                self.configs.voters()
+            );
+            return env.fail("durability", "applied-on-quorum", what);
         }
         self.commit_entry(env, machines, m, index, record);
     }
@@ -288,7 +310,7 @@ impl Checks {
                 self.on_entry_committed(env, machines, index);
                 env.record(|| What::Committed { member: m, index });
             }
-            Err(why) => env.fail("append", format!("entry {index}: {why}")),
+            Err(why) => env.fail("append", "committed-entry-decodes", format!("entry {index}: {why}")),
         }
     }
 
@@ -357,8 +379,11 @@ impl Checks {
         message: &PeerMessage,
     ) {
         if !self.logs[m].is_booted() {
-            return env
-                .fail("durability", format!("m{m} sends {message:?} before its boot record is durable"));
+            return env.fail(
+                "durability",
+                "boot-record-before-send",
+                format!("m{m} sends {message:?} before its boot record is durable"),
+            );
         }
         self.check_change_written(env, m, message);
         let PeerMessage::Raft(raft_message) = message else { return };
@@ -366,6 +391,7 @@ impl Checks {
         if raft_message.from != machines[m].id.0 {
             return env.fail(
                 "raft",
+                "own-sender",
                 format!("m{m} sends a message with the sender {:x}: {raft_message:?}", raft_message.from),
             );
         }
@@ -377,7 +403,7 @@ impl Checks {
                 "m{m} sends in term {}, but {hard:?} is on its disk: {raft_message:?}",
                 raft_message.term
             );
-            return env.fail("durability", what);
+            return env.fail("durability", "term-on-disk", what);
         }
         match kind {
             MessageType::MsgAppend => {
@@ -413,7 +439,7 @@ impl Checks {
     pub fn observe_leader(&mut self, env: &mut Environment, m: usize, term: u64) {
         let known = *self.elections.leaders.entry(term).or_insert(m);
         if known != m {
-            env.fail("election", format!("m{known} and m{m} lead in term {term}"));
+            env.fail("election", "one-leader-per-term", format!("m{known} and m{m} lead in term {term}"));
         }
     }
 
@@ -421,13 +447,17 @@ impl Checks {
     pub fn observe_vote(&mut self, env: &mut Environment, m: usize, term: u64, to: u64) {
         let known = *self.elections.votes.entry((term, m)).or_insert(to);
         if known != to {
-            return env.fail("election", format!("m{m} votes for {known:x} and {to:x} in term {term}"));
+            return env.fail(
+                "election",
+                "one-vote-per-term",
+                format!("m{m} votes for {known:x} and {to:x} in term {term}"),
+            );
         }
         let hard = self.logs[m].durable_hard();
         let is_kept = hard.term.0 > term || (hard.term.0 == term && hard.vote == MemberId(to));
         if !is_kept {
             let what = format!("m{m} votes for {to:x} in term {term}, but {hard:?} is on its disk");
-            env.fail("durability", what);
+            env.fail("durability", "vote-on-disk", what);
         }
     }
 
@@ -437,10 +467,12 @@ impl Checks {
         let log = &self.logs[m];
         if message.term == log.newest_term() && !log.is_durable(message.index) {
             let what = format!(
-                "m{m} acknowledges entry {} in term {}, which is not on its disk",
-                message.index, message.term
+                "m{m} acknowledges entry {} in term {}, but its disk has only {} entries",
+                message.index,
+                message.term,
+                log.last_durable()
             );
-            env.fail("durability", what);
+            env.fail("durability", "acknowledged-on-disk", what);
         }
     }
 
@@ -457,7 +489,7 @@ impl Checks {
                  its own entry has term {:?}",
                 log.term_of(index)
             );
-            env.fail("election", what);
+            env.fail("election", "leader-completeness", what);
         }
     }
 
@@ -466,7 +498,7 @@ impl Checks {
         for a in 0..machines.len() {
             for b in 0..a {
                 if let Some(what) = self.logs[a].mismatch(&self.logs[b]) {
-                    return env.fail("log_matching", format!("m{a} and m{b}: {what}"));
+                    return env.fail("log_matching", "equal-prefixes", format!("m{a} and m{b}: {what}"));
                 }
             }
         }

@@ -27,6 +27,7 @@ pub fn check_skipped(
             if frame.hard.is_some() && disk.counts.damaged == 0 {
                 env.fail(
                     "work",
+                    "start-skips-replaced-log",
                     format!("m{m} reads {}, although {name} continues its checkpoint", segments[0]),
                 );
             }

@@ -36,7 +36,7 @@ impl Checks {
         if let Some(lagging) = lagging.and_then(|id| machines.number_of(id)) {
             let what =
                 format!("m{m} raises the state version to {version}, which m{lagging} never supported");
-            env.fail("version", what);
+            env.fail("version", "raised-when-all-support", what);
         }
     }
 
@@ -63,8 +63,10 @@ impl Checks {
         if let Some(m) = outdated.filter(|_| all_healthy) {
             env.fail(
                 "no_progress",
+                "state-version-after-faults",
                 format!(
-                    "all members support state version {STATE_VERSION}, but m{m} still uses an earlier one"
+                    "all members support state version {STATE_VERSION}, but m{m} uses {:?}",
+                    machines[m].process.as_ref().map(|process| process.node.state().version)
                 ),
             );
         }

@@ -6,6 +6,7 @@ use holdfast_core::raft::Payload;
 
 use super::{Checks, Turn};
 use crate::checks::history::RepeatFilter;
+use crate::checks::{Broken, broken};
 use crate::history::{Figures, Reported, SkippedEntries};
 use crate::oracle::model::ModelCommand;
 use crate::world::environment::Environment;
@@ -59,15 +60,15 @@ impl Checks {
                 && !matches!(entry.command, ModelCommand::Checkpoint { .. });
             has_report.push(!repeats.is_repeat(entry) && has_result);
         }
-        if let Err(what) =
+        if let Err(Broken { rule, what }) =
             self.match_reports(env, turn, before).and_then(|()| compare_figures(env, turn, before))
         {
-            env.fail("report", format!("m{m} {what}"));
+            env.fail("report", rule, format!("m{m} {what}"));
         }
     }
 
     /// Matches the outputs of a turn with the entries after `before`, from the last one back.
-    fn match_reports(&self, env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), String> {
+    fn match_reports(&self, env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), Broken> {
         let replayed = self.runs[turn.member].replayed;
         let has_report = |index: &u64| self.reportable.has_report.get(*index as usize - 1) == Some(&true);
         let mut indexes = (before + 1..=turn.gauges.applied).rev().filter(has_report);
@@ -75,21 +76,26 @@ impl Checks {
         for output in turn.outputs.iter().rev() {
             match output {
                 FurtherOutput::LeaseEnded(lease) if ended.is_some() => {
-                    return Err(format!("reports {lease:?} without its entry"));
+                    return Err(broken!("one-lease-per-entry", "reports {lease:?} without its entry"));
                 }
                 FurtherOutput::LeaseEnded(lease) => ended = Some(lease),
                 FurtherOutput::EntryApplied(entry) => {
-                    let index =
-                        indexes.next().ok_or_else(|| format!("reports one entry too many: {entry:?}"))?;
+                    let index = indexes.next().ok_or_else(|| {
+                        broken!("report-has-entry", "reports one entry too many: {entry:?}")
+                    })?;
                     // The first members are added again if the first write was lost.
                     if index <= replayed.applied && env.history.log[index as usize - 1].id.is_some() {
-                        return Err(format!("reports entry {index} again after a restart"));
+                        return Err(broken!(
+                            "no-report-after-restart",
+                            "reports entry {index} again after a restart"
+                        ));
                     }
                     let ended = ended.take();
                     let reported = || Reported { entry: entry.clone(), ended: ended.cloned() };
                     let first = env.history.reports.entry(index).or_insert_with(reported);
                     if first.entry != *entry || first.ended.as_ref() != ended {
-                        return Err(format!(
+                        return Err(broken!(
+                            "same-report-on-members",
                             "reports entry {index} as {:?}, another one as {first:?}",
                             reported()
                         ));
@@ -99,16 +105,17 @@ impl Checks {
             }
         }
         match (ended, indexes.next().filter(|index| *index > replayed.last)) {
-            (Some(lease), _) => Err(format!("reports {lease:?} without its entry")),
-            (None, Some(index)) => {
-                Err(format!("reports fewer entries than it has applied, from entry {index} on"))
-            }
+            (Some(lease), _) => Err(broken!("ended-lease-has-entry", "reports {lease:?} without its entry")),
+            (None, Some(index)) => Err(broken!(
+                "each-entry-reported",
+                "reports fewer entries than it has applied, from entry {index} on"
+            )),
             (None, None) => Ok(()),
         }
     }
 }
 
-fn compare_figures(env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), String> {
+fn compare_figures(env: &mut Environment, turn: &Turn<'_>, before: u64) -> Result<(), Broken> {
     let gauges = &turn.gauges;
     // Most turns apply nothing. A figure that changes without an entry is seen at the next tick.
     if turn.node.is_applying() || turn.node.is_loading() || (gauges.applied == before && !turn.has_tick) {
@@ -125,5 +132,9 @@ fn compare_figures(env: &mut Environment, turn: &Turn<'_>, before: u64) -> Resul
     if first == figures {
         return Ok(());
     }
-    Err(format!("reports {figures:?} after entry {}, but it was {first:?} before", gauges.applied))
+    Err(broken!(
+        "same-figures-on-members",
+        "reports {figures:?} after entry {}, but it was {first:?} before",
+        gauges.applied
+    ))
 }

@@ -20,18 +20,26 @@ impl Checks {
             let machine = &machines[m];
             let Some(process) = &machine.process else { continue };
             if let Some(file) = needless_file(env, machine, process) {
-                env.fail("leftover", format!("m{m} keeps the file {file}"));
+                env.fail("leftover", "no-needless-file", format!("m{m} keeps the file {file}"));
             }
             if let Some(what) = misjudged_log(env.plan.member(m), machine, process) {
-                env.fail("leftover", format!("m{m} {what}"));
+                env.fail("leftover", "log-files-as-known", format!("m{m} {what}"));
             }
             if let Some(revision) = compacted_record(process.node.state()) {
-                env.fail("leftover", format!("m{m} keeps a compacted record of revision {revision}"));
+                env.fail(
+                    "leftover",
+                    "no-compacted-record",
+                    format!(
+                        "m{m} keeps a record of revision {revision}, although it has compacted at {}",
+                        process.node.state().kv.compact_revision()
+                    ),
+                );
             }
             let others = process.node.state().members.iter().filter(|member| member.id != machine.id);
             if !others.map(|member| (&member.id, &member.peer_urls)).eq(&process.connected) {
                 env.fail(
                     "members",
+                    "connected-to-members",
                     format!("m{m} is connected to {:?}, not to its members", process.connected),
                 );
             }
@@ -99,7 +107,8 @@ fn misjudged_log(plan: &MemberPlan, machine: &Machine, process: &Process) -> Opt
     }
     // A spare file may have been under way when the last segments were reclaimed.
     let spare_count = files(".spare").count();
-    (spare_count > plan.layout.spares_max + 1).then(|| format!("keeps {spare_count} spare segments"))
+    (spare_count > plan.layout.spares_max + 1)
+        .then(|| format!("keeps {spare_count} spare segments, with `spares_max` {}", plan.layout.spares_max))
 }
 
 /// The revision of a record that no read can return, although its compaction has ended.

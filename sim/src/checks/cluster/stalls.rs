@@ -28,8 +28,12 @@ impl Checks {
             return;
         }
         if process.node.configuration().is_some_and(|(voters, _)| voters.len() > 1) {
-            let what = format!("m{m} leads although its disk has not returned for {ticks} ticks");
-            env.fail("stalled_leader", what);
+            let what = format!(
+                "m{m} leads although its disk has not returned for {ticks} ticks, more than two \
+                 election timeouts of {}",
+                env.plan.election_ticks_of(m)
+            );
+            env.fail("stalled_leader", "stalled-leader-steps-down", what);
         }
     }
 }

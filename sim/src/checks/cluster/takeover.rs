@@ -40,7 +40,11 @@ impl Takeover {
     pub fn observe(&mut self, env: &mut Environment, index: u64, entry: &mut LogEntry) {
         let Some(id) = entry.id else { return };
         if self.ids.contains(&(id, entry.run)) {
-            env.fail("takeover", format!("entry {index} repeats {id:?}, which etcd has applied"));
+            env.fail(
+                "takeover",
+                "no-repeat-of-etcd",
+                format!("entry {index} repeats {id:?}, which etcd has applied"),
+            );
         }
         let grant_of = |id| self.grants.get(&id).copied().unwrap_or(0);
         match &mut entry.command {
@@ -59,7 +63,11 @@ impl Takeover {
             return;
         }
         if self.is_committed {
-            env.fail("takeover", format!("etcd commits entry {index} after the takeover"));
+            env.fail(
+                "takeover",
+                "etcd-ends-at-takeover",
+                format!("etcd commits entry {index} after the takeover"),
+            );
         }
         self.ids.insert((id, entry.run));
         let is_login = matches!(entry.command, ModelCommand::Login { .. });
@@ -82,7 +90,7 @@ impl Checks {
             && runs_holdfast(m)
             && !memberships.any(|voters| is_quorum(voters, runs_holdfast))
         {
-            env.fail("takeover", format!("m{m} was elected with the vote of an etcd"));
+            env.fail("takeover", "no-vote-of-etcd", format!("m{m} was elected with the vote of an etcd"));
         }
     }
 }
@@ -96,7 +104,11 @@ pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
         _ => false,
     };
     if env.plan.member(m).runs_etcd && inputs.iter().any(has_own_command) {
-        env.fail("takeover", format!("m{m} runs etcd, and receives an entry of Holdfast"));
+        env.fail(
+            "takeover",
+            "no-entry-for-etcd",
+            format!("m{m} runs etcd, and receives an entry of Holdfast"),
+        );
     }
 }
 
@@ -121,6 +133,10 @@ pub fn check_passed(env: &mut Environment, message: &PeerMessage, is_to_etcd: bo
     };
     if is_passed != (is_for_leader == is_to_etcd) {
         let verb = if is_passed { "passes" } else { "drops" };
-        env.fail("takeover", format!("a connection to etcd {verb} {}", describe::peer_message(message)));
+        env.fail(
+            "takeover",
+            "direction-of-connection",
+            format!("a connection to etcd {verb} {}", describe::peer_message(message)),
+        );
     }
 }

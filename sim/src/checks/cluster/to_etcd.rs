@@ -14,6 +14,7 @@ use holdfast_core::state::{STATE_VERSION, State};
 use holdfast_core::to_etcd::{self, Conversion, Outcome, TranslatedEntry};
 use holdfast_core::wal::{Entry, EntryKind};
 
+use crate::checks::{Broken, broken};
 use crate::disk::SimDisk;
 use crate::rng::Rng;
 use crate::world::boot::recover_disk;
@@ -32,12 +33,12 @@ pub fn check_conversion(env: &mut Environment, m: usize, disk: &SimDisk) {
         return;
     };
 
-    if let Err(what) = convert(found, &mut rng) {
-        env.fail("recovery", format!("m{m} is converted for etcd, and {what}"));
+    if let Err(Broken { rule, what }) = convert(found, &mut rng) {
+        env.fail("recovery", rule, format!("m{m} is converted for etcd, and {what}"));
     }
 }
 
-fn convert(mut found: Found, rng: &mut Rng) -> Result<(), String> {
+fn convert(mut found: Found, rng: &mut Rng) -> Result<(), Broken> {
     let hard = found.log.hard;
     let last = found.log.entries.last().map_or((Term(0), LogIndex(0)), |entry| (entry.term, entry.index));
     let is_of_earlier_term = |(state, ..): &(State, _, _)| {
@@ -51,22 +52,25 @@ fn convert(mut found: Found, rng: &mut Rng) -> Result<(), String> {
     if conversion.hard.term <= hard.term
         && (conversion.hard.term, conversion.hard.vote) != (hard.term, hard.vote)
     {
-        return Err(format!("forgets {hard:?}"));
+        return Err(broken!("conversion-keeps-vote", "has {:?} instead of {hard:?}", conversion.hard));
     }
 
     let database = Restore::from_etcd(conversion.database(), conversion.state().versions.cluster);
     let mut etcd = with_history(database.expect("the state is valid"), conversion.state());
-    while let Some(translated) = conversion.next_entry().map_err(|error| error.to_string())? {
+    while let Some(translated) =
+        conversion.next_entry().map_err(|error| broken!("entry-is-translated", "{error}"))?
+    {
         let revision = etcd.kv.revision();
-        to_etcd::apply(&mut etcd, entry_of_etcd(translated)).map_err(|error| error.to_string())?;
+        to_etcd::apply(&mut etcd, entry_of_etcd(translated))
+            .map_err(|error| broken!("translated-entry-applies", "{error}"))?;
 
         if visible(&etcd, revision) != visible(conversion.state(), revision) {
-            return Err(format!("has other data after entry {}", etcd.applied));
+            return Err(broken!("conversion-keeps-data", "has other data after entry {}", etcd.applied));
         }
     }
 
     if !is_log_replaced && (etcd.applied_term, etcd.applied) < last {
-        return Err(format!("loses the entries after {}", etcd.applied));
+        return Err(broken!("conversion-keeps-entries", "has {} of its {} entries", etcd.applied, last.1));
     }
     Ok(())
 }

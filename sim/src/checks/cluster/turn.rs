@@ -50,14 +50,12 @@ impl Checks {
         if let Some(witness) = &mut run.witness {
             witness.before_turn(env, (now, machine.wall_ms(env)), inputs);
         }
-        if let Some(monitors) = &mut run.monitors {
-            monitors.on_inputs(env, m, &process.node, now, inputs);
+        if let Some(checks) = &mut run.process {
+            checks.on_inputs(env, m, &process.node, now, inputs);
         }
         for input in inputs {
-            self.runs[m].waits.on_input(now, input);
-            self.runs[m].pressure.on_input(now, input, self.load.request_bytes_max);
-            self.runs[m].deadlines.on_input(&process.node, now, input);
-            self.note_trouble_of_input(env, machines, m, input);
+            run.requests.on_input(env, now, input);
+            run.deadlines.on_input(&process.node, now, input);
         }
     }
 
@@ -98,16 +96,13 @@ impl Checks {
             return;
         }
         let turn = &self.turn(env, machines, m, effects);
-        self.note_pressure(env, turn);
 
         // A node that halts does not finish its turn.
         if effects.list.iter().any(|effect| matches!(effect, Effect::Halt { .. })) {
             return;
         }
         self.runs[m].wake_at = effects.wake_at;
-        self.note_troubles(env, machines, turn);
-        self.check_timeouts(env, machines, turn);
-        self.check_waits(env, turn);
+        self.check_reply_times(env, turn);
         self.check_deadlines(env, turn);
         self.check_reports(env, turn);
         self.check_notes(env, turn);
@@ -118,7 +113,7 @@ impl Checks {
         }
         self.check_timeline(env, turn);
         self.check_wake_up(env, turn);
-        self.check_monitors(env, machines, turn);
+        self.check_process(env, turn);
         self.note_holdings(env, machines, m);
     }
 
@@ -130,6 +125,7 @@ impl Checks {
         if run.is_needless && work.total() > 0 {
             env.fail(
                 "no_progress",
+                "work-asks-for-turn",
                 format!("m{} has not asked for a turn, but had {work:?} to do", turn.member),
             );
         }

@@ -20,11 +20,10 @@ use crate::oracle::model::ModelCommand;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
-/// The reads of one request may have this many times `work_max` in a turn: as a new and as a long read, and each slice
-/// may take twice its work, since it ends after a key.
+/// A budget for the reads of one request in a turn, as a multiple of `work_max`. `TurnWork` has two kinds of reads, and
+/// a slice may exceed its work by a key.
 const READ_BUDGETS: u64 = 4;
-
-/// How often a put may count its value or the previous one.
+/// A budget for how often a put counts its value or the previous one.
 const PUT_PASSES_MAX: u64 = 6;
 
 /// The last turn of a process.
@@ -100,25 +99,34 @@ impl Checks {
     pub fn check_work(&self, env: &mut Environment, m: usize) {
         let work_max = u64::from(env.plan.member(m).limits.work_max);
         let work = self.runs[m].last_turn.work;
+        // `TurnWork` states how many budgets each part has.
         let parts = [(work.applying, 1), (work.reading, 3), (work.watching, 1), (work.maintaining, 4)];
         if parts.into_iter().any(|(units, budgets)| units > budgets * work_max) {
-            return env
-                .fail("work", format!("m{m} does {work:?} in a turn, although `work_max` is {work_max}"));
+            let what =
+                format!("m{m} does {work:?} in a turn; its parts may have 1, 3, 1 and 4 times {work_max}");
+            return env.fail("work", "work-of-turn", what);
         }
         let status = self.statuses[m];
         // A snapshot has replaced the entries up to the start of the log.
         let first = status.applied_before.max(self.logs[m].base().0);
         let entries = env.history.log.get(first as usize..status.applied as usize);
+
         // Work that is counted too high would leave a member idle while entries wait.
         let is_put = |entry: &LogEntry| matches!(entry.command, ModelCommand::Request(Request::Put(_)));
+        let put_units_max = PUT_PASSES_MAX * (1 + self.load.request_bytes_max / BYTES_PER_UNIT);
         if let Some([entry]) = entries
             && is_put(entry)
             && status.applied == status.committed
             && !self.runs[m].last_turn.was_deleting
-            && work.applying > PUT_PASSES_MAX * (1 + self.load.request_bytes_max / BYTES_PER_UNIT)
+            && work.applying > put_units_max
         {
-            return env.fail("work", format!("m{m} counts {} units for one put", work.applying));
+            let what = format!(
+                "m{m} counts {} units for one put; the largest request allows {put_units_max}",
+                work.applying
+            );
+            return env.fail("work", "work-of-put", what);
         }
+
         // The first entry may have begun in an earlier turn, and the last one may cost more than was left.
         let Some([_, entries @ .., _]) = entries else { return };
         let length =
@@ -127,6 +135,7 @@ impl Checks {
         if units > work_max {
             env.fail(
                 "work",
+                "entries-of-turn",
                 format!("m{m} applies entries of {units} units in a turn, although `work_max` is {work_max}"),
             );
         }
@@ -163,13 +172,17 @@ impl Checks {
         if let Some(items) =
             result.as_ref().ok().map(copied_items).filter(|items| counted < key_units_max.min(*items))
         {
-            return env.fail("work", format!("m{m} counts {counted} units for a list of {items} items"));
+            return env.fail(
+                "work",
+                "list-is-counted",
+                format!("m{m} counts {counted} units for a list of {items} items"),
+            );
         }
         let turns = self.runs[m].last_turn.count - arrival.turn_count;
         if units > turns * READ_BUDGETS * work_max {
             let what =
                 format!("m{m} reads {units} units in {turns} turns, although `work_max` is {work_max}");
-            env.fail("work", what);
+            env.fail("work", "read-in-slices", what);
         }
     }
 
@@ -183,7 +196,12 @@ impl Checks {
         if chunk.number > 0 && chunk.bytes.len() as u64 > bytes_max {
             env.fail(
                 "work",
-                format!("m{m} sends a chunk of {} bytes, more than {bytes_max}", chunk.bytes.len()),
+                "snapshot-chunk-size",
+                format!(
+                    "m{m} sends a chunk of {} bytes, more than {bytes_max}: \
+                 `checkpoint_piece_bytes_max` and a record of {record_bytes}",
+                    chunk.bytes.len()
+                ),
             );
         }
     }
@@ -205,7 +223,11 @@ pub fn check_backup_chunk(env: &mut Environment, m: usize, result: &Result<Respo
     let bytes: usize =
         chunk.records.iter().rev().skip(1).map(|record| record.key.len() + record.value.len()).sum();
     if count > sizes.backup_records_max as usize || bytes >= sizes.backup_bytes_max as usize {
-        env.fail("work", format!("m{m} sends {count} records and over {bytes} bytes in a chunk of a backup"));
+        let what = format!(
+            "m{m} sends {count} records and over {bytes} bytes in a chunk; its limits are {} and {}",
+            sizes.backup_records_max, sizes.backup_bytes_max
+        );
+        env.fail("work", "backup-chunk-size", what);
     }
 }
 

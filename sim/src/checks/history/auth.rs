@@ -253,7 +253,7 @@ pub fn check(
                 "entry {position} names the user {:?}, but the client of {:?} sent {:?}, with entries {span:?} applied",
                 entry.by, op.request, op.credentials
             );
-            return Err(Violation { check: "identity", what, at: op.call });
+            return Err(Violation { check: "identity", rule: "entry-names-its-user", what, at: op.call });
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Where there is no fault, greedy clients cause no election, no early expiry, and no refusal of a modest client.
 //!
-//! No run may have an alarm without a reason (`world/refusals.rs`), so alarms need no rule here.
+//! No run may have an alarm without a reason (`cluster/quotas.rs`), so alarms need no rule here.
 
 use holdfast_core::request::{Request, Response};
 use holdfast_scenarios::is_unknown;
@@ -39,7 +39,12 @@ pub(super) fn check(
     if let Some(leadership) = history.leaderships.iter().skip(1).find(|leadership| is_calm(leadership.at.seq))
     {
         let what = format!("there is no fault, but an election for term {}", leadership.term);
-        return Err(Violation { check: "calm_election", what, at: leadership.at });
+        return Err(Violation {
+            check: "calm_election",
+            rule: "no-election-without-fault",
+            what,
+            at: leadership.at,
+        });
     }
     for op in history.ops.iter().filter(|op| is_calm(op.call.seq) && is_modest(&op.request)) {
         checked.modest += 1;
@@ -59,9 +64,12 @@ fn check_served(history: &History, op: &Op) -> Result<(), Violation> {
     let request = describe::request(&op.request);
     let seconds = took_ns as f64 / SECOND as f64;
     let result = result.map_or("nothing".to_owned(), describe::response);
-    let what =
-        format!("there is no fault, but m{} answers {request} after {seconds:.3} s with {result}", op.member);
-    Err(Violation { check: "calm_service", what, at })
+    let what = format!(
+        "there is no fault, but m{} answers {request} after {seconds:.3} s with {result}; it is due in {} s",
+        op.member,
+        RESPONSE_NS_MAX / SECOND
+    );
+    Err(Violation { check: "calm_service", rule: "modest-request-in-time", what, at })
 }
 
 /// A lease of the greedy client lasts for its TTL after each renewal that was sent, even if that has no response yet.
@@ -87,5 +95,5 @@ fn check_expiry(history: &History, applied_log: &AppliedLog, i: usize) -> Result
     let what = format!(
         "there is no fault, but lease {id} of {ttl} s expires {seconds:.3} s after a renewal was sent"
     );
-    Err(Violation { check: "calm_expiry", what, at: entry.seen })
+    Err(Violation { check: "calm_expiry", rule: "renewed-lease-stays", what, at: entry.seen })
 }

@@ -89,7 +89,7 @@ impl EntryMatcher<'_> {
             ),
             None => format!("m{} answers {request}: {result}, but the request is not in the log", op.member),
         };
-        Violation { check: "write", what, at: response.at }
+        Violation { check: "write", rule: "acknowledged-write-in-log", what, at: response.at }
     }
 }
 

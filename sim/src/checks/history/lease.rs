@@ -101,7 +101,12 @@ fn check_not_early(
                     renewal.call.at_ns as f64 / SECOND_NS,
                     renewal.answered.at_ns as f64 / SECOND_NS
                 );
-                return Err(Violation { check: "lease_early", what, at: entry.seen });
+                return Err(Violation {
+                    check: "lease_early",
+                    rule: "lease-lasts-its-ttl",
+                    what,
+                    at: entry.seen,
+                });
             }
         }
     }
@@ -145,7 +150,12 @@ fn check_remaining_ttls(
                     i + 1,
                     least_ns / SECOND_NS
                 );
-                return Err(Violation { check: "lease_checkpoint", what, at: entry.seen });
+                return Err(Violation {
+                    check: "lease_checkpoint",
+                    rule: "recorded-ttl",
+                    what,
+                    at: entry.seen,
+                });
             }
         }
     }
@@ -195,7 +205,7 @@ fn check_remaining(history: &History, renewals: &[Renewal]) -> Result<(), Violat
                 "lease {id} of {granted_ttl} s has a remaining TTL of {ttl} s, which must be between \
                  {minimum:?} and {limit}"
             );
-            return Err(Violation { check: "lease_remaining", what, at: response.at });
+            return Err(Violation { check: "lease_remaining", rule: "reported-ttl", what, at: response.at });
         }
     }
     Ok(())
@@ -235,12 +245,15 @@ fn check_on_time(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
                 && !is_over
         });
         let transfers_ns = transfers.count() as f64 * history.bounds.election_ns as f64;
-        if ended.at_ns as f64 > due_ns + EXPIRY_NS + transfers_ns + history.bounds.backlog_ns as f64 {
+        let end_ns_max = due_ns + EXPIRY_NS + transfers_ns + history.bounds.backlog_ns as f64;
+        if ended.at_ns as f64 > end_ns_max {
             let what = format!(
-                "lease {id} of {ttl} s ended {:.1} s after its last renewal or the last election (entry {until})",
-                (ended.at_ns - renewed_ns) as f64 / SECOND_NS
+                "lease {id} of {ttl} s ended {:.1} s after its last renewal or the last election (entry {until}); \
+                 its TTL, elections, transfers and other leases allow {:.1} s",
+                (ended.at_ns - renewed_ns) as f64 / SECOND_NS,
+                (end_ns_max - renewed_ns as f64) / SECOND_NS
             );
-            return Err(Violation { check: "lease_late", what, at: ended });
+            return Err(Violation { check: "lease_late", rule: "lease-ends-on-time", what, at: ended });
         }
     }
     Ok(())
@@ -281,10 +294,17 @@ fn check_expired(history: &History, applied_log: &AppliedLog) -> Result<(), Viol
         let age_ns = history.end.at_ns.saturating_sub(last_renewal.at_ns) as f64;
         if age_ns > limit {
             let what = format!(
-                "lease {id} of {ttl} s still exists {:.1} s after its last renewal",
-                age_ns / SECOND_NS
+                "lease {id} of {ttl} s still exists {:.1} s after its last renewal; its TTL and \
+                 the recovery allow {:.1} s",
+                age_ns / SECOND_NS,
+                limit / SECOND_NS
             );
-            return Err(Violation { check: "lease_late", what, at: history.end });
+            return Err(Violation {
+                check: "lease_late",
+                rule: "lease-ends-after-faults",
+                what,
+                at: history.end,
+            });
         }
     }
     Ok(())

@@ -60,7 +60,12 @@ fn check_not_growing(history: &History, records: &Records<'_>) -> Result<(), Vio
                     "lease {id} had {} s left in term {}, and has {} s in term {} without a renewal",
                     before.left_s, before.entry.term, after.left_s, after.entry.term
                 );
-                return Err(Violation { check: "lease_checkpoint", what, at: after.entry.seen });
+                return Err(Violation {
+                    check: "lease_checkpoint",
+                    rule: "recorded-ttl-never-grows",
+                    what,
+                    at: after.entry.seen,
+                });
             }
         }
     }
@@ -95,9 +100,11 @@ fn check_recorded(
         let last = records.get(&(id, from)).and_then(|records| records.last());
         if ended.at_ns > since_ns + due_ns && last.is_none_or(|last| last.entry.seen.at_ns < since_ns) {
             let seconds = (ended.at_ns - since_ns) as f64 / SECOND as f64;
-            let what =
-                format!("the leader has not recorded the remaining time of lease {id} for {seconds:.1} s");
-            return Err(Violation { check: "lease_checkpoint", what, at: ended });
+            let what = format!(
+                "the leader has not recorded the remaining time of lease {id} for {seconds:.1} s; an \
+                 interval of {interval_ns} ns allows {due_ns} ns"
+            );
+            return Err(Violation { check: "lease_checkpoint", rule: "ttl-is-recorded", what, at: ended });
         }
     }
     Ok(())

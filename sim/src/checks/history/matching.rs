@@ -198,13 +198,13 @@ fn check_owners(
             ModelCommand::Request(_) if is_mixed && is_refused(applied_log, i) => {}
             ModelCommand::Request(request) => {
                 let what = format!("entry {} belongs to no request, or to a refused one: {request:?}", i + 1);
-                return Err(Violation { check: "write", what, at: entry.seen });
+                return Err(Violation { check: "write", rule: "entry-has-request", what, at: entry.seen });
             }
             // If users change during a login, its entry is refused and the login is proposed again.
             ModelCommand::Login { .. } if is_refused(applied_log, i) => {}
             ModelCommand::Login { user, .. } => {
                 let what = format!("entry {} creates a token for {user} without a login request", i + 1);
-                return Err(Violation { check: "write", what, at: entry.seen });
+                return Err(Violation { check: "write", rule: "token-has-login", what, at: entry.seen });
             }
             ModelCommand::Nothing
             | ModelCommand::NoSpace(_)

@@ -164,7 +164,7 @@ fn check_allowed(
         return Ok(());
     }
     let what = format!("{:?} became entry {}, but too few members had started", request.op.request, i + 1);
-    Err(Violation { check: "strict", what, at: response.at })
+    Err(Violation { check: "strict", rule: "enough-voters-started", what, at: response.at })
 }
 
 /// Checks a refusal that was given before anything was proposed.
@@ -207,7 +207,7 @@ fn check_refusal(
         "the response to {:?} is {:?}, which neither an entry nor a rule explains",
         op.request, response.result
     );
-    Err(Violation { check: "members", what, at: response.at })
+    Err(Violation { check: "members", rule: "change-response", what, at: response.at })
 }
 
 /// Whether peer URLs are invalid. They need the scheme http or https, a host and a port, and nothing else. The workload
@@ -247,7 +247,7 @@ fn check_owners(
             && !is_repeated_promotion(change, entry.seen.seq)
         {
             let what = format!("entry {} belongs to no request, or to a refused one: {change:?}", i + 1);
-            return Err(Violation { check: "members", what, at: entry.seen });
+            return Err(Violation { check: "members", rule: "change-has-request", what, at: entry.seen });
         }
     }
     Ok(())
@@ -278,7 +278,7 @@ fn check_handover(
         Ok(())
     } else {
         let what = format!("the response to {:?} is {:?}", op.request, response.result);
-        Err(Violation { check: "handover", what, at: response.at })
+        Err(Violation { check: "handover", rule: "transfer-response", what, at: response.at })
     }
 }
 

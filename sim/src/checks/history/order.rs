@@ -14,7 +14,7 @@ use super::hashes::{Formula, Formulas};
 use super::matching::{LogPositions, goes_through_log, is_overload};
 use super::members::is_about_members;
 use super::{AppliedLog, Checked, auth};
-use crate::checks::Violation;
+use crate::checks::{Violation, broken};
 use crate::describe;
 use crate::history::{History, Op, RecordedResponse, StreamMessage};
 use crate::oracle::auth::EntryUser;
@@ -168,7 +168,7 @@ fn check_after(history: &History, positions: &LogPositions, o: usize, floor: usi
                 op.member,
                 describe::request(&op.request)
             );
-            Err(Violation { check: "real_time", what, at: op.call })
+            Err(Violation { check: "real_time", rule: "write-after-acknowledged", what, at: op.call })
         }
         _ => Ok(()),
     }
@@ -183,7 +183,7 @@ fn position_of_read(
     floor: Floor,
     checked: &mut Checked,
 ) -> Result<usize, Violation> {
-    // `world/downgrades.rs` checks the responses about downgrades.
+    // `cluster/downgrades.rs` checks the responses about downgrades.
     let is_downgrade = matches!(op.request, Request::Downgrade { .. });
     if is_about_members(&op.request) || is_downgrade || response.result == Err(Status::NotSupportedForLearner)
     {
@@ -222,23 +222,30 @@ fn wrong_read(
     let request = describe::request(&op.request);
     let actual = describe::response(&response.result);
     let last = model.position().min(response.applied as usize);
-    let what = if floor > last {
-        format!(
+    let broken = if floor > last {
+        broken!(
+            "read-after-acknowledged",
             "m{} answers {request} with entry {last} applied, but entry {floor} had been acknowledged",
             op.member
         )
     } else if span.is_empty() {
         let now = model.at(floor).revision();
         let at = response.revision().unwrap_or_default();
-        format!(
+        broken!(
+            "revision-of-read",
             "m{} answers {request} at revision {at}: {actual}; but revision {now} had been acknowledged",
             op.member
         )
     } else {
         let expected = expected_response(&model.at(*span.start()), op);
-        format!("the response to {:?} is {:?}, must be {expected}", op.request, response.result)
+        broken!(
+            "read-matches-model",
+            "the response to {:?} is {:?}, must be {expected}",
+            op.request,
+            response.result
+        )
     };
-    Violation { check: "read", what, at: response.at }
+    broken.into_violation("read", response.at)
 }
 
 /// The position of a request that is, or must be, refused: as invalid, for overload, or for missing permission. `None`:
@@ -263,7 +270,7 @@ fn position_of_refused(
             Err(Status::NoSpace) if may_be_unknown(history, op, Status::NoSpace) => Ok(NO_POSITION),
             ref actual => {
                 let what = format!("{:?} must be refused with {status:?}, not {actual:?}", op.request);
-                Err(Violation { check: "refusal", what, at: response.at })
+                Err(Violation { check: "refusal", rule: "invalid-request-refused", what, at: response.at })
             }
         });
     }
@@ -321,7 +328,7 @@ fn position_of_refusal(
             "{:?} by {:?} was refused with {status:?}, which is wrong at all entries from {low} to {high}",
             op.request, op.credentials
         );
-        Violation { check: "permission", what, at: response.at }
+        Violation { check: "permission", rule: "denial-has-cause", what, at: response.at }
     })
 }
 
@@ -367,7 +374,7 @@ fn position_of_query(
             "the response to {:?} is {:?}, must be similar to {expected}",
             op.request, response.result
         );
-        Violation { check: "read", what, at: response.at }
+        Violation { check: "read", rule: "lease-response", what, at: response.at }
     })
 }
 
@@ -515,5 +522,5 @@ fn check_hash(
     }
     let what =
         format!("the response to {:?} is {:?}, but the hash must be {known}", op.request, response.result);
-    Err(Violation { check: "hash_kv", what, at: response.at })
+    Err(Violation { check: "hash_kv", rule: "predicted-hash", what, at: response.at })
 }

@@ -25,7 +25,7 @@ pub(super) fn check(history: &History, applied_log: &AppliedLog) -> Result<(), V
                 "the report of entry {index} is wrong about {part}: {reported:?} for {:?}",
                 entry.command
             );
-            return Err(Violation { check: "report", what, at: entry.seen });
+            return Err(Violation { check: "report", rule: "report-matches-model", what, at: entry.seen });
         }
     }
     check_figures(history, &applied_log.model)
@@ -165,7 +165,7 @@ fn check_figures(history: &History, model: &Model) -> Result<(), Violation> {
         if let Some(figures) = history.figures.get(&(position as u64)).filter(|figures| **figures != expected)
         {
             let what = format!("a member reports {figures:?} after entry {position}, not {expected:?}");
-            return Err(Violation { check: "report", what, at: entry.seen });
+            return Err(Violation { check: "report", rule: "figures-match-model", what, at: entry.seen });
         }
     }
     Ok(())

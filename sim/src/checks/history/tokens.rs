@@ -12,7 +12,8 @@ use crate::oracle::auth::EntryUser;
 
 const SECOND_NS: f64 = 1e9;
 
-/// A member waits at least so long for the entry of a token, by its own clock.
+/// A request waits at least so long for the entry of its token, by the clock of its member.
+/// Source: etcd 3.7.4 server/config/config.go (ReqTimeout).
 const PATIENCE_NS: f64 = 5e9;
 
 pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) -> Result<(), Violation> {
@@ -33,7 +34,7 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
             && !has_lost_patience(history, arrived, response.at)
         {
             let what = format!("m{} ignores the valid token of {:?}", op.member, op.request);
-            return Err(Violation { check: "permission", what, at: response.at });
+            return Err(Violation { check: "permission", rule: "token-not-ignored", what, at: response.at });
         }
         let end = applied_log.model.position().min(response.applied as usize);
         if response.result.is_err() || !needs_user(applied_log, op, *own_floor, end) {
@@ -50,7 +51,7 @@ pub fn check(history: &History, applied_log: &AppliedLog, own_floors: &[usize]) 
                 idle_ns / SECOND_NS,
                 history.bounds.token_ttl_ns as f64 / SECOND_NS
             );
-            return Err(Violation { check: "permission", what, at: response.at });
+            return Err(Violation { check: "permission", rule: "idle-token-expires", what, at: response.at });
         }
     }
     Ok(())
@@ -108,7 +109,7 @@ pub(super) fn check_refusal(
         period.from,
         (valid_until_ns - at.at_ns) as f64 / SECOND_NS
     );
-    Err(Violation { check: "permission", what, at })
+    Err(Violation { check: "permission", rule: "token-lasts-its-ttl", what, at })
 }
 
 /// Whether a request without credentials is refused at every position that its member can have had.

@@ -1,11 +1,13 @@
 //! Compares watches with the events of the log: ordered, unique, without gaps, whole revisions, and correct progress
 //! notifications. A member that has no work left has delivered all events to the streams that are read.
 
+mod watcher;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use holdfast_core::base::{KeyRange, WatchId};
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{StreamOp, WatchCreate, WatchResponse};
 use holdfast_core::request::{Credentials, RangeRequest, Request};
 use holdfast_core::status::Status;
 use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
@@ -13,10 +15,11 @@ use holdfast_core::watch::WATCHER_WITHOUT_MEMORY;
 use super::progress::RunProgress;
 use super::tokens::{Refusal, check_refusal, has_lost_patience};
 use super::{AppliedLog, Checked, auth};
-use crate::checks::Violation;
+use crate::checks::{Broken, Violation, broken};
 use crate::history::{History, Lull, Moment, Stream, StreamMessage};
 use crate::oracle::model::View;
-use crate::oracle::store::{Change, Store};
+use crate::oracle::store::Change;
+use watcher::{Watcher, may_be_missing};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -31,20 +34,6 @@ const PERMISSION_REFUSALS: [(Status, &str); 4] = [
     (Status::InvalidAuthToken, "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"),
     (Status::PermissionDenied, "rpc error: code = PermissionDenied desc = etcdserver: permission denied"),
 ];
-
-/// A watcher, as its client sees it.
-struct Watcher {
-    range: KeyRange,
-    create: WatchCreate,
-    /// Every matching event before this revision has been delivered.
-    next: i64,
-    /// Cancelled by a compaction, and not by the client.
-    is_compacted: bool,
-    /// It lacks no event before this revision, although its client may not know that.
-    complete_before: i64,
-    /// When the last message for this watcher arrived, in ns.
-    received_ns: u64,
-}
 
 /// A request on a stream to which the member must respond, in this order.
 enum Control {
@@ -99,20 +88,16 @@ pub fn check(history: &History, applied_log: &AppliedLog, checked: &mut Checked)
                     checker.on_delivery(response, &context)
                 }
             };
-            step.map_err(|what| Violation { check: "watch", what, at: *at })?;
+            step.map_err(|broken| broken.into_violation("watch", *at))?;
         }
         lulls.try_for_each(|lull| checker.on_lull(lull))?;
         // A member that was removed, but has not learned of it, cannot send news.
         let end = applied_log.model.at(applied_log.model.position());
         if history.ids.get(stream.member).is_none_or(|id| end.member_table().get(*id).is_some()) {
             let period = UndisturbedPeriod::of(history, stream);
-            checker.check_progress(&period).map_err(|what| Violation {
-                check: "watch",
-                what,
-                at: history.end,
-            })?;
+            checker.check_progress(&period).map_err(|broken| broken.into_violation("watch", history.end))?;
         }
-        checker.finish(stream).map_err(|what| Violation { check: "watch", what, at: history.end })?;
+        checker.finish(stream).map_err(|broken| broken.into_violation("watch", history.end))?;
     }
     Ok(())
 }
@@ -185,19 +170,31 @@ impl StreamChecker<'_> {
                 |change: &&Change| watcher.covers(change) && !may_be_missing(&model.store, change, &view);
             if let Some(change) = changes.find(is_due) {
                 let what = format!("watch {id} is read and its member is idle, but it lacks {change:?}");
-                return Err(Violation { check: "watch", what, at: lull.at });
+                return Err(Violation {
+                    check: "watch",
+                    rule: "idle-member-has-delivered",
+                    what,
+                    at: lull.at,
+                });
             }
             watcher.complete_before = view.revision() + 1;
         }
         Ok(())
     }
 
-    fn on_delivery(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
+    fn on_delivery(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), Broken> {
         if response.revision > context.view.revision() {
-            return Err(format!("{response:?} is ahead of revision {}", context.view.revision()));
+            return Err(broken!(
+                "revision-is-applied",
+                "{response:?} is ahead of revision {}",
+                context.view.revision()
+            ));
         }
         if !response.canceled && (response.compact_revision != 0 || !response.cancel_reason.is_empty()) {
-            return Err(format!("{response:?} has a cancel reason, but does not cancel the watch"));
+            return Err(broken!(
+                "reason-only-with-cancel",
+                "{response:?} has a cancel reason, but does not cancel the watch"
+            ));
         }
         self.check_term(response, context)?;
         if response.created {
@@ -214,24 +211,29 @@ impl StreamChecker<'_> {
     }
 
     /// The term in a header exists, and is not before the term of the entry that made the revision in the header.
-    fn check_term(&self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
+    fn check_term(&self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), Broken> {
         let model = &self.applied_log.model;
         let first = model.positions_of(response.revision).map_or(0, |(first, _)| first);
         let term = |position: usize| model.at(position.min(context.view.position)).header().raft_term;
         if (term(first)..=term(context.view.position)).contains(&response.raft_term) {
             Ok(())
         } else {
-            Err(format!("{response:?} has a term in which this revision did not exist"))
+            Err(broken!(
+                "term-of-response",
+                "{response:?} must have a term from {} to {}",
+                term(first),
+                term(context.view.position)
+            ))
         }
     }
 
-    fn on_created(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
+    fn on_created(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), Broken> {
         self.skip_unanswered_cancels()?;
         let Some(Control::Create(create, at)) = self.controls.pop_front() else {
-            return Err(format!("{response:?} responds to no create request"));
+            return Err(broken!("created-on-request", "{response:?} responds to no create request"));
         };
         if !response.events.is_empty() {
-            return Err(format!("{response:?} must not contain events"));
+            return Err(broken!("created-without-events", "{response:?} must not contain events"));
         }
         self.has_missed_entry |= matches!(self.credentials, Credentials::Token(_))
             && has_lost_patience(self.history, at, context.at);
@@ -240,40 +242,38 @@ impl StreamChecker<'_> {
             create.start_revision >= 0 && self.check_permission(&create, at, response, context)?;
         if is_refused {
             let is_complete = response.watch_id == WatchId(-1) && response.compact_revision == 0;
-            return if is_complete { Ok(()) } else { Err(format!("{response:?} is a malformed refusal")) };
+            return if is_complete {
+                Ok(())
+            } else {
+                Err(broken!("form-of-denial", "{response:?} is a malformed refusal"))
+            };
         }
-        let refusal = if create.start_revision < 0 {
-            Some(COMPACTED)
-        } else if range.is_empty() {
-            Some(EMPTY_RANGE)
-        } else if response.cancel_reason == WATCHER_WITHOUT_MEMORY {
-            // A monitor checks the reason.
-            Some(WATCHER_WITHOUT_MEMORY)
-        } else if create.watch_id.0 != 0 && self.watchers.contains_key(&create.watch_id.0) {
-            // The id of a watch that only a compaction cancelled may count as in use or not.
-            let is_compacted = self.watchers[&create.watch_id.0].is_compacted;
-            (!is_compacted || response.canceled).then_some(DUPLICATE_ID)
-        } else {
-            None
-        };
-        if let Some(reason) = refusal {
+        if let Some(reason) = self.refusal(&create, response) {
             // `on_delivery` has checked that only a canceled watch has a reason.
             let is_right = response.watch_id == WatchId(-1)
                 && response.cancel_reason == reason
                 && response.compact_revision == 0;
-            return if is_right { Ok(()) } else { Err(format!("{response:?} must be a refusal: {reason}")) };
+            return if is_right {
+                Ok(())
+            } else {
+                Err(broken!("refusal-of-watch", "{response:?} must be a refusal: {reason}"))
+            };
         }
         let id = response.watch_id.0;
         let allowed = self.allowed_ids(&create);
         if response.canceled || !allowed.contains(&id) {
-            return Err(format!("{response:?} must create one of watches {allowed:?} for {create:?}"));
+            return Err(broken!(
+                "watch-id",
+                "{response:?} must create one of watches {allowed:?} for {create:?}"
+            ));
         }
         if create.watch_id.0 == 0 {
             self.next_auto_id = id + 1;
         }
         let known = self.applied_log.model.at(context.applied_before(at)).revision();
         if response.revision < known {
-            return Err(format!(
+            return Err(broken!(
+                "created-at-applied-revision",
                 "{response:?} is older than revision {known}, which the member had already applied"
             ));
         }
@@ -292,6 +292,24 @@ impl StreamChecker<'_> {
         Ok(())
     }
 
+    /// The reason with which a permitted watch must be refused, if there is one.
+    fn refusal(&self, create: &WatchCreate, response: &WatchResponse) -> Option<&'static str> {
+        if create.start_revision < 0 {
+            Some(COMPACTED)
+        } else if range_of(create).is_empty() {
+            Some(EMPTY_RANGE)
+        } else if response.cancel_reason == WATCHER_WITHOUT_MEMORY {
+            // `process::streams` checks the reason.
+            Some(WATCHER_WITHOUT_MEMORY)
+        } else if create.watch_id.0 != 0 && self.watchers.contains_key(&create.watch_id.0) {
+            // The id of a watch that only a compaction cancelled may count as in use or not.
+            let is_compacted = self.watchers[&create.watch_id.0].is_compacted;
+            (!is_compacted || response.canceled).then_some(DUPLICATE_ID)
+        } else {
+            None
+        }
+    }
+
     /// A watch needs permission to read its whole range, at some position between what the member had applied when the
     /// request arrived and what it had applied at its response. True: the watch was refused, and correctly.
     fn check_permission(
@@ -300,7 +318,7 @@ impl StreamChecker<'_> {
         at: Moment,
         response: &WatchResponse,
         context: &DeliveryContext<'_>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Broken> {
         let model = &self.applied_log.model;
         let known = context.applied_before(at);
         let mut span = known..=context.view.position;
@@ -317,7 +335,7 @@ impl StreamChecker<'_> {
                     let applied = context.view.position as u64;
                     let refusal = Refusal { run: context.run, arrived: at, at: context.at, applied };
                     check_refusal(self.history, self.applied_log, token, refusal)
-                        .map_err(|wrong| wrong.what)?;
+                        .map_err(|wrong| Broken { rule: wrong.rule, what: wrong.what })?;
                 }
                 is_token && span.any(|position| model.accounts_at(position).is_enabled)
             }
@@ -332,7 +350,8 @@ impl StreamChecker<'_> {
         if is_right {
             Ok(reason.is_some())
         } else {
-            Err(format!(
+            Err(broken!(
+                "permission-of-watch",
                 "{response:?} is wrong for {create:?} with the permissions of {:?}",
                 self.credentials
             ))
@@ -355,11 +374,14 @@ impl StreamChecker<'_> {
 
     /// Skips cancel requests without a response: for an unknown id there is none, and for a watch that a compaction
     /// ended it is optional.
-    fn skip_unanswered_cancels(&mut self) -> Result<(), String> {
+    fn skip_unanswered_cancels(&mut self) -> Result<(), Broken> {
         while let Some(Control::Cancel(id)) = self.controls.front() {
             match self.watchers.get(&id.0) {
                 Some(watcher) if !watcher.is_compacted => {
-                    return Err(format!("the cancel request for watch {id} got no response"));
+                    return Err(broken!(
+                        "cancel-is-answered",
+                        "the cancel request for watch {id} got no response"
+                    ));
                 }
                 _ => {
                     self.watchers.remove(&id.0);
@@ -370,7 +392,7 @@ impl StreamChecker<'_> {
         Ok(())
     }
 
-    fn on_canceled(&mut self, response: &WatchResponse) -> Result<(), String> {
+    fn on_canceled(&mut self, response: &WatchResponse) -> Result<(), Broken> {
         while let Some(Control::Cancel(id)) = self.controls.front() {
             let is_this_watch = *id == response.watch_id;
             let watcher = self.watchers.remove(&id.0);
@@ -381,26 +403,29 @@ impl StreamChecker<'_> {
                 _ => {}
             }
         }
-        Err(format!("{response:?} responds to no cancel request"))
+        Err(broken!("canceled-on-request", "{response:?} responds to no cancel request"))
     }
 
     fn on_compacted(
         &mut self,
         response: &WatchResponse,
         context: &DeliveryContext<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Broken> {
         let watcher = self.watchers.get_mut(&response.watch_id.0).filter(|watcher| !watcher.is_compacted);
-        let Some(watcher) = watcher else { return Err(format!("{response:?} is for an unknown watch")) };
+        let Some(watcher) = watcher else {
+            return Err(broken!("compacted-watch-exists", "{response:?} is for an unknown watch"));
+        };
         let compact = response.compact_revision;
         if compact > context.view.compact_revision() || watcher.next >= compact {
-            return Err(format!(
+            return Err(broken!(
+                "canceled-only-if-compacted",
                 "{response:?}: compacted at {}, the watch is at {}",
                 context.view.compact_revision(),
                 watcher.next
             ));
         }
         if response.revision != 0 || !response.cancel_reason.is_empty() {
-            return Err(format!("{response:?} has a revision or a reason"));
+            return Err(broken!("form-of-compaction", "{response:?} has a revision or a reason"));
         }
         watcher.is_compacted = true;
         Ok(())
@@ -408,7 +433,7 @@ impl StreamChecker<'_> {
 
     /// A watch with `progress_notify` that has received everything is notified at every interval. Only the silence
     /// before the end of the stream needs checking: a lost timer never fires again.
-    fn check_progress(&mut self, period: &UndisturbedPeriod) -> Result<(), String> {
+    fn check_progress(&mut self, period: &UndisturbedPeriod) -> Result<(), Broken> {
         let reached = self.applied_log.model.at(period.committed).revision();
         let end = self.applied_log.model.at(self.applied_log.model.position()).revision();
         for (id, watcher) in &self.watchers {
@@ -422,17 +447,21 @@ impl StreamChecker<'_> {
             let has_all = || watcher.expected(&self.applied_log.model.store, end).next().is_none();
             if silent_ns > period.silence_ns && has_all() {
                 let seconds = silent_ns as f64 / 1e9;
-                return Err(format!("watch {id} with progress_notify received nothing for {seconds:.1} s"));
+                return Err(broken!(
+                    "progress-at-interval",
+                    "watch {id} with progress_notify received nothing for {seconds:.1} s; its interval allows {:.1} s",
+                    period.silence_ns as f64 / 1e9
+                ));
             }
         }
         Ok(())
     }
 
-    fn on_progress(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
+    fn on_progress(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), Broken> {
         self.checked.progress += 1;
         if response.watch_id == WatchId(-1) {
             if self.progress_requested == 0 || self.watchers.is_empty() {
-                return Err(format!("{response:?} was not requested"));
+                return Err(broken!("progress-on-request", "{response:?} was not requested"));
             }
             self.progress_requested -= 1;
             let store = &self.applied_log.model.store;
@@ -443,16 +472,21 @@ impl StreamChecker<'_> {
                 watcher.received_ns = context.at.at_ns;
                 watcher.on_progress(&self.applied_log.model.store, response, context)
             }
-            _ => Err(format!("{response:?} is for a watch without progress_notify")),
+            _ => Err(broken!(
+                "progress-only-if-notified",
+                "{response:?} is for a watch without progress_notify"
+            )),
         }
     }
 
-    fn on_events(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), String> {
+    fn on_events(&mut self, response: &WatchResponse, context: &DeliveryContext<'_>) -> Result<(), Broken> {
         let watcher = self.watchers.get_mut(&response.watch_id.0).filter(|watcher| !watcher.is_compacted);
-        let Some(watcher) = watcher else { return Err(format!("{response:?} is for an unknown watch")) };
+        let Some(watcher) = watcher else {
+            return Err(broken!("events-for-known-watch", "{response:?} is for an unknown watch"));
+        };
         let last = response.events.iter().map(|event| event.kv.mod_revision).max().unwrap_or(0);
         if last > response.revision || response.fragment != watcher.create.fragment {
-            return Err(format!("{response:?} has a wrong revision or fragment flag"));
+            return Err(broken!("header-of-events", "{response:?} has a wrong revision or fragment flag"));
         }
         let store = &self.applied_log.model.store;
         watcher.received_ns = context.at.at_ns;
@@ -462,116 +496,31 @@ impl StreamChecker<'_> {
     }
 
     /// If the run ended without faults for long enough, everything due on the stream must have arrived.
-    fn finish(mut self, stream: &Stream) -> Result<(), String> {
+    fn finish(mut self, stream: &Stream) -> Result<(), Broken> {
         if !stream.stays_open {
             return Ok(());
         }
         self.skip_unanswered_cancels()?;
         if !self.controls.is_empty() {
-            return Err(format!("{} requests on the stream got no response", self.controls.len()));
+            return Err(broken!(
+                "requests-are-answered",
+                "{} requests on the stream got no response",
+                self.controls.len()
+            ));
         }
         let end = self.applied_log.model.at(self.applied_log.model.position());
         for (id, watcher) in &self.watchers {
             let missing = watcher.expected(&self.applied_log.model.store, end.revision()).next();
             if let Some(change) = missing.filter(|_| !watcher.is_compacted) {
-                return Err(format!("watch {id} never received {change:?}, it is at {}", watcher.next));
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Watcher {
-    /// The changes to deliver, from the watch's next revision up to `through`.
-    fn expected<'a>(&'a self, store: &'a Store, through: i64) -> impl Iterator<Item = &'a Change> {
-        (self.next..=through)
-            .flat_map(|revision| store.changes(revision))
-            .filter(|change| self.covers(change))
-    }
-
-    fn covers(&self, change: &Change) -> bool {
-        let is_filtered = match change.kind {
-            EventKind::Put => self.create.no_put,
-            EventKind::Delete => self.create.no_delete,
-        };
-        !is_filtered && self.range.contains(&change.kv.key)
-    }
-
-    /// Takes a batch of whole revisions that ends with revision `last`.
-    fn take(
-        &mut self,
-        store: &Store,
-        events: &[Event],
-        last: i64,
-        context: &DeliveryContext<'_>,
-    ) -> Result<(), String> {
-        let mut actual = events.iter().peekable();
-        for change in self.expected(store, last) {
-            let is_same = actual.peek().is_some_and(|e| e.kind == change.kind && e.kv == change.kv);
-            if is_same {
-                self.check_prev(store, actual.next().expect("there is a next event"), context)?;
-            } else if !may_be_missing(store, change, &context.view) {
-                return Err(format!(
-                    "expected {change:?}, received {:?}; the watch is at {}",
-                    actual.peek(),
-                    self.next
+                return Err(broken!(
+                    "events-after-faults",
+                    "watch {id} never received {change:?}, it is at {}",
+                    watcher.next
                 ));
             }
         }
-        if let Some(event) = actual.next() {
-            return Err(format!(
-                "{event:?} does not belong to this watch, is out of order, or was delivered twice; the watch is at {}",
-                self.next
-            ));
-        }
-        self.next = last + 1;
         Ok(())
     }
-
-    /// Checks `prev_kv` of an event: exact, or absent if compaction may have removed it.
-    fn check_prev(&self, store: &Store, event: &Event, context: &DeliveryContext<'_>) -> Result<(), String> {
-        let before = event.kv.mod_revision - 1;
-        // A deletion has no create revision.
-        let is_create = event.kv.create_revision == event.kv.mod_revision;
-        let expected =
-            if self.create.prev_kv && !is_create { store.get(&event.kv.key, before) } else { None };
-        match (&event.prev_kv, expected) {
-            (actual, expected) if actual.as_ref() == expected => Ok(()),
-            (None, Some(_)) if before < context.view.compact_revision() => Ok(()),
-            (_, expected) => Err(format!("{event:?} must have prev_kv {expected:?}")),
-        }
-    }
-
-    /// A progress notification guarantees that everything up to its revision has been delivered.
-    fn on_progress(
-        &mut self,
-        store: &Store,
-        response: &WatchResponse,
-        context: &DeliveryContext<'_>,
-    ) -> Result<(), String> {
-        if self.is_compacted {
-            return Ok(());
-        }
-        if response.revision + 1 < self.next {
-            return Err(format!("{response:?} is too old: the watch is at {}", self.next));
-        }
-        let missing = self
-            .expected(store, response.revision)
-            .find(|change| !may_be_missing(store, change, &context.view));
-        if let Some(change) = missing {
-            return Err(format!("{response:?} confirms {change:?}, which was not delivered"));
-        }
-        self.next = response.revision + 1;
-        Ok(())
-    }
-}
-
-/// Whether a later change of the same revision replaced this one, and compaction may have removed it since.
-fn may_be_missing(store: &Store, change: &Change, view: &View<'_>) -> bool {
-    let revision = change.kv.mod_revision;
-    let is_later = |other: &&Change| other.sub > change.sub;
-    view.was_compacted_at(revision)
-        && store.changes(revision).iter().filter(is_later).any(|other| other.kv.key == change.kv.key)
 }
 
 /// The range of a new watch. An empty key means the key that is one zero byte.

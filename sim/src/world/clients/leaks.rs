@@ -156,6 +156,7 @@ pub fn check_way_out(env: &mut Environment) {
     if is_proof && is_permitted && error(last) == Some(Status::NoSpace) {
         env.fail(
             "no_progress",
+            "way-out-of-nospace",
             "a put has no space, although all keys were deleted and compacted".to_owned(),
         );
     }

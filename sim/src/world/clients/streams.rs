@@ -429,6 +429,7 @@ impl Clients {
             }
             _ => env.fail(
                 "watch",
+                "delivery-has-stream",
                 format!("a response on stream {stream}, which this process run does not have: {response:?}"),
             ),
         }
@@ -441,7 +442,7 @@ impl Clients {
         self.slots[slot].credit_bytes -= bytes;
         if bytes > 0 && credit <= 0 {
             let what = format!("{bytes} bytes are delivered on a watch stream whose credit is {credit}");
-            env.fail("memory", what);
+            env.fail("memory", "credit-of-client", what);
         }
     }
 

@@ -44,7 +44,7 @@ fn flip_bits_in(env: &mut Environment, rng: &mut Rng, message: &PeerMessage) {
     let mut bytes = message.encode().to_vec();
     // A later release may add a field, which must not be overlooked.
     if PeerMessage::decode([&bytes[..], &[0]].concat().into()).as_ref() == Ok(message) {
-        env.fail("codec", format!("a byte after {message:?} is ignored"));
+        env.fail("codec", "trailing-byte-refused", format!("a byte after {message:?} is ignored"));
     }
     for _ in 0..rng.between(1, 4) {
         let index = rng.below(bytes.len() as u64) as usize;

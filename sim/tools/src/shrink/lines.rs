@@ -18,7 +18,7 @@ const STEPS_MAX: usize = 100;
 /// What a shorter file must keep. Removed lines stay empty until the end, so that the others keep their numbers.
 #[derive(PartialEq)]
 struct Essence {
-    check: &'static str,
+    rule: &'static str,
     failed_line: u32,
     surprise: Option<Surprise>,
     cause_lines: Vec<u32>,
@@ -80,7 +80,7 @@ impl Essence {
         let step = output.performed.failed_step?;
         let experiment = Experiment::new(&output, Symptom::FailedStep(step));
         Some(Essence {
-            check: result.err()?.violation.check,
+            rule: result.err()?.violation.rule,
             failed_line: experiment.step(step).line,
             surprise: Surprise::of(&output),
             cause_lines: experiment.cause().iter().map(|fault| fault.line).collect(),

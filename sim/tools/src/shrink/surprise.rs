@@ -19,8 +19,8 @@ pub struct Surprise {
     /// The last changes of what it reads: the one that it sees, and the one before, which the step may expect.
     changes: Vec<String>,
     needs_fault: bool,
-    /// The check that fails if the run continues.
-    later_check: Option<&'static str>,
+    /// The rule that is broken if the run continues.
+    later_rule: Option<&'static str>,
 }
 
 impl Surprise {
@@ -43,7 +43,7 @@ impl Surprise {
             leases: lost.map(|it| (it.id, it.is_early())).collect(),
             changes: changes.map(|index| describe::command(&history.log[index - 1].command)).collect(),
             needs_fault: !experiment.persists_without(&experiment.faults()),
-            later_check: later_failure.map(|failure| failure.violation.check),
+            later_rule: later_failure.map(|failure| failure.violation.rule),
         })
     }
 }

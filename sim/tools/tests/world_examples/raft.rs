@@ -324,6 +324,6 @@ fn hashes() -> Vec<WorldExample> {
 
 fn replay(w: &mut World) {
     if let Err(violation) = holdfast_sim::replay::check_digests(&w.env.history, 1) {
-        w.env.fail(violation.check, violation.what);
+        w.env.fail(violation.check, violation.rule, violation.what);
     }
 }

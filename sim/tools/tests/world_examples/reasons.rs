@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use holdfast_core::base::KeyValue;
-use holdfast_core::base::WaiterId;
 use holdfast_core::checkpoint::files::checkpoint_file;
 use holdfast_core::cluster_version::ClusterVersion;
 use holdfast_core::command::Command;
@@ -13,7 +12,6 @@ use holdfast_core::work::TurnWork;
 use holdfast_scenarios::Damage;
 use holdfast_sim::checks::cluster::damage::check_scrub;
 use holdfast_sim::checks::history::AppliedLog;
-use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 use holdfast_sim::world::faults::damage::damage_file;
 
@@ -70,18 +68,13 @@ fn request(w: &mut World, request: Request) {
 
 fn refuse(w: &mut World, status: Status) {
     request(w, put());
-    w.checks.check_reason(&mut w.env, 0, 0, &Err(status));
+    w.checks.check_refusal(&mut w.env, 0, 0, &Err(status));
 }
 
-fn wait_for_memory(w: &mut World, is_slow: bool) {
+fn wait_for_memory(w: &mut World, budget_bytes: Option<u64>) {
     request(w, Request::LeaseLeases);
-    w.env.plan.members[0].client_memory_bytes = Some(1);
-    w.env.history.ops[0].call.at_ns = w.env.clock.now_ns + 1;
-    w.env.clock.now_ns += 10 * SECOND;
-    if is_slow {
-        w.checks.troubles.slow_ns = w.env.clock.now_ns;
-    }
-    w.checks.check_memory(&mut w.env, &w.machines, 0, WaiterId(0), &Err(Status::TooManyRequests));
+    w.env.plan.members[0].client_memory_bytes = budget_bytes;
+    w.checks.check_refusal(&mut w.env, 0, 0, &Err(Status::TooManyRequests));
 }
 
 fn refusals() -> Vec<WorldExample> {
@@ -101,18 +94,17 @@ fn refusals() -> Vec<WorldExample> {
         }),
         refused("refusal", "a member cancels a put", |w| refuse(w, Status::Canceled)),
         refused("refusal", "a running member claims to have stopped", |w| refuse(w, Status::Stopped)),
-        valid("a list waits for memory in vain on a slow member", |w| wait_for_memory(w, true)),
-        refused("refusal", "a list waits for memory in vain on a quick member", |w| {
-            wait_for_memory(w, false)
+        valid("a list waits for memory in vain", |w| wait_for_memory(w, Some(1))),
+        refused("refusal", "a list waits for memory although there is no budget", |w| {
+            wait_for_memory(w, None)
         }),
         refused("refusal", "a member without a quota has no space", |w| refuse(w, Status::NoSpace)),
         refused("refusal", "a member without a quota raises NOSPACE", |w| {
             w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id)
         }),
-        valid("a full member raises NOSPACE, and refuses a put", |w| {
-            w.checks.members[0].may_have_been_full = true;
-            w.checks.runs[0].quota.refusing_until_ns = u64::MAX;
-            w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[0].id);
+        valid("a member with a quota raises NOSPACE, and another one refuses a put", |w| {
+            w.env.plan.members[1].quota_bytes = Some(1);
+            w.checks.check_space_alarm(&mut w.env, &w.machines, w.machines[1].id);
             refuse(w, Status::NoSpace);
         }),
     ]

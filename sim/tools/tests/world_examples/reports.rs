@@ -1,7 +1,7 @@
 //! What members report: entries, figures, notes and timelines.
 
 use holdfast_core::base::{Instant, MemberId};
-use holdfast_core::boundary::{Effect, Effects, FurtherOutput, IntegrityCheck, Note};
+use holdfast_core::boundary::{Effect, Effects, FurtherOutput, Note};
 use holdfast_core::request::Alarm;
 use holdfast_incident::event::{Entry, Event};
 use holdfast_sim::checks;
@@ -60,12 +60,6 @@ fn notes() -> Vec<WorldExample> {
         refused("report", "the end of an alarm is not reported", |w| note(w, &[alarm(true)])),
         refused("report", "an alarm is reported twice", |w| {
             note(w, &[alarm(true), alarm(true), alarm(false)])
-        }),
-        refused("comparison", "a comparison is reported that has not begun", |w| {
-            let note = Note::Compared { check: IntegrityCheck::Initial, count: 2 };
-            let effects = Effects { list: vec![Effect::Note(note)], wake_at: None };
-            let turn = w.checks.turn(&w.env, &w.machines, 0, &effects);
-            w.checks.check_monitors(&mut w.env, &w.machines, &turn);
         }),
         refused("report", "a future compaction is reported", |w| {
             note(w, &[Note::Compacted { revision: 1 << 40 }])

@@ -2,18 +2,17 @@
 
 use holdfast_core::base::{Instant, LeaseId, WaiterId};
 use holdfast_core::boundary::{Effect, Effects, Input, StreamOp};
-use holdfast_core::peer::{PeerMessage, PeerRequest};
 use holdfast_core::request::{Credentials, LeaseGrantRequest, RangeRequest, Request, Response};
 use holdfast_core::status::Status;
 use holdfast_sim::checks::cluster::leftovers::LEFTOVER_NS_MAX;
-use holdfast_sim::checks::cluster::waits::REPEAT_TICKS_MAX;
-use holdfast_sim::plan::{MS, SECOND};
+use holdfast_sim::checks::cluster::liveness::check_first_election;
+use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 
 use super::{WorldExample, pair, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
-    [leftovers(), retries(), timeouts(), deadlines(), wake_ups()].concat()
+    [leftovers(), timeouts(), deadlines(), wake_ups()].concat()
 }
 
 const LEASE: LeaseId = LeaseId(7777);
@@ -95,49 +94,31 @@ fn leftovers() -> Vec<WorldExample> {
     ]
 }
 
-/// A renewal waits on a follower for a long time. The follower asks the leader every so many ticks.
-fn ask_every(w: &mut World, ticks: u64) {
-    leave(w);
-    let (leader, m) = pair(w);
-    arrive(w, m, Request::LeaseKeepAlive { id: LEASE });
-    for tick in 1..=3 * REPEAT_TICKS_MAX {
-        w.checks.follow_inputs(&w.env, &w.machines, m, &[Input::Tick]);
-        let request = PeerRequest::KeepAlive { id: LEASE, identity: None };
-        let message = PeerMessage::Request { epoch: 1, number: 1, request };
-        let question = (tick % ticks == 0).then_some(Effect::Send { to: w.machines[leader].id, message });
-        let effects = effects(question.into_iter().collect());
-        let turn = w.checks.turn(&w.env, &w.machines, m, &effects);
-        w.checks.check_waits(&mut w.env, &turn);
-    }
-}
-
-fn retries() -> Vec<WorldExample> {
-    vec![
-        valid("a follower repeats a renewal", |w| ask_every(w, REPEAT_TICKS_MAX)),
-        refused("retry", "a follower repeats a renewal too late", |w| ask_every(w, 2 * REPEAT_TICKS_MAX)),
-    ]
-}
-
-/// A read times out on the leader after this time. A little earlier, so many messages are lost.
-fn time_out(w: &mut World, after_ns: u64, lost_count: u64) {
+/// A read times out on the leader after this time.
+fn time_out(w: &mut World, after_ns: u64, has_faults: bool) {
     silence_clients(w);
-    w.env.plan.network.base_ns.1 = MS;
-    run_for(w, 10 * SECOND);
+    w.env.is_good = !has_faults;
     let (m, _) = pair(w);
     arrive(w, m, Request::Range(RangeRequest::default()));
-    run_for(w, after_ns - SECOND);
-    w.env.counts.messages_lost += lost_count;
-    run_for(w, SECOND);
+    run_for(w, after_ns);
+
     let effects = effects(vec![Effect::Reply { waiter: WaiterId(0), result: Err(Status::Timeout) }]);
     let turn = w.checks.turn(&w.env, &w.machines, m, &effects);
-    w.checks.check_timeouts(&mut w.env, &w.machines, &turn);
+    w.checks.check_reply_times(&mut w.env, &turn);
+}
+
+fn elect_again(w: &mut World, has_faults: bool) {
+    w.env.is_good = !has_faults;
+    check_first_election(&mut w.env, 0, 9);
 }
 
 fn timeouts() -> Vec<WorldExample> {
     vec![
-        valid("a read times out after two lost messages", |w| time_out(w, 8 * SECOND, 2)),
-        refused("timeout", "a read times out after one lost message", |w| time_out(w, 8 * SECOND, 1)),
-        refused("timeout", "a read times out too early", |w| time_out(w, 2 * SECOND, 2)),
+        valid("a read times out during faults", |w| time_out(w, 8 * SECOND, true)),
+        refused("timeout", "a read times out without a fault", |w| time_out(w, 8 * SECOND, false)),
+        refused("timeout", "a read times out too early", |w| time_out(w, 2 * SECOND, true)),
+        valid("a second leader is elected during faults", |w| elect_again(w, true)),
+        refused("calm_election", "a second leader is elected without a fault", |w| elect_again(w, false)),
     ]
 }
 

@@ -99,7 +99,7 @@ impl Stage for ScenarioRun {
         states.collect::<Vec<_>>().join(", ")
     }
 
-    fn fail(&mut self, check: &'static str, what: String) {
+    fn fail(&mut self, check: &'static str, _rule: &'static str, what: String) {
         let check = match check {
             "expect" => "safety/expect",
             "no_progress" => "liveness/progress",

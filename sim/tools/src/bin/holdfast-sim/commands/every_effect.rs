@@ -45,7 +45,7 @@ impl CrashAtEveryEffect {
         let results = run_all(&scenarios, self.seed, self.step, self.jobs);
         for (variant, failure) in results.failures.iter().take(5) {
             let violation = &failure.violation;
-            println!("FAIL {}  {}", violation.check, violation.what);
+            println!("FAIL {} [{}] {}", violation.check, violation.rule, violation.what);
             println!(" replay   {program} crash-at-every-effect {variant}", program = program());
         }
         println!("{}", results.summary(start.elapsed().as_secs_f64()));
@@ -65,7 +65,10 @@ fn replay(variant: &Variant) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            println!("FAIL {}  {}", failure.violation.check, failure.violation.what);
+            println!(
+                "FAIL {} [{}] {}",
+                failure.violation.check, failure.violation.rule, failure.violation.what
+            );
             ExitCode::from(failure.exit_code())
         }
     }
