@@ -224,6 +224,8 @@ pub struct History {
     pub ops: Vec<Op>,
     /// The committed log: at each index, the entry of the first member that applied it.
     pub log: Vec<LogEntry>,
+    /// The request for which a process run has proposed a command, by the run and the counter of its `RequestId`.
+    pub proposals: BTreeMap<(usize, u64), usize>,
     pub streams: Vec<Stream>,
     /// By the index of the stream, in order.
     pub lulls: BTreeMap<usize, Vec<Lull>>,
@@ -251,6 +253,12 @@ impl History {
         self.log.iter().any(LogEntry::is_from_etcd) && !self.log.iter().take(count).any(is_own)
     }
 
+    /// The request for which an entry was proposed, as an index into `ops`. `None`: a member has proposed it for
+    /// itself, for a login, or for a promotion that another member has forwarded.
+    pub fn request_of(&self, entry: &LogEntry) -> Option<usize> {
+        self.proposals.get(&(entry.run, entry.id?.counter)).copied()
+    }
+
     /// From when on no fault has any effect.
     pub fn settled_ns(&self) -> u64 {
         if self.bounds.is_undisturbed { 0 } else { self.recovery_since.at_ns + self.bounds.progress_slack_ns }
@@ -268,6 +276,7 @@ impl History {
             runs: Vec::new(),
             ops: Vec::new(),
             log: Vec::new(),
+            proposals: BTreeMap::new(),
             streams: Vec::new(),
             lulls: BTreeMap::new(),
             digests: Vec::new(),

@@ -204,6 +204,19 @@ impl Node {
         self.requests.proposals.waiters_after(counter)
     }
 
+    /// For tests: from now on, the node keeps the counter and the waiter of each proposal for a client, until
+    /// `take_proposals`. A login has no waiter of its own, and is left out.
+    #[doc(hidden)]
+    pub fn record_proposals(&mut self) {
+        self.requests.proposals.recorded = Some(Vec::new());
+    }
+
+    /// Unlike `proposals_after`, this includes the proposals that have ended, or were abandoned, in their first turn.
+    #[doc(hidden)]
+    pub fn take_proposals(&mut self) -> impl Iterator<Item = (u64, WaiterId)> {
+        self.requests.proposals.recorded.iter_mut().flat_map(|recorded| recorded.drain(..))
+    }
+
     /// Numbers of watch streams, of watchers, and of lagging watchers.
     pub fn watch_counts(&self) -> (u64, u64, u64) {
         self.watch.counts()

@@ -56,6 +56,8 @@ pub(super) struct Proposals {
     unrepeatable: u64,
     /// See `Node::imitate_etcd`.
     pub imitates_etcd: bool,
+    /// See `Node::record_proposals`.
+    pub recorded: Option<Vec<(u64, WaiterId)>>,
 }
 
 struct Queued {
@@ -121,6 +123,7 @@ impl Proposals {
             awaits_takeover: 0,
             unrepeatable: 0,
             imitates_etcd: false,
+            recorded: None,
         }
     }
 
@@ -176,6 +179,9 @@ impl Proposals {
 
     fn queue(&mut self, proposal: Proposal, waiting: Waiting, leader_of: Option<Term>) {
         let counter = self.counter;
+        if let (Some(recorded), Some(Caller::Local(waiter))) = (&mut self.recorded, waiting.caller) {
+            recorded.push((counter, waiter));
+        }
         self.queued.push_back(Queued {
             counter,
             proposal,
@@ -558,6 +564,7 @@ impl Proposals {
             unrepeatable: _,
             has_finished_change: _,
             imitates_etcd: _,
+            recorded: _,
         } = self;
         held.count("queued proposals", queued.len());
         held.count("proposals in flight", in_flight.len());

@@ -1,6 +1,6 @@
 //! Checks that compare the history of a run with the model, in the order of the log.
 //!
-//! The log gives the order of the writes. Each acknowledged write is found in it and compared with the result that the
+//! The log gives the order of the writes. Each write is found in it by its id, and compared with the result that the
 //! model predicts at that position. Each read gets the earliest position that real time and its own revision allow.
 //! Watches are compared with the events of the log. This needs no search. If all members agree on the log, a history
 //! that passes is strictly serializable: the log with the reads inserted is the order that proves it.
@@ -8,7 +8,6 @@
 pub mod auth;
 mod backup;
 mod calm;
-mod entry_matcher;
 pub mod hashes;
 pub mod lease;
 mod lease_elections;

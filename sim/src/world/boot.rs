@@ -258,6 +258,7 @@ impl World {
             node.imitate_etcd();
         }
         node.set_sizes(self.env.plan.member(m).sizes);
+        node.record_proposals();
         let applied = node.state().applied;
         self.env.trace.fold(applied.0);
         self.env.log(Some(m), Class::Start, || {

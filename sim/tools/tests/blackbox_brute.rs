@@ -187,11 +187,13 @@ impl TinyDatabase {
         let in_flight = *self.rng.pick(&waiting);
         let op = self.in_flight[in_flight].0;
         let at = self.moment();
-        // A member proposes requests in the order in which they arrive.
         self.history.ops[op].arrived = Some(at);
         let request = self.history.ops[op].request.clone();
         let result = match &request {
-            request if goes_through_log(request) => self.write(request, at),
+            request if goes_through_log(request) => {
+                self.history.proposals.insert((0, self.history.log.len() as u64 + 1), op);
+                self.write(request, at)
+            }
             Request::Range(range) => self.model.now().range(range).result,
             Request::LeaseKeepAlive { id } => {
                 let now = self.model.now();

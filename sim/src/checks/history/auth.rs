@@ -9,8 +9,7 @@ use std::ops::RangeInclusive;
 use holdfast_core::request::{AuthRequest, AuthResponse, Credentials, Request, Response};
 use holdfast_core::status::Status;
 
-use super::matching::{LogPositions, matches_request};
-use super::members::is_about_members;
+use super::matching::LogPositions;
 use super::{AppliedLog, Checked};
 use crate::checks::Violation;
 use crate::history::{History, LogEntry, Op};
@@ -180,25 +179,17 @@ pub fn is_refused_early(op: &Op) -> bool {
     }
 }
 
-/// Whether a request may be proposed long after it arrived at its member.
-pub fn may_be_proposed_late(op: &Op) -> bool {
-    let has_password = matches!(
-        op.request,
-        Request::Auth(
-            AuthRequest::Authenticate { .. }
-                | AuthRequest::UserAdd { .. }
-                | AuthRequest::UserChangePassword { .. }
-        )
-    );
-    has_password || matches!(op.credentials, Credentials::Token(_))
-}
-
-/// Whether an entry can be from a client with these credentials. An entry without a user can be from any client.
-pub fn may_be_by(model: &Model, credentials: &Credentials, entry: &LogEntry) -> bool {
+/// Whether an entry follows the arrival of a request, and can be from its client. An entry without a user can be from
+/// any client.
+pub fn may_be_from(model: &Model, op: &Op, entry: &LogEntry) -> bool {
+    if op.arrived.is_none_or(|arrived| arrived.seq > entry.seen.seq) {
+        return false;
+    }
     if entry.by.user.is_empty() {
         return true;
     }
-    match credentials {
+
+    match &op.credentials {
         Credentials::None => false,
         Credentials::Certificate(user) => *user == entry.by.user,
         Credentials::Signed { user, auth_revision } => {
@@ -230,8 +221,6 @@ pub fn check(
             _ if entry.by.user.is_empty() => {
                 op.credentials == Credentials::None
                     || span.clone().any(|position| !accounts(position).is_enabled)
-                    || equals_anonymous_request(history, model, own_floors, op, *position)
-                    || may_be_of_the_member(history, op, entry)
             }
             _ => {
                 let is_signed = matches!(op.credentials, Credentials::Signed { .. });
@@ -239,12 +228,9 @@ pub fn check(
                 let is_certified = matches!(op.credentials, Credentials::Certificate(_))
                     && span.clone().any(|position| accounts(position).has_user(&entry.by.user));
                 let names_user = is_signed || is_certified;
-                let may_own_entry = may_be_known(model, &op.credentials, *own_floor)
+                may_be_known(model, &op.credentials, *own_floor)
                     && (names_user || span.clone().any(|position| accounts(position).is_enabled))
-                    && (is_signed
-                        || is_known_since(model, span.clone(), entry)
-                        || may_own_another_entry(history, applied_log, op, *own_floor, *position));
-                may_own_entry || may_be_of_another_client(history, applied_log, own_floors, op, *position)
+                    && (is_signed || is_known_since(model, span.clone(), entry))
             }
         };
         checked.authorizations += u64::from(accounts(position - 1).is_enabled);
@@ -268,79 +254,6 @@ fn floor_of_proposer(op: &Op, own_floor: usize) -> usize {
 /// Whether the proposer can have been at a position with the entry's auth revision.
 fn is_known_since(model: &Model, mut span: RangeInclusive<usize>, entry: &LogEntry) -> bool {
     span.any(|position| model.accounts_at(position).revision == entry.by.auth_revision)
-}
-
-/// Whether the same run of the member has received an equal request without credentials, or while auth was off. Each of
-/// the two may then own the other's entry.
-fn equals_anonymous_request(
-    history: &History,
-    model: &Model,
-    own_floors: &[usize],
-    op: &Op,
-    position: usize,
-) -> bool {
-    history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
-        let was_auth_off = || (*own_floor..position).any(|position| !model.accounts_at(position).is_enabled);
-        other.run == op.run
-            && other.request == op.request
-            && (other.credentials == Credentials::None || was_auth_off())
-    })
-}
-
-/// Whether the member may have proposed the entry by itself, while the client's request has another entry or none.
-fn may_be_of_the_member(history: &History, op: &Op, entry: &LogEntry) -> bool {
-    let is_twin = |other: &LogEntry| {
-        other.run == entry.run && other.command == entry.command && !other.by.user.is_empty()
-    };
-    let has_succeeded = op.response.as_ref().is_some_and(|response| response.result.is_ok());
-    matches!(op.request, Request::Compact(_) | Request::AlarmSet { activate: false, .. })
-        && (!has_succeeded || history.log.iter().any(is_twin))
-}
-
-/// Whether a refused request may belong to another entry than the one it was matched with: refusals look alike.
-fn may_own_another_entry(
-    history: &History,
-    applied_log: &AppliedLog,
-    op: &Op,
-    own_floor: usize,
-    position: usize,
-) -> bool {
-    let status =
-        |position: usize| applied_log.expected[position - 1].as_ref().and_then(|e| e.result.as_ref().err());
-    let Some(response) = op.response.as_ref().filter(|_| status(position).is_some()) else { return false };
-    (own_floor + 1..=response.applied as usize).any(|other| {
-        let entry = &history.log[other - 1];
-        entry.run == op.run
-            && status(other) == status(position)
-            && matches_request(history, applied_log, op, entry)
-            && is_known_since(&applied_log.model, own_floor..=other - 1, entry)
-    })
-}
-
-/// Whether another client that sent an equal request to the same run of the member can own the entry. If one of two
-/// such requests has no response, the entry may be from either.
-fn may_be_of_another_client(
-    history: &History,
-    applied_log: &AppliedLog,
-    own_floors: &[usize],
-    op: &Op,
-    position: usize,
-) -> bool {
-    let entry = &history.log[position - 1];
-    let is_equal = |other: &Op| {
-        matches_request(history, applied_log, other, entry)
-            || (is_about_members(&op.request) && other.request == op.request)
-    };
-    history.ops.iter().zip(own_floors).any(|(other, own_floor)| {
-        // The leader proposes a promotion, whichever member has received it.
-        (other.run == op.run || matches!(op.request, Request::MemberPromote { .. }))
-            && !std::ptr::eq(other, op)
-            && is_equal(other)
-            && may_be_known(&applied_log.model, &other.credentials, *own_floor)
-            // A signed token contains the auth revision at which it was issued.
-            && (matches!(other.credentials, Credentials::Signed { .. })
-                || is_known_since(&applied_log.model, (*own_floor).min(position - 1)..=position - 1, entry))
-    })
 }
 
 /// Whether a login's password was correct at the position of its entry. If the client received no token, any password

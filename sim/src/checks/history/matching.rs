@@ -5,9 +5,9 @@ use holdfast_core::request::{AuthRequest, CompactRequest, LeaseGrantRequest, Req
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
-use super::entry_matcher::{EntryMatcher, free_position};
 use super::{AppliedLog, Checked, auth};
-use crate::checks::Violation;
+use crate::checks::{Broken, Violation, broken};
+use crate::describe;
 use crate::history::{History, LogEntry, Op};
 use crate::oracle::model::{ModelCommand, is_read_only};
 use crate::oracle::refuse::static_refusal;
@@ -22,201 +22,172 @@ pub struct Matched {
     pub expiries: Vec<usize>,
 }
 
-/// Matches requests with entries, separately for each run of a member. An acknowledged write must be in the log, with
-/// the response that the model predicts there. An entry must belong to a request. A refused request must not be in the
-/// log.
+/// An acknowledged write must be in the log, with the response that the model predicts there. An entry must contain its
+/// request. A refused request must not be in the log. `members` checks the changes of the membership.
 pub fn find(
     history: &History,
     applied_log: &AppliedLog,
     checked: &mut Checked,
 ) -> Result<Matched, Violation> {
-    let mut positions: LogPositions = vec![None; history.ops.len()];
-    let mut owned = vec![false; history.log.len()];
-    for (own_entries, ops) in entries_by_run(history, applied_log).iter().zip(ops_by_run(history)) {
-        match_acknowledged(history, applied_log, &ops, own_entries, &mut owned, &mut positions)?;
-        match_unanswered(history, applied_log, &ops, own_entries, &mut owned, &mut positions);
+    let mut matched = Matched { positions: vec![None; history.ops.len()], expiries: Vec::new() };
+    for (i, entry) in history.log.iter().enumerate().filter(|(i, _)| !applied_log.repeats[*i]) {
+        matched.add(history, applied_log, i).map_err(|broken| broken.into_violation("write", entry.seen))?;
     }
-    let expiries = check_owners(history, applied_log, &owned)?;
-    count(history, &positions, checked);
-    Ok(Matched { positions, expiries })
+
+    for (op, position) in history.ops.iter().zip(&matched.positions) {
+        let Some(response) = &op.response else { continue };
+        check_response(history, applied_log, op, *position)
+            .map_err(|broken| broken.into_violation("write", response.at))?;
+    }
+
+    count(history, &matched.positions, checked);
+    Ok(matched)
 }
 
-/// The entries that each run of a member proposed, in the order of their proposal. Those of a follower reach the log
-/// through the leader.
-fn entries_by_run(history: &History, applied_log: &AppliedLog) -> Vec<Vec<usize>> {
-    let mut runs = vec![Vec::new(); history.runs.len()];
-    for (i, entry) in history.log.iter().enumerate() {
-        if !applied_log.repeats[i] {
-            runs[entry.run].push(i);
+impl Matched {
+    /// Adds the entry `i` (from 0).
+    fn add(&mut self, history: &History, applied_log: &AppliedLog, i: usize) -> Result<(), Broken> {
+        let entry = &history.log[i];
+        let index = i + 1;
+        let command = &entry.command;
+
+        let o = match (command, history.request_of(entry)) {
+            (ModelCommand::Member(_), _) => return Ok(()),
+            // The model has no command for a downgrade.
+            (ModelCommand::Nothing, Some(o))
+                if matches!(history.ops[o].request, Request::Downgrade { .. }) =>
+            {
+                return Ok(());
+            }
+            (_, Some(o)) => o,
+            // If users change during a login, its entry is refused and the login is proposed again.
+            (ModelCommand::Login { .. }, None) if is_refused(applied_log, i) => return Ok(()),
+            (ModelCommand::Login { user, .. }, None) => {
+                self.login_of(history, applied_log, i).ok_or_else(|| {
+                    broken!(
+                        "token-has-login",
+                        "entry {index} creates a token for {user} without a login request"
+                    )
+                })?
+            }
+            (ModelCommand::Expire { term, .. }, None) => {
+                self.expiries.extend((*term == entry.term).then_some(i));
+                return Ok(());
+            }
+            (ModelCommand::Request(Request::AlarmSet { activate: false, .. }), None)
+                if history.bounds.frees_space =>
+            {
+                return Ok(());
+            }
+            (ModelCommand::Request(request), None) => {
+                return Err(broken!("entry-has-request", "entry {index} belongs to no request: {request:?}"));
+            }
+            (_, None) => return Ok(()),
+        };
+
+        let op = &history.ops[o];
+        if !is_entry_of(history, applied_log, op, entry) {
+            return Err(broken!(
+                "entry-contains-request",
+                "entry {index} is {command:?} by {:?}, but its id is that of {:?} by {:?}",
+                entry.by,
+                op.request,
+                op.credentials
+            ));
         }
-    }
-    for own_entries in &mut runs {
-        own_entries.sort_by_key(|i| history.log[*i].id.map(|id| id.counter));
-    }
-    runs
-}
-
-fn ops_by_run(history: &History) -> Vec<Vec<usize>> {
-    let mut runs = vec![Vec::new(); history.runs.len()];
-    for (o, op) in history.ops.iter().enumerate() {
-        runs[op.run].push(o);
-    }
-    runs
-}
-
-/// The requests to one run of a member whose results the log determines, in the order of their entries. A request that
-/// waits for a password hash, or for the entry of its token, is proposed later than it arrives, so with such requests
-/// the order is that of the responses.
-fn in_order(history: &History, ops: &[usize], is_mixed: bool) -> Vec<usize> {
-    let has_known_result = |o: &usize| has_result_from_log(&history.ops[*o], history.bounds.txn_ops_max);
-    let mut ops: Vec<usize> = ops.iter().copied().filter(has_known_result).collect();
-    ops.sort_by_key(|o| {
-        let op = &history.ops[*o];
-        // A refused grant whose id the proposer chose fits any refused grant, so grants that name an id come first.
-        if is_mixed {
-            (has_generated_lease_id(op), op.response.as_ref().map(|response| response.at))
-        } else {
-            (false, op.arrived)
+        if let Some(first) = self.positions[o].replace(index) {
+            return Err(broken!(
+                "request-applies-once",
+                "{:?} has the entries {first} and {index}",
+                op.request
+            ));
         }
-    });
-    ops
+        Ok(())
+    }
+
+    /// The login for which the entry `i` creates a token. Nodes do not report that, but a token names its entry. Logins
+    /// of one user that have received none cannot be told apart, so each entry uses up one of these.
+    fn login_of(&self, history: &History, applied_log: &AppliedLog, i: usize) -> Option<usize> {
+        let entry = &history.log[i];
+        let logins = || {
+            let of_run = history
+                .ops
+                .iter()
+                .enumerate()
+                .filter(|(o, op)| op.run == entry.run && self.positions[*o].is_none());
+            of_run.filter(|(_, op)| is_entry_of(history, applied_log, op, entry))
+        };
+
+        let with_token = logins().find(|(_, op)| is_predicted(applied_log, op, i));
+        with_token.or_else(|| logins().find(|(_, op)| is_open(op))).map(|(o, _)| o)
+    }
 }
 
-fn match_acknowledged(
+/// Checks the response to a request, whose entry ends at `position` if it has one.
+fn check_response(
     history: &History,
     applied_log: &AppliedLog,
-    ops: &[usize],
-    own_entries: &[usize],
-    owned: &mut [bool],
-    positions: &mut LogPositions,
-) -> Result<(), Violation> {
-    let is_mixed = history.ops.iter().any(auth::may_be_proposed_late);
-    let matcher = EntryMatcher { history, applied_log, own_entries };
-    let mut owners = vec![None; own_entries.len()];
-    let mut from = 0;
-    for o in in_order(history, ops, is_mixed) {
-        let entry_index = if is_mixed { matcher.any(o, &mut owners) } else { matcher.first(o, from) };
-        let Some(position) = entry_index else {
-            if auth::is_refused_early(&history.ops[o]) {
-                continue;
-            }
-            return Err(matcher.not_found(o, from, &owners));
-        };
-        owners[position] = Some(o);
-        from = if is_mixed { 0 } else { position + 1 };
-    }
-    for (i, o) in own_entries.iter().zip(owners) {
-        owned[*i] = o.is_some();
-        if let Some(o) = o {
-            positions[o] = Some(i + 1);
+    op: &Op,
+    position: Option<usize>,
+) -> Result<(), Broken> {
+    let response = op.response.as_ref().expect("the caller has found it");
+    let answers = || {
+        format!(
+            "m{} answers {} with {}",
+            op.member,
+            describe::request(&op.request),
+            describe::response(&response.result)
+        )
+    };
+    let is_from_log = has_result_from_log(op, history.bounds.txn_ops_max);
+
+    let Some(position) = position else {
+        if is_from_log && !auth::is_refused_early(op) {
+            return Err(broken!(
+                "acknowledged-write-in-log",
+                "{}, but the request is not in the log",
+                answers()
+            ));
         }
+        return Ok(());
+    };
+
+    // NOSPACE is a definite refusal: if the request has an entry, that entry has changed nothing.
+    let has_no_space = response.result == Err(Status::NoSpace);
+    if is_open(op) && !has_no_space {
+        return Ok(());
+    }
+    if !is_from_log && !has_no_space {
+        return Err(broken!("refused-write-not-in-log", "{}, but it is entry {position}", answers()));
+    }
+    if response.applied < position as u64 {
+        return Err(broken!(
+            "response-after-entry",
+            "{} with entry {} applied, but it is entry {position}",
+            answers(),
+            response.applied
+        ));
+    }
+    if !is_predicted(applied_log, op, position - 1) {
+        let expected = applied_log.expected[position - 1].as_ref().map(|expected| &expected.result);
+        return Err(broken!(
+            "write-matches-model",
+            "the response to {:?} is {:?}, but entry {position} predicts {expected:?}",
+            op.request,
+            response.result
+        ));
     }
     Ok(())
 }
 
-/// Whether the proposer chooses the id of the lease.
-fn has_generated_lease_id(op: &Op) -> bool {
-    matches!(&op.request, Request::LeaseGrant(grant) if grant.id == LeaseId(0))
-}
-
-/// A request without a definite response may be in the log once, after it arrived.
-fn match_unanswered(
-    history: &History,
-    applied_log: &AppliedLog,
-    ops: &[usize],
-    own_entries: &[usize],
-    owned: &mut [bool],
-    positions: &mut LogPositions,
-) {
-    let mut open: Vec<(usize, &Op)> =
-        ops.iter().map(|o| (*o, &history.ops[*o])).filter(|(_, op)| is_open(op)).collect();
-    // A grant whose id the proposer chose fits any grant, so grants that name an id come first. Otherwise the order is
-    // that of the proposals, so that no request takes the entry of an equal one before it.
-    open.sort_by_key(|(_, op)| (has_generated_lease_id(op), op.arrived));
-    for (o, op) in &open {
-        let is_free = |i: &usize| !owned[*i] && may_own_unanswered(history, applied_log, op, *i);
-        if let Some(i) = own_entries.iter().copied().find(is_free) {
-            owned[i] = true;
-            positions[*o] = Some(i + 1);
-        }
-    }
-    // Of several equal requests, one may have been given the entry of another. Only refused entries need no owner.
-    let may_own = |i: usize, k: usize| may_own_unanswered(history, applied_log, open[k].1, i);
-    let mut entries: Vec<Option<usize>> = open
-        .iter()
-        .map(|(o, _)| positions[*o].map(|position| position - 1).filter(|i| !is_refused(applied_log, *i)))
-        .collect();
-    for i in own_entries.iter().copied().filter(|i| !owned[*i] && !is_refused(applied_log, *i)) {
-        if let Some(k) = free_position(i, &mut entries, &mut vec![false; open.len()], &may_own) {
-            entries[k] = Some(i);
-        }
-    }
-    for ((o, _), i) in open.iter().zip(entries) {
-        let Some(i) = i else { continue };
-        owned[i] = true;
-        if let Some(before) = positions[*o].replace(i + 1) {
-            owned[before - 1] = !is_refused(applied_log, before - 1);
-        }
-    }
+/// Whether a request has the response that the model predicts for the entry `i`.
+fn is_predicted(applied_log: &AppliedLog, op: &Op, i: usize) -> bool {
+    let (Some(expected), Some(response)) = (&applied_log.expected[i], &op.response) else { return false };
+    expected.agrees(&op.request, &response.result)
 }
 
 fn is_refused(applied_log: &AppliedLog, i: usize) -> bool {
     applied_log.expected[i].as_ref().is_some_and(|expected| expected.result.is_err())
-}
-
-/// Whether the entry `i` can be that of a request without a definite response.
-fn may_own_unanswered(history: &History, applied_log: &AppliedLog, op: &Op, i: usize) -> bool {
-    let Some(arrived) = op.arrived else { return false };
-    let entry = &history.log[i];
-    // If users changed during a login, it is proposed again. Only its last entry counts.
-    let is_refused_login = matches!(entry.command, ModelCommand::Login { .. }) && is_refused(applied_log, i);
-    // NOSPACE is a definite refusal: if the request has an entry, that entry changed nothing.
-    let has_no_space = op.response.as_ref().is_some_and(|response| response.result == Err(Status::NoSpace));
-    let is_full =
-        applied_log.expected[i].as_ref().is_some_and(|expected| expected.result == Err(Status::NoSpace));
-    (!has_no_space || is_full)
-        && !is_refused_login
-        && entry.seen.seq >= arrived.seq
-        && matches_request(history, applied_log, op, entry)
-}
-
-/// Every entry belongs to a request, except for the expiry of leases, which the leader proposes.
-fn check_owners(
-    history: &History,
-    applied_log: &AppliedLog,
-    owned: &[bool],
-) -> Result<Vec<usize>, Violation> {
-    let mut expiries = Vec::new();
-    let is_mixed = history.ops.iter().any(auth::may_be_proposed_late);
-    for (i, entry) in history.log.iter().enumerate() {
-        match &entry.command {
-            _ if owned[i] || applied_log.repeats[i] => {}
-            ModelCommand::Expire { term, .. } if *term == entry.term => expiries.push(i),
-            ModelCommand::Request(Request::AlarmSet { activate: false, .. })
-                if history.bounds.frees_space => {}
-            // The entry changes nothing, and may have been assigned to another request with the same refusal.
-            ModelCommand::Request(_) if is_mixed && is_refused(applied_log, i) => {}
-            ModelCommand::Request(request) => {
-                let what = format!("entry {} belongs to no request, or to a refused one: {request:?}", i + 1);
-                return Err(Violation { check: "write", rule: "entry-has-request", what, at: entry.seen });
-            }
-            // If users change during a login, its entry is refused and the login is proposed again.
-            ModelCommand::Login { .. } if is_refused(applied_log, i) => {}
-            ModelCommand::Login { user, .. } => {
-                let what = format!("entry {} creates a token for {user} without a login request", i + 1);
-                return Err(Violation { check: "write", rule: "token-has-login", what, at: entry.seen });
-            }
-            ModelCommand::Nothing
-            | ModelCommand::NoSpace(_)
-            | ModelCommand::AutoCompaction { .. }
-            | ModelCommand::Expire { .. }
-            | ModelCommand::Checkpoint { .. }
-            | ModelCommand::Member(_)
-            | ModelCommand::Restore(_)
-            | ModelCommand::Publish { .. } => {}
-        }
-    }
-    Ok(expiries)
 }
 
 fn count(history: &History, positions: &LogPositions, checked: &mut Checked) {
@@ -268,14 +239,10 @@ pub fn is_open(op: &Op) -> bool {
     }
 }
 
-/// Whether an entry can come from this request. The proposer fills in lease ids and raises TTLs that are too small.
-pub(super) fn matches_request(
-    history: &History,
-    applied_log: &AppliedLog,
-    op: &Op,
-    entry: &LogEntry,
-) -> bool {
-    if !auth::may_be_by(&applied_log.model, &op.credentials, entry) {
+/// Whether an entry follows the arrival of this request, and contains it. The proposer fills in lease ids and raises
+/// TTLs that are too small.
+fn is_entry_of(history: &History, applied_log: &AppliedLog, op: &Op, entry: &LogEntry) -> bool {
+    if !goes_through_log(&op.request) || !auth::may_be_from(&applied_log.model, op, entry) {
         return false;
     }
     let logged = match (&op.request, &entry.command) {

@@ -14,9 +14,9 @@ use holdfast_scenarios::is_unknown;
 
 use super::matching::{LogPositions, is_overload};
 use super::progress::RunProgress;
-use super::{AppliedLog, Checked};
+use super::{AppliedLog, Checked, auth};
 use crate::checks::Violation;
-use crate::history::{History, Op, RecordedResponse};
+use crate::history::{History, LogEntry, Op, RecordedResponse};
 use crate::oracle::members::{Change, MemberTable, change_of};
 use crate::oracle::model::ModelCommand;
 
@@ -56,41 +56,33 @@ pub fn find(
             Some(MembershipRequest { op_index, op, change, floor })
         })
         .collect();
-    let mut owned = vec![false; history.log.len()];
-    // Of equal changes, the one with the earliest response has the fewest entries to choose from.
-    let mut answered: Vec<(&MembershipRequest, &RecordedResponse)> =
-        requests.iter().filter_map(|request| Some((request, request.op.response.as_ref()?))).collect();
-    answered.sort_by_key(|(_, response)| response.at.seq);
-    for (request, response) in answered {
-        if let Err(status) = response.result
-            && (is_overload(status) || leaves_result_open(status))
+    check_owners(history, applied_log, &requests)?;
+
+    for request in &requests {
+        let own = own_entry(history, applied_log, request);
+        positions[request.op_index] = own.map(|i| i + 1);
+        let Some(response) = &request.op.response else { continue };
+        if response
+            .result
+            .as_ref()
+            .is_err_and(|status| leaves_result_open(*status) || (is_overload(*status) && own.is_none()))
         {
             continue;
         }
+
         checked.changes += 1;
-        match position_of(history, applied_log, &owned, request, response) {
+        match entry_of_response(history, applied_log, request, response, own) {
             Some(i) => {
-                owned[i] = true;
-                positions[request.op_index] = Some(i + 1);
+                // Several forwarded promotions may have the same refusal, but only one succeeds.
+                if response.result.is_ok() {
+                    positions[request.op_index] = Some(i + 1);
+                }
                 check_allowed(history, applied_log, request, response, i)?;
             }
-            None => check_refusal(history, applied_log, request, response)?,
+            None => check_refusal(history, applied_log, request, response, own)?,
         }
     }
-    for request in &requests {
-        let is_indefinite = |response: &RecordedResponse| {
-            response.result.as_ref().is_err_and(|status| leaves_result_open(*status))
-        };
-        if !request.op.response.as_ref().is_none_or(is_indefinite) {
-            continue;
-        }
-        let entry_index = entries_of(history, applied_log, &owned, request).next();
-        if let Some(i) = entry_index {
-            owned[i] = true;
-            positions[request.op_index] = Some(i + 1);
-        }
-    }
-    check_owners(history, applied_log, &owned, &requests)?;
+
     history.ops.iter().try_for_each(|op| check_handover(history, applied_log, floor_of(op), op))
 }
 
@@ -100,38 +92,54 @@ fn leaves_result_open(status: Status) -> bool {
     is_unknown(status) && ![Status::Unhealthy, Status::NoSpace].contains(&status)
 }
 
-/// Entries that can come from this request and are not assigned yet. A forwarded request may reach the leader twice, so
-/// one promotion can have two entries, of which the second changes nothing.
-fn entries_of<'a>(
+/// The entries (from 0) of requested changes, without repeats.
+fn changes<'a>(
     history: &'a History,
     applied_log: &'a AppliedLog,
-    owned: &'a [bool],
-    request: &'a MembershipRequest<'_>,
-) -> impl Iterator<Item = usize> + 'a {
-    let arrived = request.op.arrived.map_or(u64::MAX, |at| at.seq);
-    let is_promotion = matches!(request.change, Change::Promote(_));
-    history.log.iter().enumerate().filter_map(move |(i, entry)| {
-        let is_candidate = entry.command == ModelCommand::Member(request.change.clone())
-            && entry.id.is_some()
-            && entry.seen.seq >= arrived
-            && (is_promotion || (entry.run == request.op.run && !owned[i]));
-        (is_candidate && !applied_log.repeats[i]).then_some(i)
+) -> impl Iterator<Item = (usize, &'a LogEntry)> {
+    history.log.iter().enumerate().filter(|(i, entry)| {
+        matches!(entry.command, ModelCommand::Member(_)) && entry.id.is_some() && !applied_log.repeats[*i]
     })
 }
 
-/// The entry that explains the response.
-fn position_of(
+/// The entry that the member has proposed for this request of its client.
+fn own_entry(history: &History, applied_log: &AppliedLog, request: &MembershipRequest<'_>) -> Option<usize> {
+    changes(history, applied_log)
+        .find(|(_, entry)| history.request_of(entry) == Some(request.op_index))
+        .map(|(i, _)| i)
+}
+
+/// Whether an entry is that of this request. A leader does not know the client of a forwarded promotion, and may
+/// receive it twice. So an entry without a client belongs to each equal promotion that has preceded it.
+fn belongs_to(
     history: &History,
     applied_log: &AppliedLog,
-    owned: &[bool],
+    entry: &LogEntry,
+    request: &MembershipRequest<'_>,
+) -> bool {
+    let is_promotion = matches!(request.change, Change::Promote(_));
+    history.request_of(entry).map_or(is_promotion, |o| o == request.op_index)
+        && matches!(&entry.command, ModelCommand::Member(change) if *change == request.change)
+        && auth::may_be_from(&applied_log.model, request.op, entry)
+}
+
+/// The entry that explains the response. It must be `own` if there is one.
+fn entry_of_response(
+    history: &History,
+    applied_log: &AppliedLog,
     request: &MembershipRequest<'_>,
     response: &RecordedResponse,
+    own: Option<usize>,
 ) -> Option<usize> {
     let is_promotion = matches!(request.change, Change::Promote(_));
     // A member that forwards the leader's response need not have applied the entry.
     let applied_max = if is_promotion { response.committed } else { response.applied };
     let got = comparable(&response.result);
-    entries_of(history, applied_log, owned, request).take_while(|i| (*i as u64) < applied_max).find(|i| {
+
+    let entries = changes(history, applied_log).filter(|(i, entry)| {
+        own.is_none_or(|own| own == *i) && belongs_to(history, applied_log, entry, request)
+    });
+    entries.map(|(i, _)| i).take_while(|i| (*i as u64) < applied_max).find(|i| {
         let expected =
             applied_log.expected[*i].as_ref().expect("the model predicts a response for each change");
         comparable(&expected.result) == got
@@ -167,12 +175,13 @@ fn check_allowed(
     Err(Violation { check: "strict", rule: "enough-voters-started", what, at: response.at })
 }
 
-/// Checks a refusal that was given before anything was proposed.
+/// Checks a refusal that was given before anything was proposed. So the request must have no `own` entry.
 fn check_refusal(
     history: &History,
     applied_log: &AppliedLog,
     request: &MembershipRequest<'_>,
     response: &RecordedResponse,
+    own: Option<usize>,
 ) -> Result<(), Violation> {
     let MembershipRequest { change, floor, op, .. } = request;
     let is_promotion = matches!(change, Change::Promote(_));
@@ -200,12 +209,14 @@ fn check_refusal(
         Err(Status::NotSupportedForLearner) => true,
         Err(_) => false,
     };
-    if is_right && !(has_bad_urls(change) && response.result == Err(Status::Unhealthy)) {
+    if is_right && own.is_none() && !(has_bad_urls(change) && response.result == Err(Status::Unhealthy)) {
         return Ok(());
     }
     let what = format!(
-        "the response to {:?} is {:?}, which neither an entry nor a rule explains",
-        op.request, response.result
+        "the response to {:?} is {:?}, which neither its entry ({:?}) nor a rule explains",
+        op.request,
+        response.result,
+        own.map(|i| i + 1)
     );
     Err(Violation { check: "members", rule: "change-response", what, at: response.at })
 }
@@ -231,22 +242,17 @@ fn has_bad_urls(change: &Change) -> bool {
 fn check_owners(
     history: &History,
     applied_log: &AppliedLog,
-    owned: &[bool],
     requests: &[MembershipRequest<'_>],
 ) -> Result<(), Violation> {
-    let is_repeated_promotion = |change: &Change, seen: u64| {
-        let mut same = requests.iter().filter(|request| request.change == *change);
-        matches!(change, Change::Promote(_))
-            && same.any(|request| request.op.arrived.is_some_and(|at| at.seq <= seen))
-    };
-    for (i, entry) in history.log.iter().enumerate() {
-        if let ModelCommand::Member(change) = &entry.command
-            && entry.id.is_some()
-            && !owned[i]
-            && !applied_log.repeats[i]
-            && !is_repeated_promotion(change, entry.seen.seq)
-        {
-            let what = format!("entry {} belongs to no request, or to a refused one: {change:?}", i + 1);
+    let mut owners = BTreeSet::new();
+    for (i, entry) in changes(history, applied_log) {
+        let is_first = history.request_of(entry).is_none_or(|o| owners.insert(o));
+        if !is_first || !requests.iter().any(|request| belongs_to(history, applied_log, entry, request)) {
+            let what = format!(
+                "entry {} belongs to no request, or to one that has another: {:?}",
+                i + 1,
+                entry.command
+            );
             return Err(Violation { check: "members", rule: "change-has-request", what, at: entry.seen });
         }
     }

@@ -9,7 +9,7 @@ use super::machine::Machine;
 use crate::checks::cluster::load::{message_bytes, request_bytes};
 use crate::describe;
 use crate::plan::PlantedFault;
-use crate::world::environment::{Environment, Phase};
+use crate::world::environment::{Environment, Phase, op_of};
 use crate::world::event::Event;
 
 /// Shortest time of a turn, whatever the plan specifies, so that a node with work left does not stop the clock.
@@ -145,6 +145,9 @@ impl Machines {
         process.node.step(clock, &mut inputs, &mut effects);
         process.node.assert_invariants();
         process.inbox.spare = inputs;
+        for (counter, waiter) in process.node.take_proposals() {
+            env.history.proposals.insert((process.run, counter), op_of(waiter));
+        }
         let effect_units: u64 = effects.list.iter().map(units_of_effect).sum();
         let units = process.node.turn_work().total() + input_units + effect_units;
         let work_ns = work_ns(env, m, units);

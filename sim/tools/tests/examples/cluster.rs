@@ -194,8 +194,24 @@ impl ModelCluster {
             _ => self.entry_user(&credentials),
         };
         let entry = self.append(command, by, run);
-        self.entries.insert(op, entry);
+        self.assign(op, entry);
         entry
+    }
+
+    /// The member has proposed an entry for a request. As a real one, it does not report that for a login.
+    pub fn assign(&mut self, op: usize, entry: usize) {
+        self.entries.insert(op, entry);
+
+        let LogEntry { id, run, command, .. } = &self.history.log[entry];
+        if !matches!(command, ModelCommand::Login { .. }) {
+            self.history.proposals.insert((*run, id.expect("it was proposed").counter), op);
+        }
+    }
+
+    /// The member has proposed an entry for a request, and responds with its result.
+    pub fn respond_from(&mut self, op: usize, entry: usize) {
+        self.assign(op, entry);
+        self.respond(op);
     }
 
     /// Commits an entry that no client requested. Returns its index in `History::log`.

@@ -53,7 +53,7 @@ fn changes() -> Vec<Steps> {
         refused("members", "an acknowledged change has no entry", |c| {
             let op = c.call(update(2, URL));
             c.history.log.last_mut().expect("just added").command = ModelCommand::Nothing;
-            c.recorded(op);
+            c.history.proposals.retain(|_, known| *known != op);
         }),
         refused("members", "a change was not requested", |c| {
             c.entry(ModelCommand::Member(Change::Remove(MemberId(3))));
@@ -67,9 +67,10 @@ fn changes() -> Vec<Steps> {
             let result = c.recorded(op).result.clone();
             c.answer(update(2, URL), result);
         }),
-        refused("members", "another run proposed the change", |c| {
-            let op = c.call(update(2, URL));
-            c.history.ops[op].run = 1;
+        refused("members", "the entry contains another change than its request", |c| {
+            let op = c.send(update(2, URL));
+            c.commit(op);
+            c.history.ops[op].request = update(3, URL);
         }),
         refused("members", "the member responds before it has applied the change", |c| {
             let op = c.call(update(2, URL));

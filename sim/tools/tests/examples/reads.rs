@@ -28,7 +28,7 @@ fn real_time() -> Vec<Steps> {
             c.run = 1;
             let op = c.send(put("b", "1"));
             c.history.log[early].seen = c.moment();
-            c.respond_with(op, c.predicted(early));
+            c.respond_from(op, early);
         }),
         refused("real_time", "a write without a response precedes one that was acknowledged earlier", |c| {
             let op = c.send(put("a", "1"));

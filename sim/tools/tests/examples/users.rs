@@ -10,7 +10,7 @@ use super::requests::*;
 use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
-    let with_users = [reads(), renewals(), refusals(), queries(), logins(), entries(), shared_entries()];
+    let with_users = [reads(), renewals(), refusals(), queries(), logins(), entries(), equal_requests()];
     let mut examples = play(Checker::Log, ModelCluster::with_users, with_users);
     examples.extend(play(Checker::Log, || ModelCluster::new(2), [without_users(), lagging_members()]));
     examples
@@ -248,12 +248,12 @@ fn entries() -> Vec<Steps> {
         refused("identity", "the entry of a client with a certificate names no user", |c| {
             let op = c.send(put("a", "1"));
             let entry = c.entry(ModelCommand::Request(put("a", "1")));
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
         refused("identity", "the entry has an auth revision that the member had passed", |c| {
             let op = c.send(put("a", "1"));
             let entry = put_by(c, "root", 1);
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
         refused("identity", "the entry has an auth revision that does not exist yet", |c| {
             let first = c.send(put("a", "1"));
@@ -261,84 +261,40 @@ fn entries() -> Vec<Steps> {
             c.commit(first);
             let entry = put_by(c, "root", 99);
             c.respond(first);
-            c.respond_with(second, c.predicted(entry));
+            c.respond_from(second, entry);
         }),
         refused("identity", "the entry belongs to a client with an invalid token", |c| {
             c.credentials = void_token(c);
             let op = c.send(put("a", "1"));
             let entry = put_by(c, "ann", 9);
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
         valid("roles change before the entry is committed", |c| {
             let op = c.send(put("a", "1"));
             c.call(permit("keys", "x", "z"));
             let entry = put_by(c, "root", 8);
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
     ]
 }
 
-/// If two clients send equal requests to one run of a member, each may own the entry of the other.
-fn shared_entries() -> Vec<Steps> {
+/// An equal request of another client does not excuse the user of an entry.
+fn equal_requests() -> Vec<Steps> {
     vec![
-        valid("an equal request without credentials owns the entry", |c| {
+        refused("identity", "an equal request has no credentials", |c| {
             c.credentials = Credentials::None;
             c.send(put("a", "1"));
             c.credentials = certificate("root");
             let op = c.send(put("a", "1"));
             let entry = c.entry(ModelCommand::Request(put("a", "1")));
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
-        refused("identity", "only another run received an equal request without credentials", |c| {
-            c.credentials = Credentials::None;
-            c.start_run(0);
-            c.send(put("a", "1"));
-            c.run = 0;
-            c.credentials = certificate("root");
-            let op = c.send(put("a", "1"));
-            let entry = c.entry(ModelCommand::Request(put("a", "1")));
-            c.respond_with(op, c.predicted(entry));
-        }),
-        valid("an equal request from before a change of roles owns the entry", |c| {
+        refused("identity", "an equal request is from before a change of roles", |c| {
             c.send(put("a", "1"));
             c.call(permit("keys", "x", "z"));
             let op = c.send(put("a", "1"));
             let entry = put_by(c, "root", 8);
-            c.respond_with(op, c.predicted(entry));
-        }),
-        refused("identity", "only another run received an equal request before the change of roles", |c| {
-            c.start_run(0);
-            c.send(put("a", "1"));
-            c.run = 0;
-            c.call(permit("keys", "x", "z"));
-            let op = c.send(put("a", "1"));
-            let entry = put_by(c, "root", 8);
-            c.respond_with(op, c.predicted(entry));
-        }),
-        refused("identity", "an equal request was accepted, but this one refused", |c| {
-            let first = c.send(put("a", "1"));
-            let second = c.send(put("a", "1"));
-            c.commit(first);
-            let entry = put_by(c, "root", 1);
-            c.respond(first);
-            c.respond_with(second, c.predicted(entry));
-        }),
-        refused("identity", "only a different request was refused for the change of roles", |c| {
-            let first = c.send(put("b", "1"));
-            let second = c.send(put("a", "1"));
-            c.call(permit("keys", "x", "z"));
-            let by = EntryUser { user: "root".to_owned(), auth_revision: 8 };
-            let other = c.append(ModelCommand::Request(put("b", "1")), by, 0);
-            let entry = put_by(c, "root", 1);
-            c.respond_with(first, c.predicted(other));
-            c.respond_with(second, c.predicted(entry));
-        }),
-        refused("identity", "both clients of the entry have an invalid token", |c| {
-            c.credentials = void_token(c);
-            c.send(put("a", "1"));
-            let op = c.send(put("a", "1"));
-            let entry = put_by(c, "ann", 9);
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
     ]
 }
@@ -360,19 +316,7 @@ fn without_users() -> Vec<Steps> {
             c.credentials = certificate("ann");
             let op = c.send(put("a", "1"));
             let entry = put_by(c, "ann", 1);
-            c.respond_with(op, c.predicted(entry));
-        }),
-        refused("identity", "only another member refused an equal request for the change of roles", |c| {
-            c.add_users();
-            let op = c.send(put("a", "1"));
-            c.run = 1;
-            c.send(put("a", "1"));
-            c.run = 0;
-            c.call(permit("keys", "x", "z"));
-            let by = EntryUser { user: "root".to_owned(), auth_revision: 8 };
-            c.append(ModelCommand::Request(put("a", "1")), by, 1);
-            let entry = put_by(c, "root", 1);
-            c.respond_with(op, c.predicted(entry));
+            c.respond_from(op, entry);
         }),
         refused(
             "read",

@@ -1,7 +1,7 @@
-//! Writes and their log entries: `checks/history/matching.rs`, `checks/history/entry_matcher.rs`, `checks/history.rs`.
+//! Writes and their log entries: `checks/history/matching.rs`,  `checks/history.rs`.
 
 use holdfast_core::base::{LeaseId, MemberId};
-use holdfast_core::request::{Credentials, PutRequest, Request, RequestOp, Response, Secret};
+use holdfast_core::request::{PutRequest, Request, RequestOp, Response};
 use holdfast_core::status::Status;
 use holdfast_sim::oracle::model::ModelCommand;
 
@@ -10,7 +10,7 @@ use super::requests::*;
 use super::{Checker, Example, Steps, changed, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
-    let all = [entries(), responses(), order(), unanswered(), repeats(), leases(), digests()];
+    let all = [entries(), responses(), ids(), unanswered(), repeats(), leases(), digests()];
     let mut examples = play(Checker::Log, || ModelCluster::new(1), all);
     examples.extend(play(Checker::Log, ModelCluster::with_users, [logins()]));
     examples
@@ -34,7 +34,8 @@ fn entries() -> Vec<Steps> {
         }),
         refused("write", "an entry precedes the request that it must belong to", |c| {
             let early = c.entry(entry(put("a", "1")));
-            c.answer(put("a", "1"), c.predicted(early));
+            let op = c.send(put("a", "1"));
+            c.respond_from(op, early);
         }),
         refused("write", "the member responds before it has applied the entry", |c| {
             let op = c.call(put("a", "1"));
@@ -95,51 +96,26 @@ fn responses() -> Vec<Steps> {
     ]
 }
 
-/// Without passwords and tokens, a member proposes requests in the order in which they arrive.
-fn order() -> Vec<Steps> {
+/// Equal requests are told apart by the ids of their entries.
+fn ids() -> Vec<Steps> {
     vec![
-        refused("write", "a member proposes a later request first", |c| {
-            let (one, two) = (c.send(put("a", "1")), c.send(put("b", "1")));
+        valid("the later of two equal requests has the first entry", |c| {
+            let (one, two) = (c.send(put("a", "1")), c.send(put("a", "1")));
             c.commit(two);
             c.commit(one);
             c.respond(one);
             c.respond(two);
         }),
-        valid("a user with a password is proposed after a later request", |c| {
-            let (one, two) = (c.send(add_user("bob")), c.send(put("b", "1")));
-            c.commit(two);
+        refused("write", "a request receives the result of an equal one", |c| {
+            let (one, two) = (c.send(put("a", "1")), c.send(put("a", "1")));
             c.commit(one);
-            c.respond(one);
-            c.respond(two);
+            let second = c.commit(two);
+            c.respond_with(one, c.predicted(second));
         }),
-        valid("a request with a token is proposed after a later one", |c| {
-            c.credentials = Credentials::Token(Secret::new("old"));
-            let one = c.send(put("a", "1"));
-            c.credentials = Credentials::None;
-            let two = c.send(put("b", "1"));
-            c.commit(two);
-            c.commit(one);
-            c.respond(one);
-            c.respond(two);
-        }),
-        refused("write", "with passwords, two acknowledged writes have one entry", |c| {
-            let op = c.call(add_user("bob"));
-            let result = c.recorded(op).result.clone();
-            c.answer(add_user("bob"), result);
-        }),
-        refused("write", "with passwords, an entry that took effect belongs to no request", |c| {
-            c.call(add_user("bob"));
-            c.entry(entry(put("a", "1")));
-        }),
-        valid("with passwords, a refused grant fits any refused entry", |c| {
-            c.call(add_user("bob"));
-            c.call(grant(5, 10));
-            let chosen = c.send(grant(0, 10));
-            let named = c.send(grant(5, 10));
-            c.commit(named);
-            c.entry(entry(grant(5, 10)));
-            c.respond_with(chosen, Err(Status::LeaseExist));
-            c.respond(named);
+        refused("write", "a write is refused for overload, but has an entry", |c| {
+            let op = c.send(put("a", "1"));
+            c.commit(op);
+            c.respond_with(op, Err(Status::TooManyRequests));
         }),
     ]
 }
@@ -155,12 +131,14 @@ fn unanswered() -> Vec<Steps> {
             c.commit(op);
         }),
         refused("write", "the entry of a write without a response precedes it", |c| {
-            c.entry(entry(put("a", "1")));
-            c.send(put("a", "1"));
+            let early = c.entry(entry(put("a", "1")));
+            let op = c.send(put("a", "1"));
+            c.assign(op, early);
         }),
         refused("write", "the entry contains another value than the write without a response", |c| {
-            c.send(put("a", "1"));
-            c.entry(entry(put("a", "2")));
+            let op = c.send(put("a", "1"));
+            let other = c.entry(entry(put("a", "2")));
+            c.assign(op, other);
         }),
         refused("write", "a write without a response took effect twice", |c| {
             let op = c.send(put("a", "1"));
@@ -201,6 +179,11 @@ fn logins() -> Vec<Steps> {
             c.login_entry("ann", 8);
         }),
         refused("write", "an entry creates a token without a login", |c| {
+            c.login_entry("ann", 8);
+        }),
+        refused("write", "one login creates two tokens", |c| {
+            c.send(login("ann", "ann"));
+            c.login_entry("ann", 8);
             c.login_entry("ann", 8);
         }),
         refused("write", "the entry of a login names another user", |c| {
@@ -246,17 +229,17 @@ fn leases() -> Vec<Steps> {
         refused("write", "a member chooses a negative id for a lease", |c| {
             let op = c.send(grant(0, 10));
             let granted = c.entry(entry(grant(-5, 10)));
-            c.respond_with(op, c.predicted(granted));
+            c.respond_from(op, granted);
         }),
         refused("write", "a lease has another id than requested", |c| {
             let op = c.send(grant(5, 10));
             let granted = c.entry(entry(grant(6, 10)));
-            c.respond_with(op, c.predicted(granted));
+            c.respond_from(op, granted);
         }),
         refused("write", "a lease has another TTL than requested", |c| {
             let op = c.send(grant(5, 10));
             let granted = c.entry(entry(grant(5, 11)));
-            c.respond_with(op, c.predicted(granted));
+            c.respond_from(op, granted);
         }),
         refused("write", "the response to a grant contains another id", |c| {
             let op = c.call(grant(5, 10));
