@@ -1,10 +1,11 @@
-//! What each member has had at any time of a run: its role, its log, its keys and its leases.
+//! What each member has had at any time of a run: its role, its log, its data, and its sizes and limits.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeBounds};
 
 use bytes::Bytes;
-use holdfast_core::base::LeaseId;
+use holdfast_core::base::{LeaseId, MemberId};
+use holdfast_core::request::Alarm;
 use holdfast_core::wal::EntryKind;
 
 /// The end of a period that lasts.
@@ -14,6 +15,12 @@ pub const ONGOING: u64 = u64::MAX;
 #[derive(Clone, Debug, Default)]
 pub struct MemberViews {
     pub status: Periods<(), StatusView>,
+    pub size: Periods<(), SizeView>,
+    pub memory: Periods<(), MemoryView>,
+    /// By the member that has raised each.
+    pub alarms: Periods<(MemberId, Alarm), ()>,
+    /// Only while it runs, and does not serve or is in doubt.
+    pub verdict: Periods<(), VerdictView>,
     /// By index.
     pub log: Periods<u64, EntryView>,
     pub keys: Periods<Bytes, KeyView>,
@@ -40,6 +47,30 @@ pub enum Role {
     Leaderless,
     Follows(usize),
     Leads,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct SizeView {
+    /// What counts against the quota.
+    pub data_bytes: u64,
+    pub database_bytes: u64,
+    pub quota_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct MemoryView {
+    /// The state with its reserve, and the size at which that raises NOSPACE.
+    pub data_bytes: u64,
+    pub data_bytes_max: Option<u64>,
+    pub used_bytes: u64,
+    pub limit_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct VerdictView {
+    pub is_in_doubt: bool,
+    /// Why it does not serve.
+    pub reason: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -9,8 +9,10 @@ use holdfast_core::{Instant, Node};
 
 use super::World;
 use super::event::Event;
-use crate::plan::MS;
-use crate::record::views::{EntryView, KeyView, LeaseView, MemberViews, Role, StatusView};
+use crate::plan::{MS, MemberPlan};
+use crate::record::views::{
+    EntryView, KeyView, LeaseView, MemberViews, MemoryView, Role, SizeView, StatusView, VerdictView,
+};
 
 /// So much of each value is kept.
 const VALUE_BYTES_MAX: usize = 64;
@@ -34,6 +36,10 @@ impl World {
 
             views.status.set(now_ns, (), self.status_view(m, views));
             self.record_log(m, views);
+            record_verdict(now_ns, self.node(m), views);
+            if let Some(node) = self.node(m) {
+                record_space(now_ns, node, self.env.plan.member(m), views);
+            }
             if let Some(node) = self.node(m).filter(|node| !node.is_applying() && !node.is_loading()) {
                 record_keys(now_ns, node, views);
                 self.record_leases(m, node, views);
@@ -103,6 +109,39 @@ impl World {
             views.leases.remove(now_ns, .., |id| !leases.exists(*id));
         }
     }
+}
+
+fn record_verdict(now_ns: u64, node: Option<&Node>, views: &mut MemberViews) {
+    let is_in_doubt = node.is_some_and(Node::is_in_doubt);
+    let reason = node.and_then(|node| node.verdict().grounds()).map(|grounds| grounds.reason.to_string());
+
+    if is_in_doubt || reason.is_some() {
+        views.verdict.set(now_ns, (), VerdictView { is_in_doubt, reason });
+    } else {
+        views.verdict.remove(now_ns, .., |()| true);
+    }
+}
+
+fn record_space(now_ns: u64, node: &Node, plan: &MemberPlan, views: &mut MemberViews) {
+    let state = node.state();
+    let size = SizeView {
+        data_bytes: state.kv.bytes(),
+        database_bytes: node.gauges().bytes,
+        quota_bytes: plan.quota_bytes,
+    };
+    views.size.set(now_ns, (), size);
+
+    let account = node.memory();
+    let memory = MemoryView {
+        data_bytes: account.data_bytes(),
+        data_bytes_max: plan.memory_limit_bytes.map(|limit_bytes| account.data_bytes_max(limit_bytes)),
+        used_bytes: account.used_bytes(),
+        limit_bytes: plan.memory_limit_bytes,
+    };
+    views.memory.set(now_ns, (), memory);
+
+    state.alarms.iter().for_each(|alarm| views.alarms.set(now_ns, *alarm, ()));
+    views.alarms.remove(now_ns, .., |alarm| !state.alarms.contains(alarm));
 }
 
 fn record_entries(

@@ -2,6 +2,8 @@
 //!
 //! The page and `inspect` show a moment by selecting the facts that hold at it.
 
+mod health;
+
 use std::ops::Range;
 
 use holdfast_core::base::LeaseId;
@@ -34,6 +36,10 @@ pub struct MemberFacts {
     pub status: Vec<Fact>,
     pub clock: Vec<Fact>,
     pub unreached: Vec<Fact>,
+    pub verdict: Vec<Fact>,
+    pub alarms: Vec<Fact>,
+    pub size: Vec<Fact>,
+    pub memory: Vec<Fact>,
     pub leases: Vec<Fact>,
     pub keys: Vec<Fact>,
     pub log: Vec<EntryFact>,
@@ -96,11 +102,15 @@ impl Fact {
 
 impl MemberFacts {
     /// All but the log, each with its heading.
-    pub fn sections(&self) -> [(&'static str, &[Fact]); 5] {
+    pub fn sections(&self) -> [(&'static str, &[Fact]); 9] {
         [
             ("role", &self.status),
             ("clock", &self.clock),
             ("cannot reach", &self.unreached),
+            ("verdict", &self.verdict),
+            ("alarms", &self.alarms),
+            ("size", &self.size),
+            ("memory", &self.memory),
             ("leases", &self.leases),
             ("keys", &self.keys),
         ]
@@ -123,7 +133,14 @@ impl MemberFacts {
     }
 
     fn of(output: &RunOutput, views: &MemberViews) -> MemberFacts {
-        let mut facts = MemberFacts { log: entry_facts(output, views), ..MemberFacts::default() };
+        let mut facts = MemberFacts {
+            verdict: views.verdict.all.iter().map(health::verdict_fact).collect(),
+            alarms: views.alarms.all.iter().map(|period| health::alarm_fact(output, period)).collect(),
+            size: views.size.all.iter().map(health::size_fact).collect(),
+            memory: views.memory.all.iter().map(health::memory_fact).collect(),
+            log: entry_facts(output, views),
+            ..MemberFacts::default()
+        };
         for period in &views.status.all {
             extend_or_add(&mut facts.status, status_fact(period.span_ns.clone(), &period.value));
             extend_or_add(&mut facts.clock, clock_fact(period.span_ns.clone(), &period.value));

@@ -54,6 +54,10 @@ impl Inspection<'_> {
             member["name"] = format!("m{m}").into();
             member["clock"] = list(&facts.clock).pop().into();
             member["cannot_reach"] = list(&facts.unreached).into();
+            member["verdict"] = list(&facts.verdict).pop().into();
+            member["alarms"] = list(&facts.alarms).into();
+            member["size"] = list(&facts.size).pop().into();
+            member["memory"] = list(&facts.memory).pop().into();
             member["leases"] = list(&facts.leases).into();
             member["keys"] = list(&facts.keys).into();
             member["log"] = entries.collect();

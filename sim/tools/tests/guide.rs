@@ -40,11 +40,32 @@ fn stories_and_moments_are_as_accepted() {
         let (output, _) = run(plan(name));
         let inspection =
             Inspection::new(&output, Answer::of(&output, None).moment_ns(&output)).expect("it is in the run");
+        // The memory changes with each allocation of the core.
+        let inspection = inspection.to_string();
+        let lines: Vec<&str> = inspection.lines().filter(|line| !line.starts_with("  memory ")).collect();
+        let inspection = lines.join("\n");
+
         let text = format!("{}\n\n{}\n\n{inspection}", answer(plan(name)), story(plan(name)));
         insta::with_settings!({ omit_expression => true, prepend_module_to_snapshot => false }, {
             insta::assert_snapshot!(format!("guide_{name}"), text);
         });
     }
+}
+
+#[test]
+fn moment_shows_sizes_limits_and_alarms() {
+    let mut plan = steps("at 1s put m0 k v waits=false; at 4s");
+
+    for member in &mut plan.members {
+        member.quota_bytes = Some(1);
+        member.memory_limit_bytes = Some(64 << 20);
+    }
+
+    let member = &moment(plan, 3)["members"][1];
+    assert_eq!(member["size"]["quota_bytes"], 1);
+    assert_eq!(member["alarms"][0]["alarm"], "NOSPACE");
+    assert_eq!(member["memory"]["limit_bytes"], 64 << 20);
+    assert!(member["memory"]["used_bytes"].as_u64() > Some(0));
 }
 
 #[test]
