@@ -137,12 +137,22 @@ impl Observer {
         }
     }
 
+    /// The ticks without a message after which a member counts as silent. A follower starts an election after
+    /// `election_ticks` at the earliest, and the silence must be known by then.
+    pub fn silent_ticks(election_ticks: i64) -> i64 {
+        (election_ticks - 2).max(SILENT_TICKS_MIN)
+    }
+
+    /// The ticks after which a write of the log counts as stalled.
+    pub fn stalled_ticks(election_ticks: i64) -> i64 {
+        (election_ticks / 2).max(2)
+    }
+
     /// Call it before each turn with a tick. `busy_ns`: how long the node's thread has worked since its start.
     pub fn on_tick(&mut self, now: Instant, unix_ms: i64, busy_ns: u64) {
         self.now_ms = ms(now);
         self.compare_clocks(Tick { at_ms: self.now_ms, unix_ms, busy_ms: ms(Instant(busy_ns)) });
-        // A follower starts an election after `election_ticks` at the earliest, and its silence must be known by then.
-        let silent_ticks = (self.election_ticks - 2).max(SILENT_TICKS_MIN);
+        let silent_ticks = Observer::silent_ticks(self.election_ticks);
         for (member, Link { next_message, round_trips, .. }) in &mut self.links {
             self.events.extend(round_trips.on_tick(*member, self.now_ms).map(|event| (self.now_ms, event)));
             if next_message.becomes_long(silent_ticks) {
@@ -151,7 +161,7 @@ impl Observer {
             }
         }
         if let Some(append) = &mut self.append
-            && append.becomes_long((self.election_ticks / 2).max(2))
+            && append.becomes_long(Observer::stalled_ticks(self.election_ticks))
         {
             self.events.push((self.now_ms, Event::DiskStalled { ms: self.now_ms - append.since_ms }));
         }

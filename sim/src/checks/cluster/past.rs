@@ -49,7 +49,8 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
 /// Checks that a process that starts learns of a recorded revision that is older than its retention.
 pub fn check_recalled(env: &mut Environment, m: usize, journal: &Journal, recalled: &[PastRevision]) {
     let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction else { return };
-    // The ages have steps of a tenth of the retention.
+    // A compaction may be late by a tenth of the retention.
+    // Source: etcd 3.7.4 server/etcdserver/api/v3compactor/periodic.go (retryDivisor).
     let at_ns = env.clock.now_ns.checked_sub(retention_ns + retention_ns / 10);
     let Some(revision) = at_ns.and_then(|at_ns| journal.revision_at(at_ns)) else { return };
     if !recalled.iter().any(|past| past.age_ns >= retention_ns && past.revision >= revision) {

@@ -7,6 +7,7 @@ use holdfast_core::base::Instant;
 use holdfast_core::boundary::{Effect, EndedLease, FurtherOutput, Input, Note};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::request::Response;
+use holdfast_incident::Observer;
 use holdfast_incident::event::{Entry, Event, HandOverReason, LeaseEnd, Peer, shortened};
 use raft::eraftpb::{Message, MessageType};
 
@@ -101,12 +102,13 @@ impl Witness {
     }
 
     fn wait_for_message(&self) -> Wait {
-        Wait { since_ms: self.now_ms, ticks_left: (self.election_ticks - 2).max(5) }
+        Wait { since_ms: self.now_ms, ticks_left: Observer::silent_ticks(self.election_ticks) }
     }
 
     fn on_tick(&mut self, env: &Environment) {
         let heartbeat_ms = (env.plan.settings.heartbeat_ns / MS).cast_signed();
         let late_ms = self.now_ms - std::mem::replace(&mut self.ticked_ms, self.now_ms) - heartbeat_ms;
+        // Source: docs/operate/incidents.md (The timeline).
         if late_ms >= heartbeat_ms * self.election_ticks / 2 {
             self.due.push_back(Event::Paused { ms: late_ms });
         }
@@ -124,7 +126,7 @@ impl Witness {
                 ..
             } => self.confirmed_ms.entry(id.0).or_default().push(self.now_ms),
             Effect::Append { .. } => {
-                let ticks_left = (self.election_ticks / 2).max(2);
+                let ticks_left = Observer::stalled_ticks(self.election_ticks);
                 self.append = Some(Wait { since_ms: self.now_ms, ticks_left });
             }
             Effect::Connect { member, .. } => {
