@@ -195,8 +195,8 @@ impl Node {
         }
     }
 
-    /// Performs the duties of a leader, and notices when leadership begins or ends.
-    pub(super) fn lead(&mut self, turn: &mut Turn<'_>) {
+    /// Notices when leadership begins or ends.
+    fn follow_role(&mut self, turn: &mut Turn<'_>) {
         let leads = self.consensus.is_leader();
         let term = self.consensus.term();
         if leads != self.leadership.is_some() {
@@ -207,6 +207,12 @@ impl Node {
             });
             self.leadership = leads.then(|| Leadership::new(&self.config, self.sizes));
         }
+    }
+
+    /// Performs the duties of a leader.
+    pub(super) fn lead(&mut self, turn: &mut Turn<'_>) {
+        self.follow_role(turn);
+        let term = self.consensus.term();
         if let Some(leadership) = &mut self.leadership {
             // The member may have lost leadership and won it again within one turn.
             if self.machine.state.applied_term < term {
@@ -254,6 +260,9 @@ impl Node {
 
     /// Starts transfers of the state to the members that raft-rs has reported, and continues those that have begun.
     pub(super) fn send_snapshots(&mut self, turn: &mut Turn<'_>) {
+        // The snapshot of a later leader may just have deposed this one.
+        self.follow_role(turn);
+
         for member in std::mem::take(&mut self.consensus.output.needing_snapshot) {
             // The member may have been removed in this turn, after raft-rs reported it.
             if self.machine.state.members.get(member).is_none() {
