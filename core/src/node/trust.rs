@@ -1,5 +1,7 @@
 //! The node's side of `trust`: it shows trust its log and state, and carries out the verdict.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{Node, Phase, Turn};
@@ -60,6 +62,11 @@ impl Node {
     /// What this member tells the member `to` about both of them.
     pub fn introduction(&self, to: MemberId) -> Introduction {
         self.trust.introduction(self.own(), to)
+    }
+
+    /// The members to which the program repeats the introduction of this one, on their open connections.
+    pub fn acquaintances(&self) -> BTreeSet<MemberId> {
+        self.trust.acquaintances(self.own())
     }
 
     /// Decides whether this member may exchange messages with the sender of an introduction.

@@ -1,5 +1,7 @@
 //! What this member tells the others, and what it learns from their introductions.
 
+use std::collections::BTreeSet;
+
 use super::{Own, Peer, Processes, Refusal, Trust};
 use crate::base::{LogIndex, Lsn, MemberId};
 use crate::introduction::{Introduction, Objection, Recollection, Runs};
@@ -43,6 +45,12 @@ impl Trust {
             fingerprints: self.fingerprints.describe(own),
             first_runs: self.ledger.current.first_runs(),
         }
+    }
+
+    /// An older copy does not list the members that have joined since. One of them may lead, and must hear of its doubt.
+    pub fn acquaintances(&self, own: Own<'_>) -> BTreeSet<MemberId> {
+        let listed = own.state.members.iter().map(|member| member.id);
+        listed.chain(self.peers.keys().copied()).filter(|id| *id != self.settings.id).collect()
     }
 
     fn recollection(&self, own: Own<'_>, of: MemberId) -> Recollection {

@@ -59,7 +59,7 @@ impl RecoveryQueues {
 
     /// Renews the introductions that the probes of connections carry, and reports the verdict.
     pub fn on_tick(&mut self, node: &ObservedNode, now: Instant) {
-        let others = node.state().members.iter().map(|member| member.id).filter(|id| *id != node.id());
+        let others = node.acquaintances().into_iter();
         self.introductions.publish(others.map(|id| (id, node.introduction(id).encode())).collect());
 
         self.metrics.in_doubt.set(i64::from(node.is_in_doubt()));
