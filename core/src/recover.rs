@@ -126,14 +126,13 @@ impl Recovered {
         let chunk_bytes = round_up(limits.checkpoint_piece_bytes_max.max(1) as u64);
         let reader = &mut FileReader { source, chunk_bytes };
         let files = Files::sort(listing);
-        let mut valid: Vec<LogIndex> = files.checkpoints.iter().map(|(index, _)| *index).collect();
+        let indexes = files.checkpoints.iter().map(|(index, _)| *index).collect();
+        let mut checkpoints = Checkpoints::new(indexes, files.temporaries.clone());
         if files.segments.is_empty() {
             files.check_strays(None, reader.source)?;
             return match files.checkpoints.into_iter().next() {
                 Some((_, file)) => Err(RecoverError::NoLog { path: file.path }),
-                None => {
-                    Ok(Recovered { found: None, checkpoints: Checkpoints::new(valid, files.temporaries) })
-                }
+                None => Ok(Recovered { found: None, checkpoints }),
             };
         }
         let mut newest = None;
@@ -146,7 +145,7 @@ impl Recovered {
                     break;
                 }
                 Err(fault) => {
-                    valid.retain(|kept| kept != index);
+                    checkpoints.on_skipped(*index);
                     skipped.push((file.path.clone(), fault));
                 }
             }
@@ -176,7 +175,7 @@ impl Recovered {
         }
         let checkpoint = (newest.is_some() || state.applied > index).then_some((state, index, term));
         let found = Found { identity, checkpoint, log, skipped };
-        Ok(Recovered { found: Some(found), checkpoints: Checkpoints::new(valid, files.temporaries) })
+        Ok(Recovered { found: Some(found), checkpoints })
     }
 }
 

@@ -73,7 +73,7 @@ pub struct Checkpoints {
     ended: Option<LogIndex>,
     /// The checkpoints that it was to remove.
     replaced: Vec<LogIndex>,
-    /// Those that a failed end may have left on the disk. The next end removes them.
+    /// Those that a failed end may have left on the disk, or that the start has skipped. The next end removes them.
     strays: Vec<LogIndex>,
 }
 
@@ -89,6 +89,12 @@ impl Checkpoints {
     pub fn new(mut indexes: Vec<LogIndex>, temporaries: Vec<String>) -> Checkpoints {
         indexes.sort();
         Checkpoints { indexes, temporaries, ..Checkpoints::default() }
+    }
+
+    /// The start could not use the checkpoint at `index`, so that does not count as one of those that are kept.
+    pub(crate) fn on_skipped(&mut self, index: LogIndex) {
+        self.indexes.retain(|kept| *kept != index);
+        self.strays.push(index);
     }
 
     /// The checkpoints that are kept, oldest first.

@@ -69,13 +69,12 @@ fn damaged_checkpoint_is_skipped_if_the_log_is_complete() {
     let found = found.expect("there is a log");
     assert!(found.checkpoint.is_none() && !found.is_bare());
     assert_eq!(found.skipped, [(checkpoint.to_owned(), Fault::Foreign)]);
-    for index in [40, 50].map(LogIndex) {
-        checkpoints.plan(CheckpointStep::Begin { index, bytes: Bytes::new() });
+    for (index, removed) in [(40, vec![checkpoint]), (50, vec![])] {
+        checkpoints.plan(CheckpointStep::Begin { index: LogIndex(index), bytes: Bytes::new() });
         let end = checkpoints.plan(CheckpointStep::End { bytes: Bytes::new() });
-        assert!(
-            !end.iter().any(|op| matches!(op, DiskOp::Remove { .. })),
-            "damaged checkpoints do not count as kept"
-        );
+        let files =
+            end.iter().filter_map(|op| if let DiskOp::Remove { file } = op { Some(file) } else { None });
+        assert_eq!(Vec::from_iter(files), removed, "the damaged one is removed, and does not count as kept");
     }
     assert_eq!(
         refusal(&with_damage(2)),
