@@ -8,7 +8,7 @@ use crate::catalog::Catalog;
 use crate::names::Reservation;
 
 /// More revisions than a cluster is expected to create without a backup.
-const REVISION_STEP: i64 = 1_000_000_000;
+pub const REVISION_STEP: i64 = 1_000_000_000;
 
 /// The restore of one member.
 #[derive(Clone, Debug)]

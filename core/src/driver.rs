@@ -11,13 +11,14 @@ use crate::checkpoint::files::checkpoint_file;
 use crate::checkpoint::{CheckpointStep, Checkpoints, Scrub};
 use crate::disk::DiskOp;
 use crate::introduction::Introduction;
+use crate::ledger;
 use crate::members::Bootstrap;
 use crate::node::{Boot, Config, Node, Start};
+use crate::options::Options;
 use crate::recover::{self, EarlierRuns, Listed, ReadWith, Recovered};
 use crate::sizes::Sizes;
 use crate::wal::scrub::LogScrub;
 use crate::wal::{Layout, LayoutConfig, Watermark, watermark};
-use crate::{Options, ledger};
 
 /// A data directory on which no operation fails.
 pub trait Disk {

@@ -22,12 +22,31 @@ pub use mishap::Mishap;
 pub use volume::Volume;
 
 use crate::rng::Rng;
+use crate::small::{Outcome, Transcript};
 
-/// Returns the mishaps of the run. Panics if a check fails.
-pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
+/// Returns the mishaps of the run.
+pub fn run(seed: u64, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
     if Rng::named(seed, "beyond").chance(0.1) {
-        beyond::run(seed, is_verbose);
-        return Vec::new();
+        return beyond::run(seed, transcript).map(|()| Vec::new());
     }
-    story::run(seed, is_verbose)
+    story::run(seed, transcript)
 }
+
+/// Ends the run, because it has broken a rule of this check. `World::run` catches that.
+macro_rules! fail {
+    ($check:literal, $rule:literal, $($text:tt)+) => {{
+        let violation = $crate::checks::Broken { rule: $rule, what: format!($($text)+) };
+        std::panic::resume_unwind(Box::new(violation.into_violation($check, Default::default())))
+    }};
+}
+use fail;
+
+macro_rules! require {
+    ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {{
+        let holds: bool = $condition;
+        if !holds {
+            $crate::bad_member::fail!($check, $rule, $($text)+);
+        }
+    }};
+}
+use require;

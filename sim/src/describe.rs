@@ -48,7 +48,7 @@ pub fn readable(bytes: &[u8]) -> String {
 }
 
 /// The request of a step gets its id only when it is sent.
-fn member_id(id: MemberId) -> String {
+pub fn member_id(id: MemberId) -> String {
     if id == MemberId(0) { "a member".to_owned() } else { format!("member {id:x}") }
 }
 

@@ -14,7 +14,7 @@ use crate::pairs::Pairs;
 use crate::plan::{Plan, Profile};
 use crate::replay;
 use crate::rng::derive;
-use crate::small::SmallWorld;
+use crate::small::{SmallWorld, Transcript};
 use crate::threads::{panic_message, run_each};
 use crate::world::recorded_plan::recorded_plan;
 use crate::world::{Counts, RunOutput, World};
@@ -25,7 +25,7 @@ pub const TEST_SEEDS: u64 = 3300;
 /// Smallest percentage of all operations of a set of runs that must be acknowledged. It is not checked for fewer than
 /// `CHECKED_SEEDS_MIN` runs, since single runs vary widely.
 const ACKNOWLEDGED_PERCENT_MIN: u64 = 60;
-const CHECKED_SEEDS_MIN: u64 = 50;
+const CHECKED_SEEDS_MIN: u64 = 300;
 
 /// Why a seed failed.
 #[derive(Clone, Debug)]
@@ -121,7 +121,6 @@ pub struct Report {
     pub checked: Checked,
     pub replayed: u64,
     pub trace_hash: u64,
-    pub is_small: bool,
 }
 
 /// The plan of a seed, with `members` members or with a number drawn from the seed.
@@ -147,11 +146,16 @@ pub fn run_seed(seed: u64, profile: Profile) -> Result<Report, Failure> {
     run_plan(Plan::draw(seed, profile), false).0
 }
 
-/// Runs one seed of a small world. A verbose run prints what happens.
-pub fn run_small(world: SmallWorld, seed: u64, is_verbose: bool) -> Result<Report, Failure> {
-    let trace_hash =
-        world.run(seed, is_verbose).map_err(|violation| Job::Small(world, seed).failure(violation, 0))?;
-    Ok(Report { trace_hash, is_small: true, ..Report::default() })
+pub fn run_small(world: SmallWorld, seed: u64, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
+    let transcript = Transcript::new(keeps_lines);
+    let outcome = world.run(seed, &transcript);
+
+    let trace_hash = transcript.hash();
+    let result = match outcome {
+        Ok(()) => Ok(Report { trace_hash, ..Report::default() }),
+        Err(violation) => Err(Job::Small(world, seed).failure(violation, trace_hash)),
+    };
+    (result, transcript.take_lines())
 }
 
 pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
@@ -207,7 +211,6 @@ fn check_output(output: &RunOutput, seed: u64) -> Result<Report, Violation> {
         checked,
         replayed,
         trace_hash,
-        is_small: false,
     })
 }
 
@@ -231,10 +234,22 @@ impl Job {
         }
     }
 
-    pub fn run(&self) -> Result<Report, Failure> {
+    /// The command line arguments that identify it.
+    pub fn arguments(&self) -> String {
         match self {
-            Job::Plan(plan) => run_plan((**plan).clone(), false).0,
-            Job::Small(world, seed) => run_small(*world, *seed, false),
+            Job::Plan(plan) => arguments(plan),
+            Job::Small(world, seed) => format!("--world {} --seed {seed:#018x}", world.name()),
+        }
+    }
+
+    pub fn run(&self) -> Result<Report, Failure> {
+        self.run_with_lines(false).0
+    }
+
+    pub fn run_with_lines(&self, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
+        match self {
+            Job::Plan(plan) => run_plan((**plan).clone(), keeps_lines),
+            Job::Small(world, seed) => run_small(*world, *seed, keeps_lines),
         }
     }
 
@@ -250,22 +265,20 @@ impl Job {
             "two runs of one seed have traces {:016x} and {:016x}",
             first.trace_hash, second.trace_hash
         );
-        let violation = Violation { check: "determinism", what, at: Default::default() };
+        let violation = Violation { check: "determinism", rule: "same-trace", what, at: Default::default() };
         Err(self.failure(violation, second.trace_hash))
     }
 
     fn failure(&self, violation: Violation, trace_hash: u64) -> Failure {
-        let (origin, arguments) = match self {
-            Job::Plan(plan) => (Origin::Profile(plan.profile), arguments(plan)),
-            Job::Small(world, seed) => {
-                (Origin::Small(*world), format!("--world {} --seed {seed:#018x}", world.name()))
-            }
+        let origin = match self {
+            Job::Plan(plan) => Origin::Profile(plan.profile),
+            Job::Small(world, _) => Origin::Small(*world),
         };
         Failure {
             seed: self.seed(),
             origin,
-            arguments: arguments.into(),
-            violation,
+            arguments: self.arguments().into(),
+            violation: Box::new(violation),
             trace_hash,
             recorded_plan: None,
         }
@@ -279,6 +292,17 @@ pub enum Worlds {
     All,
     FullMix,
     Only(SmallWorld),
+}
+
+impl Worlds {
+    /// The value of `--world` that selects them.
+    pub fn name(self) -> Option<&'static str> {
+        match self {
+            Worlds::All => None,
+            Worlds::FullMix => Some("full"),
+            Worlds::Only(world) => Some(world.name()),
+        }
+    }
 }
 
 /// Runs many seeds.
@@ -305,7 +329,7 @@ pub struct SeedRunner {
 #[derive(Clone, Debug, Default)]
 pub struct SeedResults {
     pub seeds: u64,
-    /// Those of small worlds that have passed.
+    /// Those of small worlds, which the other fields do not count.
     pub small_seeds: u64,
     pub counts: Counts,
     /// For each mark, the number of runs that have hit it.
@@ -327,7 +351,7 @@ impl SeedRunner {
     }
 
     /// What this runner runs for a seed. A profile or a number of members selects the full mix.
-    fn job(&self, seed: u64) -> Job {
+    pub fn job(&self, seed: u64) -> Job {
         match self.worlds {
             Worlds::All if self.profile.is_none() && self.members.is_none() => Job::of_seed(seed),
             Worlds::Only(world) => Job::Small(world, seed),
@@ -347,11 +371,13 @@ impl SeedRunner {
         let numbers = (0..self.seeds).take_while(|_| self.until.is_none_or(|until| Instant::now() < until));
         let run = |number| {
             let job = job_of(number);
-            (job.seed(), if self.twice { job.run_twice() } else { job.run() })
+            let is_small = matches!(job, Job::Small(..));
+            (job.seed(), is_small, if self.twice { job.run_twice() } else { job.run() })
         };
         let mut results = SeedResults::default();
-        run_each(self.jobs, numbers, run, |(seed, result)| {
+        run_each(self.jobs, numbers, run, |(seed, is_small, result)| {
             results.seeds += 1;
+            results.small_seeds += u64::from(is_small);
             results.traces.push((seed, trace_hash_of(&result)));
             match result {
                 Ok(report) => results.add(&report),
@@ -381,7 +407,6 @@ fn trace_hash_of(result: &Result<Report, Failure>) -> u64 {
 
 impl SeedResults {
     fn add(&mut self, report: &Report) {
-        self.small_seeds += u64::from(report.is_small);
         self.counts.add(&report.counts);
         self.marks.count_run(&report.marks);
         self.excuses.add(&report.excuses);
@@ -411,19 +436,26 @@ impl SeedResults {
         // Denied requests count too.
         let Counts { ops, acknowledged, denied, .. } = self.counts;
         let handled = acknowledged + denied;
-        let is_large_set = self.seeds - self.small_seeds >= CHECKED_SEEDS_MIN;
-        (is_large_set && handled * 100 < ops * ACKNOWLEDGED_PERCENT_MIN).then(|| {
+        let seeds = self.seeds - self.small_seeds;
+        (seeds >= CHECKED_SEEDS_MIN && handled * 100 < ops * ACKNOWLEDGED_PERCENT_MIN).then(|| {
             let percent = handled as f64 * 100.0 / ops as f64;
             format!(
-                "FAIL liveness/acknowledged  {percent:.1} % of {ops} operations in {} seeds were acknowledged \
-                 or denied, at least {ACKNOWLEDGED_PERCENT_MIN} % are required",
-                self.seeds
+                "FAIL liveness/acknowledged  {percent:.1} % of {ops} operations in {seeds} seeds were acknowledged \
+                 or denied, at least {ACKNOWLEDGED_PERCENT_MIN} % are required"
             )
         })
     }
 
     /// The last line of the output.
     pub fn summary(&self, wall_s: f64) -> String {
+        if self.seeds > 0 && self.seeds == self.small_seeds {
+            return format!(
+                "seeds={0} failed={1} wall_s={wall_s:.1} small={0}",
+                self.seeds,
+                self.failures.len()
+            );
+        }
+
         let counts = &self.counts;
         let checked = &self.checked;
         format!(

@@ -18,18 +18,15 @@ mod prefixes;
 mod quotas;
 mod rest;
 mod timers;
+mod transcript;
 mod watchers;
-
-use std::fmt::Debug;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::bad_member::{self, Combination};
 use crate::checks::Violation;
-use crate::history::Moment;
-use crate::rng::{Rng, mix};
-use crate::threads::panic_message;
+use crate::rng::Rng;
 use cluster::Cluster;
 pub use memory::scaled_sizes;
+pub use transcript::Transcript;
 
 /// What a seed runs, unless it is one of the full mix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,13 +76,10 @@ impl SmallWorld {
         SmallWorld::all().nth(drawn)
     }
 
-    /// Runs a seed, and returns a hash of all that has happened. A verbose run prints that, too.
-    pub fn run(self, seed: u64, is_verbose: bool) -> Result<u64, Violation> {
+    pub fn run(self, seed: u64, transcript: &Transcript) -> Outcome {
         let script = match self {
-            SmallWorld::BadDisks => return catch(|| hash_of(bad_member::run(seed, is_verbose))),
-            SmallWorld::Volumes => {
-                return catch(|| hash_of(Combination::of_seed(seed).run(seed, is_verbose)));
-            }
+            SmallWorld::BadDisks => return bad_member::run(seed, transcript).map(drop),
+            SmallWorld::Volumes => return Combination::of_seed(seed).run(seed, transcript).map(drop),
             SmallWorld::Outages => outages::run,
             SmallWorld::Handovers => handovers::run,
             SmallWorld::Members => members::run,
@@ -96,50 +90,23 @@ impl SmallWorld {
             SmallWorld::Timers => timers::run,
         };
 
-        let mut cluster = Cluster::new(seed, is_verbose);
-        let outcome = catch(|| script(&mut cluster).and_then(|()| cluster.come_to_rest()));
-        cluster.log(|| format!("the run ends\n{}", cluster.describe_members()));
-
-        let at = Moment { seq: 0, at_ns: cluster.now_ns, turn: cluster.turn_count };
-        let violation = match outcome {
-            Ok(Ok(())) => return Ok(cluster.trace_hash),
-            Ok(Err(Broken { check, rule, what })) => {
-                Violation { check, what: format!("[{rule}] {what}"), at }
-            }
-            Err(assertion) => Violation { at, ..assertion },
-        };
-        Err(violation)
+        let mut cluster = Cluster::new(seed, transcript.clone());
+        let outcome = transcript.judge(|| script(&mut cluster).and_then(|()| cluster.come_to_rest()));
+        cluster.describe_members();
+        outcome
     }
 }
 
-fn hash_of(result: impl Debug) -> u64 {
-    mix(0, format!("{result:?}").as_bytes())
-}
-
-fn catch<T>(run: impl FnOnce() -> T) -> Result<T, Violation> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| Violation {
-        check: "assert",
-        what: panic_message(&*panic),
-        at: Moment::default(),
-    })
-}
-
-/// A rule that a run has broken.
-#[derive(Debug)]
-struct Broken {
-    check: &'static str,
-    rule: &'static str,
-    what: String,
-}
-
-type Outcome<T = ()> = Result<T, Broken>;
+/// Errors: the rule that the run has broken.
+pub type Outcome<T = ()> = Result<T, Violation>;
 
 /// Ends the run unless the condition holds. The text gives the numbers that were compared.
 macro_rules! require {
     ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err($crate::small::Broken { check: $check, rule: $rule, what: format!($($text)+) });
+            let what = format!($($text)+);
+            return Err($crate::checks::Violation { check: $check, rule: $rule, what, at: Default::default() });
         }
     };
 }

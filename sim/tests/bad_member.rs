@@ -1,16 +1,21 @@
 //! What the seeds of ring 1 leave out of the worlds of bad disks: every mishap, every combination, and earlier bugs.
 
 use std::collections::BTreeSet;
-use std::panic::catch_unwind;
 
 use holdfast_report::{Group, or_skip, show};
 use holdfast_sim::bad_member::{self, Combination, Help, Mishap};
 use holdfast_sim::rng::{derive, parse_seed};
-use holdfast_sim::threads::{map, panic_message, processor_count};
+use holdfast_sim::small::Transcript;
+use holdfast_sim::threads::{map, processor_count};
 
 /// `cargo test` has at least so many seeds with bad disks.
 const SEEDS: u64 = 400;
 const COMBINATIONS_OF_FIVE: u64 = 1000;
+
+fn mishaps_of(seed: u64) -> Vec<Mishap> {
+    bad_member::run(seed, &Transcript::new(false))
+        .unwrap_or_else(|violation| panic!("{seed:#x}: {violation:?}"))
+}
 
 #[test]
 fn every_mishap_happens_within_the_seeds_of_a_test() {
@@ -18,7 +23,7 @@ fn every_mishap_happens_within_the_seeds_of_a_test() {
     let mut missing: BTreeSet<Mishap> = Mishap::COMMON.into_iter().chain([Mishap::EarlyCopy]).collect();
 
     for number in 0..SEEDS {
-        let happened = bad_member::run(derive(base, number), false);
+        let happened = mishaps_of(derive(base, number));
         missing.retain(|mishap| !happened.contains(mishap));
         if missing.is_empty() {
             return;
@@ -37,7 +42,10 @@ fn every_combination_of_volumes_has_a_way_out() {
     let request = std::env::var("HOLDFAST_VOLUMES").unwrap_or_default();
     if let Some((number, seed)) = request.split_once('/') {
         let seed = parse_seed(seed).expect("it is a seed");
-        combination(number.parse().expect("it is a number"), seed).run(seed, true);
+        let transcript = Transcript::new(true);
+        let outcome = combination(number.parse().expect("it is a number"), seed).run(seed, &transcript);
+        println!("{}", transcript.take_lines().join("\n"));
+        outcome.expect("the combination has a way out");
         return;
     }
 
@@ -51,8 +59,8 @@ fn every_combination_of_volumes_has_a_way_out() {
     let run = |number: u64| {
         let seed = derive(base, number);
         let combination = combination(number, seed);
-        let result = catch_unwind(|| combination.run(seed, false));
-        result.map_err(|panic| format!("{number}/{seed}: {combination}: {}", panic_message(&*panic)))
+        let result = combination.run(seed, &Transcript::new(false));
+        result.map_err(|violation| format!("{number}/{seed}: {combination}: {}", violation.what))
     };
 
     let (passed, failed): (Vec<_>, Vec<_>) =
@@ -73,18 +81,21 @@ fn every_combination_of_volumes_has_a_way_out() {
 #[test]
 fn seeds_that_have_found_bugs_pass() {
     // Intact members gave way to an unused forced cluster while one of them still doubted a torn append.
-    assert_eq!(bad_member::run(18_087_643_757_699_804_347, false), [Mishap::Forced]);
+    assert_eq!(mishaps_of(18_087_643_757_699_804_347), [Mishap::Forced]);
 
     // A member served the entries of a forgotten leader, after the others had dropped those of its term from memory.
-    assert_eq!(bad_member::run(17_845_867_592_426_368_126, false), []);
-    assert_eq!(bad_member::run(4_009_033_661_045_050_128, false), []);
+    assert_eq!(mishaps_of(17_845_867_592_426_368_126), []);
+    assert_eq!(mishaps_of(4_009_033_661_045_050_128), []);
 
     // A leader that had lost its ledger accepted the directory of an earlier cluster.
-    assert_eq!(bad_member::run(13_052_832_647_456_151_348, false), [Mishap::FileLost, Mishap::OtherCluster]);
+    assert_eq!(mishaps_of(13_052_832_647_456_151_348), [Mishap::FileLost, Mishap::OtherCluster]);
 
     // An early copy did not wait for a later voter, because its only witness had not replayed that voter's promotion.
-    assert_eq!(bad_member::run(419_036_687_904_473_286, false), [Mishap::EarlyCopy]);
+    assert_eq!(mishaps_of(419_036_687_904_473_286), [Mishap::EarlyCopy]);
 
     // An intact member that lacked a commit together with two bad ones waited for a voter that was gone.
-    assert_eq!(bad_member::run(14_618_348_332_631_507_476, false), [Mishap::Empty, Mishap::OlderCopy]);
+    assert_eq!(mishaps_of(14_618_348_332_631_507_476), [Mishap::Empty, Mishap::OlderCopy]);
+
+    // A leader that had joined after a copy was made never heard that the copy lacks entries.
+    assert_eq!(mishaps_of(0x91e7_7448_e3c6_4c66), []);
 }

@@ -4,7 +4,7 @@
 #![cfg(not(madsim))]
 
 // Tests start in the order of their names, so these run beside all others.
-#[path = "../../sim/tests/seeds.rs"]
+#[path = "../../sim/tests/main.rs"]
 mod a_simulated_core;
 mod access;
 mod archives;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader};
 
 use holdfast_report::rings::{self, Ring};
 use holdfast_report::times::Part;
-use holdfast_report::{BACKGROUND_NICE, Group, show};
+use holdfast_report::{Group, show};
 use holdfast_sim::workspace::{cargo, workspace};
 use rustix::process::{Pid, setpriority_process};
 
@@ -25,6 +25,10 @@ const SUMMARY_FIELDS: [&str; 11] = [
     "wall_s",
 ];
 
+/// A thread of ring 2 gets a third of the CPU time of another, so that it hardly delays the heartbeats of real members.
+/// With the lowest priority, it would take hours beside a busy program.
+const NICE: i32 = 5;
+
 pub fn run() {
     let mut part = Part::begin("build of ring 2");
     let (output, writer) = io::pipe().expect("the system has another pipe");
@@ -34,7 +38,7 @@ pub fn run() {
         .stderr(writer)
         .spawn()
         .expect("cargo, which runs this test, can be run again");
-    setpriority_process(Some(Pid::from_child(&child)), BACKGROUND_NICE).expect("it is a child process");
+    setpriority_process(Some(Pid::from_child(&child)), NICE).expect("it is a child process");
     let mut has_run = false;
     for line in BufReader::new(output).lines() {
         let line = line.expect("cargo and the tests print text");

@@ -159,6 +159,10 @@ impl SnapshotSenders {
         }
         for (&member, transfer) in &mut self.by_member {
             if transfer.sender.is_none() && view.is_state_whole() && state.applied > LogIndex(0) {
+                assert!(
+                    !consensus.has_entries_for(member),
+                    "a snapshot begins only if the log does not suffice"
+                );
                 let identity = Identity { member_id: member, ..config.identity };
                 let conf = consensus.conf().clone();
                 transfer.sender = Some(SnapshotSender::begin(state, identity, conf, &turn.sizes));

@@ -12,6 +12,7 @@ use super::machine::Exit;
 use super::story::{accept_loss, follows};
 use super::volume::Lineage;
 use super::world::{RECOVERY_STEPS, SECOND, World};
+use super::{fail, require};
 
 /// The operator leaves the members this time before each step. The longest wait that ends by itself is shorter.
 const PATIENCE_STEPS: u64 = 18 * SECOND;
@@ -61,7 +62,7 @@ pub fn follow_verdicts(world: &mut World, size: usize) -> (usize, Help) {
             return (endpoint, help);
         }
 
-        assert!(step < STEPS_MAX, "the advice leads to no cluster");
+        require!("no_progress", "advice-ends", step < STEPS_MAX, "the advice leads to no cluster");
         help.has_revived = true;
         if right == Lineage::Empty {
             begin_without_data(world, &members);
@@ -94,8 +95,15 @@ fn end_drills(world: &mut World) {
         }
 
         let is_witness = |m: usize| world.are_connected(m, original) && world.are_connected(m, copy);
-        assert!(!(0..world.machines.len()).any(is_witness), "m{original} and its copy both go on");
-        assert!(
+        require!(
+            "identity",
+            "copy-or-original-stops",
+            !(0..world.machines.len()).any(is_witness),
+            "m{original} and its copy both go on"
+        );
+        require!(
+            "identity",
+            "copy-displaces-nobody",
             world.machines[original].process.is_some()
                 || world.started_at[&copy] <= world.started_at[&original]
                 || !follows(world, copy),
@@ -170,7 +178,9 @@ fn revive(world: &mut World, members: &[usize], right: Lineage, gone: &mut BTree
         }
         Some(Remedy::Force(newest)) => force(world, machine_of(world, &newest).expect("it runs")),
         Some(Remedy::Choose(_)) => gone.extend(stop_wrong_side(world, members, right)),
-        Some(other) => panic!("no cluster serves, and the advice is to {other}"),
+        Some(other) => {
+            fail!("no_progress", "advice-can-be-followed", "no cluster serves, and the advice is to {other}")
+        }
         None => {
             gone.extend(stop_wrong_side(world, members, right));
             restart_holders(world, &holders);
@@ -184,7 +194,13 @@ fn restart_holders(world: &mut World, holders: &[usize]) {
     for &m in holders {
         let is_waiting = world.node(m).is_some() && !world.machines[m].is_serving();
         let is_stuck = is_waiting && world.started_at[&m] + PATIENCE_STEPS / 2 < world.step;
-        assert!(!is_stuck, "m{m} waits without a next step: {:?}", grounds_of(world, m));
+        require!(
+            "no_progress",
+            "wait-has-next-step",
+            !is_stuck,
+            "m{m} waits without a next step: {:?}",
+            grounds_of(world, m)
+        );
     }
 
     for &m in holders {
@@ -207,7 +223,7 @@ fn force(world: &mut World, m: usize) {
     world.machines[m].is_forced = true;
     world.machines[m].is_switched_off = false;
     hosts::start(world, m);
-    assert!(world.node(m).is_some(), "m{m} cannot be forced");
+    require!("recovery", "advised-force-starts", world.node(m).is_some(), "m{m} cannot be forced");
 }
 
 /// Returns the machines that were stopped.
@@ -275,7 +291,12 @@ fn complete_cluster(
         if is_complete(world) {
             return;
         }
-        assert!(world.machines[endpoint].is_serving(), "m{endpoint} has served, and then stopped");
+        require!(
+            "no_progress",
+            "revived-member-goes-on",
+            world.machines[endpoint].is_serving(),
+            "m{endpoint} has served, and then stopped"
+        );
 
         if (second + 1) % (PATIENCE_STEPS / SECOND) == 0 {
             for &m in members {
@@ -287,7 +308,7 @@ fn complete_cluster(
         hosts::change_members(world, endpoint, false);
         hosts::pass(world, SECOND);
     }
-    panic!("the advice does not complete the cluster");
+    fail!("no_progress", "advice-completes-cluster", "the advice does not complete the cluster");
 }
 
 fn needs_replacement(world: &World, m: usize, endpoint: usize) -> bool {
@@ -301,7 +322,12 @@ fn needs_replacement(world: &World, m: usize, endpoint: usize) -> bool {
         (Some(Verdict::Serve { .. }), _) => machine.is_serving(),
         (Some(verdict), _) => !world.are_connected(m, endpoint) && verdict.grounds().is_some(),
         (None, Some(Exit::Stopped(Verdict::Stop(grounds)))) => {
-            assert!(!matches!(grounds.reason, Reason::Duplicate { .. }), "m{m} has given way to its copy");
+            require!(
+                "identity",
+                "original-stays",
+                !matches!(grounds.reason, Reason::Duplicate { .. }),
+                "m{m} has given way to its copy"
+            );
             true
         }
         (None, _) => true,

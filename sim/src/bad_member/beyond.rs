@@ -7,25 +7,30 @@ use super::mishap::directory_of_other_cluster;
 use super::story::{check_intact_members, follows, found_cluster, read_all, write};
 use super::volume::Lineage;
 use super::world::{RECOVERY_STEPS, SECOND, World};
-use super::{hosts, operator};
+use super::{hosts, operator, require};
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
+use crate::small::{Outcome, Transcript};
 
-/// Runs one of the courses. Panics if a check fails.
-pub fn run(seed: u64, is_verbose: bool) {
+/// Runs one of the courses.
+pub fn run(seed: u64, transcript: &Transcript) -> Outcome {
     if Rng::named(seed, "two strangers").chance(0.2) {
-        return meet_a_stranger_without_a_ledger(&mut World::new(5, Rng::new(seed), is_verbose));
+        return World::run(5, Rng::new(seed), transcript, meet_a_stranger_without_a_ledger);
     }
 
-    let world = &mut World::new(3, Rng::new(seed), is_verbose);
-    if Rng::named(seed, "abandoned fork").chance(0.15) {
-        return return_with_an_abandoned_fork(world);
-    }
-    if Rng::named(seed, "before the growth").chance(0.15) {
-        return return_to_copies_from_before_the_growth(world);
-    }
-    let courses = [forget_an_election, found_again_without_the_survivor, serve_alone_unnoticed];
-    world.rng.pick(&courses)(world);
+    World::run(3, Rng::new(seed), transcript, |world| {
+        if Rng::named(seed, "abandoned fork").chance(0.15) {
+            return return_with_an_abandoned_fork(world);
+        }
+        if Rng::named(seed, "before the growth").chance(0.15) {
+            return return_to_copies_from_before_the_growth(world);
+        }
+        if Rng::named(seed, "unknown leader").chance(0.2) {
+            return return_to_a_copy_that_does_not_list_the_leader(world);
+        }
+        let courses = [forget_an_election, found_again_without_the_survivor, serve_alone_unnoticed];
+        world.rng.pick(&courses)(world);
+    })
 }
 
 /// A term gets two leaders. The member with the entries of the first one must not serve them as those of the second.
@@ -52,7 +57,12 @@ fn forget_an_election(world: &mut World) {
     world.load = 0.0;
     world.pass(15 * SECOND);
     let hash = |m: usize| world.node(m).map(|node| node.state().hash());
-    assert!(!follows(world, intact) || hash(intact) == hash(lagging), "m{intact} serves other data");
+    require!(
+        "state_hash",
+        "follower-has-same-data",
+        !follows(world, intact) || hash(intact) == hash(lagging),
+        "m{intact} serves other data"
+    );
 }
 
 /// The machines of removed members are emptied, and start with their old flags. The last member ignores them.
@@ -72,7 +82,7 @@ fn found_again_without_the_survivor(world: &mut World) {
     world.pass(10 * SECOND);
     world.start(0);
     world.pass(15 * SECOND);
-    assert!(follows(world, 0), "the last member does not serve");
+    require!("no_progress", "survivor-serves", follows(world, 0), "the last member does not serve");
 }
 
 /// The first member founds its cluster again while the others are down. Beside one of them, it does not start again.
@@ -83,14 +93,24 @@ fn serve_alone_unnoticed(world: &mut World) {
     world.load = 0.0;
     world.bad.insert(0);
     start_empty(world, 0);
-    assert!(world.pass_until(RECOVERY_STEPS, |world| follows(world, 0)), "a new cluster does not start");
+    require!(
+        "no_progress",
+        "empty-member-founds",
+        world.pass_until(RECOVERY_STEPS, |world| follows(world, 0)),
+        "a new cluster does not start"
+    );
     world.lose_power(0);
 
     world.start(1);
     world.pass(SECOND);
     world.alone.insert(0);
     world.start(0);
-    assert!(!world.pass_until(20 * SECOND, |world| follows(world, 0)), "m0 serves beside a witness");
+    require!(
+        "wiped",
+        "witness-stops-founder",
+        !world.pass_until(20 * SECOND, |world| follows(world, 0)),
+        "m0 serves beside a witness"
+    );
 }
 
 /// One member has lost its ledger, and another has the directory of an earlier cluster. With a third one that lags,
@@ -114,7 +134,9 @@ fn meet_a_stranger_without_a_ledger(world: &mut World) {
 
     (3..5).for_each(|m| world.start(m));
     check_intact_members(world);
-    assert!(
+    require!(
+        "identity",
+        "stranger-stops",
         world.pass_until(RECOVERY_STEPS, |world| world.node(stranger).is_none()),
         "the stranger continues"
     );
@@ -178,7 +200,32 @@ fn return_to_copies_from_before_the_growth(world: &mut World) {
     world.pass(20 * SECOND);
 
     let leaders = (0..5).filter(|m| world.node(*m).is_some_and(|node| node.gauges().is_leader));
-    assert_eq!(leaders.count(), 1, "the machines do not form one cluster");
+    let count = leaders.count();
+    require!("election", "copies-form-one-cluster", count == 1, "the machines have {count} leaders");
+}
+
+/// The leader remembers what the member has acknowledged since the copy, and must learn that those entries are gone.
+fn return_to_a_copy_that_does_not_list_the_leader(world: &mut World) {
+    found_cluster(world, false);
+    let copy = world.machines[0].disk.clone();
+    let newcomer = world.add_machine();
+    world.pass(6 * SECOND);
+    operator::add_learner(world, newcomer);
+    operator::promote(world, newcomer);
+    operator::hand_over_to(world, newcomer);
+    write(world, 1);
+
+    world.lose_power(0);
+    world.bad.insert(0);
+    world.machines[0].disk = copy;
+    world.start(0);
+    require!(
+        "no_progress",
+        "copy-catches-up",
+        world.pass_until(RECOVERY_STEPS, |world| follows(world, 0)),
+        "m0 does not catch up"
+    );
+    read_all(world, 0);
 }
 
 fn start_empty(world: &mut World, m: usize) {

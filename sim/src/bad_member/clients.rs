@@ -8,6 +8,8 @@ use holdfast_core::{Credentials, Input, Request, Response, WaiterId};
 
 use crate::rng::Rng;
 
+use super::{fail, require};
+
 #[derive(Default)]
 pub struct Clients {
     /// The keys of acknowledged puts, by their revisions.
@@ -74,20 +76,27 @@ impl Clients {
     pub fn on_response(&mut self, m: usize, waiter: WaiterId, response: Response) {
         match (&self.calls[waiter.0 as usize], response) {
             (Call::Put(key), Response::Put(put)) => {
-                let earlier = self.acknowledged.insert(put.header.revision, key.clone());
-                assert_eq!(
-                    earlier, None,
-                    "m{m} acknowledges a second write at revision {}",
-                    put.header.revision
+                let revision = put.header.revision;
+                let earlier = self.acknowledged.insert(revision, key.clone());
+                require!(
+                    "write",
+                    "one-write-per-revision",
+                    earlier.is_none(),
+                    "m{m} acknowledges a second write at revision {revision}"
                 );
             }
             (Call::Read(revision), Response::Range(range)) => {
                 let found = range.kvs.first().map(|kv| kv.mod_revision);
-                assert_eq!(found, Some(*revision), "m{m} lacks an acknowledged write");
+                require!(
+                    "durability",
+                    "write-survives-bad-disks",
+                    found == Some(*revision),
+                    "m{m} lacks the acknowledged write {revision}: it has {found:?}"
+                );
                 self.read_count += 1;
             }
             (Call::Change, _) => {}
-            (_, response) => panic!("m{m} responds with {response:?}"),
+            (_, response) => fail!("reply", "response-fits-call", "m{m} responds with {response:?}"),
         }
     }
 }

@@ -10,8 +10,9 @@ use super::advice::{self, Help};
 use super::story::{follows, read_all, shuffled, write};
 use super::volume::{Lineage, Volume, return_with_volumes};
 use super::world::{RECOVERY_STEPS, SECOND, World};
-use super::{hosts, operator};
+use super::{hosts, operator, require};
 use crate::rng::Rng;
+use crate::small::{Outcome, Transcript};
 
 /// The volumes with which the voters return, and their surroundings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,9 +67,12 @@ impl Combination {
         }
     }
 
-    pub fn run(&self, seed: u64, is_verbose: bool) -> Help {
+    pub fn run(&self, seed: u64, transcript: &Transcript) -> Outcome<Help> {
+        World::run(self.volumes.len(), Rng::new(seed), transcript, |world| self.play(world))
+    }
+
+    fn play(&self, world: &mut World) -> Help {
         let size = self.volumes.len();
-        let world = &mut World::new(size, Rng::new(seed), is_verbose);
         world.log(|| format!("{self}"));
         self.found_cluster(world);
 
@@ -83,10 +87,25 @@ impl Combination {
 
         let (leader, help) = advice::follow_verdicts(world, size);
         if self.are_all_copies() {
-            assert!(!help.has_revived, "copies of one history need an operator");
-            assert!(!are_together || help.replaced_voter_count == 0, "a copy does not recover by itself");
+            require!(
+                "no_progress",
+                "copies-need-no-operator",
+                !help.has_revived,
+                "copies of one history need an operator"
+            );
+            require!(
+                "no_progress",
+                "copy-recovers",
+                !are_together || help.replaced_voter_count == 0,
+                "a copy does not recover by itself"
+            );
         }
-        assert!(!is_guaranteed || !help.has_revived, "a majority needs help");
+        require!(
+            "no_progress",
+            "majority-needs-no-operator",
+            !is_guaranteed || !help.has_revived,
+            "a majority needs help"
+        );
 
         // Beyond the guarantee, a member that starts late may find that the others have gone on without its writes.
         if !is_guaranteed {
@@ -162,7 +181,12 @@ fn check_winner_is_named(world: &mut World, size: usize) {
         _ => None,
     };
     let is_named = |world: &World| (0..size).any(|m| winner(world, m).is_some());
-    assert!(world.pass_until(RECOVERY_STEPS, is_named), "no member names the copy that has won");
+    require!(
+        "report",
+        "winner-is-named",
+        world.pass_until(RECOVERY_STEPS, is_named),
+        "no member names the copy that has won"
+    );
 }
 
 /// No member of the repaired cluster may stop or give up its data, and each has all writes.
@@ -182,7 +206,12 @@ fn restart_one_by_one(world: &mut World) {
         hosts::start(world, m);
 
         let is_back = world.pass_until(RECOVERY_STEPS, |world| follows(world, m));
-        assert!(is_back && world.machines[m].listed_id == id, "m{m} does not return from a restart");
+        require!(
+            "no_progress",
+            "member-returns",
+            is_back && world.machines[m].listed_id == id,
+            "m{m} does not return from a restart"
+        );
     }
 
     write(world, 1);

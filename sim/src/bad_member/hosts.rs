@@ -7,6 +7,7 @@ use holdfast_core::verdict::Verdict;
 use holdfast_core::{Request, ledger};
 
 use super::machine::{Exit, Machine};
+use super::require;
 use super::volume::Lineage;
 use super::world::{SECOND, World};
 use crate::disk::{DiskFaults, SimDisk};
@@ -105,7 +106,12 @@ fn check_removed_by_own_cluster(world: &World, m: usize) {
             })
     };
     let has_nothing = machine.lineage == Lineage::Empty;
-    assert!(has_nothing || other_hosts(world, m).any(has_removed), "m{m} gives up its data for a stranger");
+    require!(
+        "wiped",
+        "data-stays-for-stranger",
+        has_nothing || other_hosts(world, m).any(has_removed),
+        "m{m} gives up its data for a stranger"
+    );
 }
 
 /// Leaves the machine without data, until a leader admits it.

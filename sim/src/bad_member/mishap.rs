@@ -12,6 +12,7 @@ use super::machine::Machine;
 use super::world::World;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
+use crate::small::Transcript;
 
 const SECTOR: u64 = 512;
 
@@ -130,7 +131,7 @@ impl Mishap {
 }
 
 pub fn directory_of_other_cluster(size: usize, m: usize, grows: bool, rng: &mut Rng) -> SimDisk {
-    let mut other = World::new(size, Rng::new(rng.next()), false);
+    let mut other = World::new(size, Rng::new(rng.next()), Transcript::new(false));
     super::story::found_cluster(&mut other, grows);
     other.machines.swap_remove(m).disk
 }

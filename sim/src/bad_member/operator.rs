@@ -4,6 +4,7 @@ use holdfast_core::Request;
 use holdfast_core::members::Members;
 
 use super::world::{RECOVERY_STEPS, SECOND, World};
+use super::{fail, require};
 use crate::disk::{DiskFaults, SimDisk};
 
 /// Adds the machine `m` as a learner, and starts it with an empty disk.
@@ -22,7 +23,12 @@ pub fn add_learner(world: &mut World, m: usize) {
     machine.join_as(member_id);
 
     world.start(m);
-    assert!(world.pass_until(RECOVERY_STEPS, |world| world.machines[m].is_serving()), "m{m} does not join");
+    require!(
+        "no_progress",
+        "learner-joins",
+        world.pass_until(RECOVERY_STEPS, |world| world.machines[m].is_serving()),
+        "m{m} does not join"
+    );
 }
 
 pub fn promote(world: &mut World, m: usize) {
@@ -31,12 +37,35 @@ pub fn promote(world: &mut World, m: usize) {
     change(world, &Request::MemberPromote { id }, is_voter);
 
     let has_applied = |world: &World| world.node(m).is_some_and(|node| is_voter(&node.state().members));
-    assert!(world.pass_until(RECOVERY_STEPS, has_applied), "m{m} stays a learner");
+    require!(
+        "no_progress",
+        "learner-is-promoted",
+        world.pass_until(RECOVERY_STEPS, has_applied),
+        "m{m} stays a learner"
+    );
 }
 
 pub fn remove(world: &mut World, m: usize) {
     let id = world.machines[m].listed_id;
     change(world, &Request::MemberRemove { id }, |members| members.is_removed(id));
+}
+
+/// Repeats `move-leader` once a second, until the machine `m` leads.
+pub fn hand_over_to(world: &mut World, m: usize) {
+    let leads = |world: &World, m: usize| world.node(m).is_some_and(|node| node.gauges().is_leader);
+    let target = world.machines[m].listed_id;
+
+    for _ in 0..RECOVERY_STEPS / SECOND {
+        let leader = world.intact().find(|other| leads(world, *other));
+        if let Some(leader) = leader {
+            let input = world.clients.change(Request::MoveLeader { target });
+            world.machines[leader].process.as_mut().expect("it leads").inputs.push(input);
+        }
+        if world.pass_until(SECOND, |world| leads(world, m)) {
+            return;
+        }
+    }
+    fail!("no_progress", "newcomer-leads", "m{m} does not become the leader");
 }
 
 /// The steps of `holdfastctl member replace`.
@@ -59,7 +88,7 @@ fn change(world: &mut World, request: &Request, is_done: impl Fn(&Members) -> bo
             return;
         }
     }
-    panic!("the cluster refuses {request:?}");
+    fail!("no_progress", "operator-changes-members", "the cluster refuses {request:?}");
 }
 
 fn endpoint(world: &World) -> usize {

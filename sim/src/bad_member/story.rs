@@ -9,17 +9,23 @@ use holdfast_core::ledger::{self, Ledger};
 use super::machine::Machine;
 use super::mishap::{Copies, EarlyCopy, Mishap, damage_file};
 use super::operator;
+use super::require;
 use super::world::{RECOVERY_STEPS, SECOND, World};
 use crate::rng::Rng;
+use crate::small::{Outcome, Transcript};
 use crate::world::boot::bootstrap;
 use crate::world::disasters::restored;
 
-/// Returns the mishaps of the run. Panics if a check fails.
-pub fn run(seed: u64, is_verbose: bool) -> Vec<Mishap> {
+/// Returns the mishaps of the run.
+pub fn run(seed: u64, transcript: &Transcript) -> Outcome<Vec<Mishap>> {
     let mut rng = Rng::new(seed);
     let size = *rng.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
     let grows = size > 1 && !Rng::named(seed, "growth").chance(0.7);
-    let world = &mut World::new(size, rng, is_verbose);
+    World::run(size, rng, transcript, |world| tell(world, seed, grows))
+}
+
+fn tell(world: &mut World, seed: u64, grows: bool) -> Vec<Mishap> {
+    let size = world.machines.len();
     let early = found_cluster(world, grows);
     if size == 1 || world.rng.chance(0.2) {
         repair_from_memory(world);
@@ -112,7 +118,12 @@ fn copy_early(world: &World, m: usize) -> EarlyCopy {
 
 pub fn wait_for_all(world: &mut World) {
     let all_serve = |world: &World| world.machines.iter().all(|machine| machine.is_serving());
-    assert!(world.pass_until(RECOVERY_STEPS, all_serve), "a cluster without damage does not work");
+    require!(
+        "no_progress",
+        "undamaged-cluster-works",
+        world.pass_until(RECOVERY_STEPS, all_serve),
+        "a cluster without damage does not work"
+    );
     world.pass(2 * SECOND);
 }
 
@@ -169,7 +180,12 @@ pub fn leave_behind(world: &mut World, lagging: &[usize]) {
 pub fn write(world: &mut World, further: usize) {
     let count = world.clients.acknowledged.len() + further;
     let has_written = |world: &World| world.clients.acknowledged.len() >= count;
-    assert!(world.pass_until(5 * RECOVERY_STEPS, has_written), "a majority accepts no writes");
+    require!(
+        "no_progress",
+        "majority-writes",
+        world.pass_until(5 * RECOVERY_STEPS, has_written),
+        "a majority accepts no writes"
+    );
 }
 
 /// Starts members at any distance in time and under partitions, and starts those again that have ended.
@@ -202,7 +218,12 @@ pub fn check_intact_members(world: &mut World) {
     let all_work =
         |world: &World| world.clients.acknowledged.len() > count && intact.iter().all(|m| follows(world, *m));
 
-    assert!(world.pass_until(RECOVERY_STEPS, all_work), "the intact members do not work");
+    require!(
+        "no_progress",
+        "intact-members-work",
+        world.pass_until(RECOVERY_STEPS, all_work),
+        "the intact members do not work"
+    );
     intact.iter().for_each(|m| read_all(world, *m));
 }
 
@@ -215,7 +236,12 @@ fn check_bad_members(world: &mut World, mishaps: &BTreeMap<usize, Mishap>) {
     for (&m, mishap) in mishaps {
         let has_ended = |world: &World| world.node(m).is_none();
         if mishap.is_final() {
-            assert!(world.pass_until(RECOVERY_STEPS, has_ended), "m{m} continues after {mishap:?}");
+            require!(
+                "wiped",
+                "bad-member-stops",
+                world.pass_until(RECOVERY_STEPS, has_ended),
+                "m{m} continues after {mishap:?}"
+            );
             continue;
         }
 
@@ -223,7 +249,12 @@ fn check_bad_members(world: &mut World, mishaps: &BTreeMap<usize, Mishap>) {
         if !world.pass_until(15 * SECOND, is_settled) && mishaps.len() > 1 {
             accept_loss(world, m);
         }
-        assert!(world.pass_until(RECOVERY_STEPS, is_settled), "m{m} does not recover from {mishap:?}");
+        require!(
+            "no_progress",
+            "bad-member-recovers",
+            world.pass_until(RECOVERY_STEPS, is_settled),
+            "m{m} does not recover from {mishap:?}"
+        );
         if !has_ended(world) {
             read_all(world, m);
         }
@@ -244,7 +275,12 @@ fn replace_stopped_members(world: &mut World, copies: &Copies) {
         world.machines[0].joins = false;
         world.rng.pick(&[Mishap::Empty, Mishap::EarlyCopy]).strike(world, 0, copies);
         world.start(0);
-        assert!(world.pass_until(5 * SECOND, |world| world.node(0).is_none()), "the replaced m0 continues");
+        require!(
+            "members",
+            "replaced-member-stops",
+            world.pass_until(5 * SECOND, |world| world.node(0).is_none()),
+            "the replaced m0 continues"
+        );
     }
 }
 
@@ -270,7 +306,9 @@ pub fn read_all(world: &mut World, m: usize) {
     process.inputs.extend(revisions.into_iter().map(|revision| world.clients.read(revision)));
 
     let load = std::mem::take(&mut world.load);
-    assert!(
+    require!(
+        "no_progress",
+        "member-reads",
         world.pass_until(RECOVERY_STEPS, |world| world.clients.read_count >= count),
         "m{m} serves no reads"
     );

@@ -11,6 +11,7 @@ use super::story::{found_cluster, leave_behind, shuffled, wait_for_all, write};
 use super::world::{LEDGER_STEPS, SECOND, World};
 use crate::disk::{DiskFaults, SimDisk};
 use crate::rng::Rng;
+use crate::small::Transcript;
 use crate::world::disasters::restored;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,7 +197,7 @@ fn copy_in_turn(world: &mut World, volumes: &[Volume]) -> Vec<VolumeCopy> {
 
 /// The directory of the machine `m` in an earlier cluster, after all other members were removed, or forced out.
 fn last_of_earlier_cluster(size: usize, m: usize, rng: &mut Rng) -> SimDisk {
-    let earlier = &mut World::new(size, Rng::new(rng.next()), false);
+    let earlier = &mut World::new(size, Rng::new(rng.next()), Transcript::new(false));
     found_cluster(earlier, false);
     earlier.pass(5 * SECOND);
     earlier.bad.extend((0..size).filter(|other| *other != m));

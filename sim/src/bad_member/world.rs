@@ -10,8 +10,10 @@ use holdfast_core::{Effect, FurtherInput, Input, Instant, Node};
 
 use super::clients::Clients;
 use super::machine::{Exit, Machine, OBJECTION_NS};
+use super::require;
 use crate::disk::SimDisk;
 use crate::rng::Rng;
+use crate::small::{Outcome, Transcript};
 use crate::world::boot::bootstrap;
 
 /// Time passes in steps, in each of which every process takes a turn.
@@ -50,7 +52,7 @@ pub struct World {
     pub step: u64,
     /// The step at which each machine was last started.
     pub started_at: BTreeMap<usize, u64>,
-    is_verbose: bool,
+    transcript: Transcript,
     /// The messages on their way. Both directions are open, or neither.
     connections: BTreeMap<Link, VecDeque<Input>>,
     /// The frames that a sender has had when it met a receiver, by the step of the meeting.
@@ -58,7 +60,23 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(size: usize, mut rng: Rng, is_verbose: bool) -> World {
+    /// Runs a course in a new world with `size` machines.
+    pub fn run<T>(
+        size: usize,
+        rng: Rng,
+        transcript: &Transcript,
+        course: impl FnOnce(&mut World) -> T,
+    ) -> Outcome<T> {
+        let mut world = World::new(size, rng, transcript.clone());
+        let outcome = transcript.judge(|| Ok(course(&mut world)));
+
+        for m in 0..world.machines.len() {
+            transcript.describe_member(world.step * STEP_NS, m, world.node(m));
+        }
+        outcome
+    }
+
+    pub fn new(size: usize, mut rng: Rng, transcript: Transcript) -> World {
         World {
             machines: (0..size).map(|m| Machine::new(bootstrap(m, size), &mut rng)).collect(),
             rng,
@@ -72,7 +90,7 @@ impl World {
             has_members_file: false,
             step: 0,
             started_at: BTreeMap::new(),
-            is_verbose,
+            transcript,
             connections: BTreeMap::new(),
             sightings: BTreeMap::new(),
         }
@@ -109,9 +127,7 @@ impl World {
     }
 
     pub fn log(&self, text: impl FnOnce() -> String) {
-        if self.is_verbose {
-            println!("{:7.2} s  {}", self.step as f64 / SECOND as f64, text());
-        }
+        self.transcript.line(self.step * STEP_NS, text);
     }
 
     pub fn node(&self, m: usize) -> Option<&Node> {
@@ -141,13 +157,20 @@ impl World {
         });
         let started = started.and_then(|()| self.check_forced_start(m));
         self.log(|| format!("m{m} starts: {started:?}"));
-        assert!(started.is_ok() || self.bad.contains(&m), "m{m} refuses an intact directory: {started:?}");
+        require!(
+            "recovery",
+            "intact-volume-starts",
+            started.is_ok() || self.bad.contains(&m),
+            "m{m} refuses an intact directory: {started:?}"
+        );
 
         let is_forcing = self.node(m).is_some_and(|node| !node.former_members().is_empty());
         let is_voter = |other: &&usize| self.node(**other).is_some_and(|node| !node.gauges().is_learner);
         let voter_count =
             self.node(m).map_or(0, |node| node.former_members().iter().filter(|it| !it.is_learner).count());
-        assert!(
+        require!(
+            "identity",
+            "no-force-beside-majority",
             !is_forcing || 2 * witnesses.iter().filter(is_voter).count() <= voter_count,
             "m{m} is forced beside a majority"
         );
@@ -227,11 +250,10 @@ impl World {
 
         for m in 0..self.machines.len() {
             self.call(m);
-            for effect in
-                self.machines[m].take_turn(Instant(self.step * STEP_NS), self.step.is_multiple_of(TICK))
-            {
-                self.perform(m, effect);
-            }
+            let now = Instant(self.step * STEP_NS);
+            let effects = self.machines[m].take_turn(now, self.step.is_multiple_of(TICK));
+            self.transcript.on_turn(now.0, effects.len());
+            effects.into_iter().for_each(|effect| self.perform(m, effect));
         }
     }
 
@@ -269,7 +291,12 @@ impl World {
             Effect::Note(Note::BecameLeader { term }) => self.log(|| format!("m{m} leads in term {term}")),
             Effect::Halt { why } => {
                 self.log(|| format!("m{m} stops: {why}"));
-                assert!(self.bad.contains(&m), "m{m} is intact, but stops: {why}");
+                require!(
+                    "halt",
+                    "intact-member-goes-on",
+                    self.bad.contains(&m),
+                    "m{m} is intact, but stops: {why}"
+                );
                 self.machines[m].exit = self.node(m).map(|node| match node.verdict() {
                     verdict @ Verdict::Stop(_) => Exit::Stopped(verdict.clone()),
                     _ => Exit::Removed,
@@ -341,13 +368,24 @@ impl World {
             .find(|(m, is_dismissed)| *is_dismissed && !self.are_connected(*m, one + other - m))
         {
             self.log(|| format!("m{m} is told that it was removed"));
-            assert!(self.bad.contains(&m), "m{m} is intact, but is told that it was removed");
+            require!(
+                "members",
+                "intact-member-stays",
+                self.bad.contains(&m),
+                "m{m} is intact, but is told that it was removed"
+            );
             self.machines[m].exit = Some(Exit::Removed);
             self.end_process(m);
             return false;
         }
 
         for (from, to, introduction) in [(one, other, to_second), (other, one, to_first)] {
+            let receiver_id = self.node(to).expect("it is running").id();
+            let is_repeated = self.node(from).expect("it is running").acquaintances().contains(&receiver_id);
+            if self.are_connected(from, to) && !is_repeated {
+                continue;
+            }
+
             self.unaware.remove(&from);
             if self.machines[from].is_serving() && self.machines[to].is_serving() {
                 let frame = self.machines[from].last_append.as_ref().expect("it serves").through;

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_core::base::{KeyValue, LeaseId};
 use holdfast_core::boundary::EventKind;
-use holdfast_core::request::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp};
+use holdfast_core::request::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+};
 use holdfast_core::{Request, Response, Status};
 
 use super::calls::Call;
@@ -66,16 +68,23 @@ impl Cluster {
     }
 }
 
+/// The puts with new values. The txns of small worlds have operations only in the branch that they take.
 fn puts_of(request: &Request) -> Vec<&PutRequest> {
     match request {
         Request::Put(put) => vec![put],
-        Request::Txn(txn) => txn
-            .success
-            .iter()
-            .filter_map(|op| if let RequestOp::Put(put) = op { Some(put) } else { None })
-            .collect(),
+        Request::Txn(txn) => puts_in(txn),
         _ => Vec::new(),
     }
+}
+
+fn puts_in(txn: &TxnRequest) -> Vec<&PutRequest> {
+    let ops = txn.success.iter().chain(&txn.failure);
+    ops.flat_map(|op| match op {
+        RequestOp::Put(put) if !put.ignore_value => vec![put],
+        RequestOp::Txn(nested) => puts_in(nested),
+        _ => Vec::new(),
+    })
+    .collect()
 }
 
 /// The revision of an acknowledged write that has changed a key.
@@ -89,7 +98,16 @@ fn revision_of_write(call: &Call) -> Option<i64> {
 
 /// Source: docs/use/guarantees.md, "Errors and timeouts".
 fn has_no_effect(call: &Call) -> bool {
-    matches!(call.error(), Some(Status::TooManyRequests | Status::NoSpace | Status::LeaseNotFound))
+    matches!(
+        call.error(),
+        Some(
+            Status::TooManyRequests
+                | Status::NoSpace
+                | Status::LeaseNotFound
+                | Status::RequestTooLarge
+                | Status::PermissionDenied
+        )
+    )
 }
 
 fn contains(key: &[u8], first: &Bytes, end: &Bytes) -> bool {

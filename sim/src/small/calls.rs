@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use holdfast_core::boundary::UNREAD_NS;
-use holdfast_core::request::{CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use holdfast_core::request::{
+    CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest,
+    RangeRequest, RequestOp, TxnRequest,
+};
 use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
 
 use super::cluster::{Cluster, Due, RECOVERY_NS};
@@ -18,6 +21,8 @@ pub struct Calls {
     pub list: Vec<Call>,
     /// The highest revision that a response has shown.
     pub revision: i64,
+    /// The user of the next calls, by the name in a certificate.
+    pub user: Option<&'static str>,
     value_count: u64,
 }
 
@@ -63,7 +68,11 @@ impl Call {
         let result = self.reply.as_ref().map_or("nothing".to_owned(), |it| describe::response(&it.result));
         let request = describe::request(&self.request);
         let took = ms(self.took_ns(now_ns));
-        format!("m{} answers `{request}` of {} with `{result}` after {took}", self.member, ms(self.sent_ns))
+        format!(
+            "m{} gets `{request}` at {}, and answers `{result}` after {took}",
+            self.member,
+            ms(self.sent_ns)
+        )
     }
 }
 
@@ -106,15 +115,42 @@ pub fn delete(prefix: &str) -> DeleteRangeRequest {
 }
 
 impl Cluster {
+    /// A request that performs this put: itself, or a txn with it in either branch, perhaps nested. Every rule about
+    /// puts has to hold for all of them.
+    pub fn in_any_form(&mut self, put: PutRequest) -> Request {
+        if self.rng.chance(0.6) {
+            return Request::Put(put);
+        }
+
+        let mut txn = self.in_any_branch(RequestOp::Put(put));
+        if self.rng.chance(0.3) {
+            txn = self.in_any_branch(RequestOp::Txn(Box::new(txn)));
+        }
+        Request::Txn(txn)
+    }
+
+    fn in_any_branch(&mut self, op: RequestOp) -> TxnRequest {
+        if self.rng.chance(0.5) {
+            return TxnRequest { success: vec![op], ..TxnRequest::default() };
+        }
+
+        let exists = Compare {
+            result: CompareResult::Greater,
+            target: CompareTarget::Version,
+            key: bytes("never written"),
+            union: CompareUnion::Version(0),
+            range_end: Bytes::new(),
+        };
+        TxnRequest { compare: vec![exists], failure: vec![op], ..TxnRequest::default() }
+    }
+
     /// Sends a request to a running member. Returns the number of the call.
     pub fn send(&mut self, m: usize, request: Request) -> usize {
         let number = self.calls.list.len();
         let waiter = WaiterId(number as u64);
-        self.driver(m).accept(Input::Client {
-            waiter,
-            credentials: Credentials::None,
-            request: request.clone(),
-        });
+        let credentials =
+            self.calls.user.map_or(Credentials::None, |user| Credentials::Certificate(user.into()));
+        self.driver(m).accept(Input::Client { waiter, credentials, request: request.clone() });
 
         self.calls.list.push(Call {
             member: m,
@@ -195,6 +231,15 @@ impl Cluster {
 
         let is_compacted = matches!(result, Ok(_) | Err(Status::Compacted));
         require!("expect", "small-compacts", is_compacted, "m{m} answers a compaction with {result:?}");
+
+        let gauges = self.node(m).gauges();
+        let is_early = result.is_ok() && gauges.compact_revision == revision && gauges.is_compacting;
+        require!(
+            "reply",
+            "small-compaction-is-physical",
+            !is_early,
+            "m{m} is still removing revision {revision}"
+        );
         Ok(())
     }
 

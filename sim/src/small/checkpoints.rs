@@ -4,14 +4,15 @@
 use holdfast_core::base::LeaseId;
 use holdfast_core::boundary::Note;
 use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::driver::{Driver, Setup};
+use holdfast_core::disk::{BLOCK_LEN, DiskOp};
+use holdfast_core::driver::{Disk, Driver, Setup};
 use holdfast_core::request::{CompactRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::state::STATE_VERSION;
-use holdfast_core::{Request, Response};
+use holdfast_core::{FurtherOutput, Instant, Request, Response};
 use holdfast_scenarios::Damage;
 
 use super::calls::delete;
-use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS};
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, Member, RECOVERY_NS, Reported};
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
@@ -37,7 +38,9 @@ fn configure(member: &mut Member, rng: &mut Rng) {
 
 type Trial = fn(&mut Cluster, usize) -> Outcome;
 
-const TRIALS: [(&str, Trial); 6] = [
+const TRIALS: [(&str, Trial); 8] = [
+    ("a start with a damaged checkpoint", start_with_damage),
+    ("a damaged log and no quorum", damage_log_without_quorum),
     ("work during its checkpoint", hold_checkpoint),
     ("work during its snapshot", hold_snapshot),
     ("checkpoints that fail", fail_checkpoints),
@@ -59,10 +62,14 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
         trial(cluster, m)?;
         cluster.settle("a cluster without faults")?;
+        cluster.members[m].failing_step_count = 0;
     }
 
-    // The files follow the data again after the next two checkpoints.
+    // The files follow the data again after the next two checkpoints, and after the pause that follows a failure.
     for m in cluster.running() {
+        if count_notes(cluster, m, 0, |note| matches!(note, Note::CheckpointFailed { .. })) > 0 {
+            await_checkpoint(cluster, m)?;
+        }
         await_checkpoint(cluster, m)?;
     }
     cluster.running().try_for_each(|m| check_proportions(cluster, m))
@@ -82,6 +89,7 @@ fn write_bulk(cluster: &mut Cluster, m: usize) -> Outcome {
 
 /// Changes what a checkpoint or a snapshot has copied, or is about to copy.
 fn work_between_slices(cluster: &mut Cluster, m: usize) -> Outcome {
+    cluster.watch(m, "bulk/", 0);
     for _ in 0..3 {
         let revision = cluster.calls.revision;
         let request = match cluster.rng.below(4) {
@@ -95,6 +103,11 @@ fn work_between_slices(cluster: &mut Cluster, m: usize) -> Outcome {
         };
         let _any_result = cluster.call(m, request)?;
     }
+
+    // The watcher may not have been served yet.
+    let revision = cluster.calls.revision;
+    let _may_be_compacted =
+        cluster.call(m, Request::Compact(CompactRequest { revision, physical: false }))?;
     Ok(())
 }
 
@@ -222,6 +235,7 @@ fn scrub(cluster: &mut Cluster, m: usize, slice_count: u64) -> Outcome<Vec<Strin
         reported.extend(driver.scrub_checkpoints(disk, chunk_bytes));
         cluster.pass_up_to(10 * MS)?;
     }
+    reported.dedup();
     Ok(reported)
 }
 
@@ -244,26 +258,38 @@ fn damage_at_rest(
     cluster.pass_up_to(SECOND)?;
     let interval_ns = cluster.load.interval_ns.take();
     cluster.pass(2 * HEARTBEAT_NS)?;
-    cluster
-        .pass_until(RECOVERY_NS, |it| it.node(m).holdings(holdfast_core::Instant(it.now_ns)).0.is_empty())?;
+    cluster.pass_until(RECOVERY_NS, |it| it.node(m).holdings(Instant(it.now_ns)).0.is_empty())?;
 
     let Member { driver: Some(driver), disk, .. } = &mut cluster.members[m] else { return Ok(()) };
     let (file, position) = choose(&mut cluster.rng, driver);
+    let is_older_checkpoint =
+        driver.checkpoints.indexes().next().map(checkpoint_file).as_ref() == Some(&file);
     let offset = position % disk.length(&file).expect("the member knows its files");
-    disk.damage(&file, offset, Damage::Bit(3));
-    cluster.log(|| format!("{file} of m{m} is damaged at {offset}"));
+    if file.ends_with(".ckpt") && cluster.rng.chance(0.4) {
+        let head = disk.read_part(&file, 0, offset).expect("the file is longer");
+        disk.perform(vec![DiskOp::Create { file: file.clone(), head, len: offset }]);
+        disk.counts.damaged += 1;
+    } else {
+        disk.damage(&file, offset, Damage::Bit(3));
+    }
+    cluster.log(|| format!("{file} of m{m} is damaged or cut off at {offset}"));
 
     let is_under_load = cluster.rng.chance(0.5);
     cluster.load.interval_ns = interval_ns.filter(|_| is_under_load);
     let reported = scrub(cluster, m, 200)?;
     require!(
         "scrub",
-        "scrub-finds-damage",
+        "scrub-overlooks-nothing",
         is_under_load || !reported.is_empty(),
         "m{m} overlooks damage in {file}"
     );
 
+    // "An idle member whose newer checkpoint is intact waits for the next write" (troubleshooting.md).
+    if is_older_checkpoint {
+        cluster.put(m, "next", 10, "only a file is damaged")?;
+    }
     check_repaired(cluster, m, &reported)?;
+    check_fallback(cluster, m)?;
     cluster.load.interval_ns = interval_ns;
     may_restart(cluster, m)
 }
@@ -272,7 +298,7 @@ fn damage_at_rest(
 fn check_repaired(cluster: &mut Cluster, m: usize, reported: &[String]) -> Outcome {
     cluster.pass(2 * HEARTBEAT_NS)?;
     let is_repairing = |cluster: &Cluster| {
-        let holdings = cluster.node(m).holdings(holdfast_core::Instant(cluster.now_ns)).0;
+        let holdings = cluster.node(m).holdings(Instant(cluster.now_ns)).0;
         holdings.iter().any(|(name, _)| ["damaged log", "unfinished checkpoint"].contains(name))
     };
     cluster.pass_until(RECOVERY_NS, |cluster| !is_repairing(cluster))?;
@@ -293,6 +319,70 @@ fn check_repaired(cluster: &mut Cluster, m: usize, reported: &[String]) -> Outco
     Ok(())
 }
 
+/// Whether the log may not reach back to the older checkpoint. Only a snapshot and the repair of the log cause that.
+fn may_have_gap(cluster: &Cluster, m: usize) -> bool {
+    cluster.reports.iter().filter(|report| report.member == m).any(|report| {
+        use Reported::{Note as Noted, Output};
+        matches!(report.what, Noted(Note::SnapshotReceiving { .. }) | Output(FurtherOutput::LogRepaired))
+    })
+}
+
+/// The member starts from its older checkpoint, and has two intact ones again after its next.
+fn start_with_damage(cluster: &mut Cluster, m: usize) -> Outcome {
+    await_checkpoint(cluster, m)?;
+    await_checkpoint(cluster, m)?;
+    if may_have_gap(cluster, m) {
+        return Ok(());
+    }
+
+    let newest = cluster.driver(m).checkpoints.indexes().max().expect("it has written two");
+    cluster.kill(m);
+    cluster.members[m].disk.damage(&checkpoint_file(newest), 0, Damage::Bit(0));
+    cluster.start(m)?;
+    await_checkpoint(cluster, m)?;
+    check_fallback(cluster, m)
+}
+
+/// "One checkpoint is damaged: the member starts from the other one, if its log reaches back to that" (guarantees.md).
+fn check_fallback(cluster: &Cluster, m: usize) -> Outcome {
+    let Member { driver: Some(driver), disk, setup, .. } = &cluster.members[m] else { return Ok(()) };
+    let indexes: Vec<_> = driver.checkpoints.indexes().collect();
+    let (&[older, newer], false) = (&indexes[..], may_have_gap(cluster, m)) else { return Ok(()) };
+
+    let mut disk = disk.clone();
+    disk.damage(&checkpoint_file(newer), 0, Damage::Bit(0));
+    let refusal = Driver::start(&disk, setup, 1, Instant(0)).err();
+    require!(
+        "recovery",
+        "checkpoint-has-a-fallback",
+        refusal.is_none(),
+        "m{m} could not start from checkpoint {older} instead of {newer}: {refusal:?}"
+    );
+    Ok(())
+}
+
+/// A member that is cut off has entries that are not committed. Its repair must keep those too.
+fn damage_log_without_quorum(cluster: &mut Cluster, m: usize) -> Outcome {
+    let leader = cluster.settle("a cluster without faults")?;
+    if cluster.members.len() == 1 {
+        return damage_log(cluster, m);
+    }
+    cluster.network.silenced.insert(leader);
+    let put = Request::Put(cluster.calls.put("uncommitted", 10));
+    cluster.send(leader, put);
+    cluster.pass(HEARTBEAT_NS)?;
+
+    let Member { driver: Some(driver), disk, .. } = &mut cluster.members[leader] else { return Ok(()) };
+    let oldest = driver.layout.files().next().expect("it has a log");
+    let newest = driver.layout.files().last().expect("it has a log");
+    disk.damage(if cluster.rng.chance(0.3) { &oldest } else { &newest }, 10, Damage::Bit(3));
+
+    let reported = scrub(cluster, leader, 150)?;
+    cluster.heal();
+    cluster.settle("a cluster without faults")?;
+    check_repaired(cluster, leader, &reported)
+}
+
 fn damage_checkpoint(cluster: &mut Cluster, m: usize) -> Outcome {
     damage_at_rest(cluster, m, |rng, driver| {
         let indexes: Vec<_> = driver.checkpoints.indexes().collect();
@@ -307,7 +397,7 @@ fn damage_log(cluster: &mut Cluster, m: usize) -> Outcome {
         let files: Vec<String> = driver.layout.files().collect();
         match rng.below(3) {
             0 => (rng.pick(&files).clone(), 10),
-            1 => (rng.pick(&files).clone(), holdfast_core::disk::BLOCK_LEN + 10),
+            1 => (rng.pick(&files).clone(), BLOCK_LEN + 10),
             _ => (append.file.clone(), append.offset + rng.below(append.frames_len)),
         }
     })
@@ -316,6 +406,10 @@ fn damage_log(cluster: &mut Cluster, m: usize) -> Outcome {
 /// The log reaches back to the older of two checkpoints, and a checkpoint costs no more than the log that it replaces.
 fn check_proportions(cluster: &mut Cluster, m: usize) -> Outcome {
     await_checkpoint(cluster, m)?;
+    if cluster.members[m].disk.counts.damaged == 0 {
+        check_fallback(cluster, m)?;
+    }
+
     let member = &cluster.members[m];
     let Member { driver: Some(driver), written, .. } = member else { return Ok(()) };
 
@@ -325,7 +419,7 @@ fn check_proportions(cluster: &mut Cluster, m: usize) -> Outcome {
     let slice_count =
         checkpoint_bytes.unwrap_or(0) / member.setup.config.limits.checkpoint_piece_bytes_max as u64 + 5;
     let append_count = (slice_count * (member.step_ns + member.turn_ns) + 2 * HEARTBEAT_NS) / (15 * MS);
-    let interval_bytes = DUE_BYTES + append_count * holdfast_core::disk::BLOCK_LEN;
+    let interval_bytes = DUE_BYTES + append_count * BLOCK_LEN;
     let bytes_max = 2 * interval_bytes + 2 * Setup::LAYOUT.segment_bytes;
     let log_bytes = driver.layout.bytes();
     require!(

@@ -12,10 +12,11 @@ use super::calls::Calls;
 use super::load::Load;
 use super::network::Network;
 use super::watchers::Watcher;
-use super::{Outcome, ms, require};
+use super::{Outcome, Transcript, ms, require};
+use crate::describe::member_id;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::{MS, SECOND};
-use crate::rng::{Rng, derive};
+use crate::rng::Rng;
 use crate::world::boot::bootstrap;
 
 /// The defaults of `--heartbeat-interval` and `--election-timeout`, which all small worlds use.
@@ -41,15 +42,13 @@ pub struct Cluster {
     pub load: Load,
     /// What the members have reported, in order.
     pub reports: Vec<Report>,
-    pub turn_count: u64,
-    pub trace_hash: u64,
     /// By time, and then in the order in which they were added.
     pub(super) agenda: BTreeMap<(u64, u64), Due>,
     added_count: u64,
     leaders: BTreeMap<u64, usize>,
     /// The hash of the state after each entry at which a checkpoint or a snapshot has begun.
     pub(super) state_hashes: BTreeMap<u64, u64>,
-    is_verbose: bool,
+    transcript: Transcript,
 }
 
 pub struct Member {
@@ -181,7 +180,7 @@ impl Write {
 }
 
 impl Cluster {
-    pub fn new(seed: u64, is_verbose: bool) -> Cluster {
+    pub fn new(seed: u64, transcript: Transcript) -> Cluster {
         let mut rng = Rng::named(seed, "small world");
         Cluster {
             network: Network::new(rng.log_between(MS / 10, 5 * MS)),
@@ -192,13 +191,11 @@ impl Cluster {
             watchers: Vec::new(),
             load: Load::default(),
             reports: Vec::new(),
-            turn_count: 0,
-            trace_hash: 0,
             agenda: BTreeMap::new(),
             added_count: 0,
             leaders: BTreeMap::new(),
             state_hashes: BTreeMap::new(),
-            is_verbose,
+            transcript,
         }
     }
 
@@ -242,7 +239,15 @@ impl Cluster {
     }
 
     pub fn start(&mut self, m: usize) -> Outcome {
-        self.log(|| format!("m{m} starts"));
+        let Setup { config, options, .. } = &self.members[m].setup;
+        let (id, quota_bytes) = (member_id(self.id(m)), config.admit.quota_bytes);
+        self.log(|| {
+            format!(
+                "m{m} ({id}) starts; quota: {quota_bytes:?}, memory limit: {:?}",
+                options.memory_limit_bytes
+            )
+        });
+
         let member = &mut self.members[m];
         let started = Driver::start(&member.disk, &member.setup, self.rng.next(), Instant(self.now_ns));
         let refusal = started.as_ref().err();
@@ -415,7 +420,7 @@ impl Cluster {
 
         let has_inputs = has_tick || !driver.inputs.is_empty();
         driver.take_turn(disk, now, has_tick);
-        self.turn_count += 1;
+        self.transcript.on_turn(now.0, driver.effects.list.len());
 
         timers.idle_ns = now.0 + self.rng.between(member.turn_ns / 2, member.turn_ns);
         let writes = [
@@ -460,9 +465,6 @@ impl Cluster {
         let driver = self.driver(m);
         let effects = std::mem::take(&mut driver.effects.list);
         let outputs = std::mem::take(&mut driver.outputs);
-        if !effects.is_empty() {
-            self.trace_hash = derive(self.trace_hash ^ self.now_ns, effects.len() as u64);
-        }
 
         for effect in effects {
             match effect {
@@ -512,6 +514,7 @@ impl Cluster {
             UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
             ObstructingResponse(waiter) => self.drop_response(waiter.0 as usize),
             UnreadStream(stream) => self.on_unread_stream(m, stream)?,
+            LogRepaired => self.check_repaired_log(m)?,
             MemoryWanted(bytes) => self.disconnect_largest_client(m, bytes),
             _ => {}
         }
@@ -541,35 +544,17 @@ impl Cluster {
     }
 
     pub fn log(&self, text: impl FnOnce() -> String) {
-        if self.is_verbose {
-            println!("{:9.4} s  {}", self.now_ns as f64 / SECOND as f64, text());
-        }
+        self.transcript.line(self.now_ns, text);
     }
 
-    /// One line for each member, with its role, sizes, limits, alarms and doubts.
-    pub fn describe_members(&self) -> String {
-        let describe = |(m, member): (usize, &Member)| {
-            let Some(Driver { node, .. }) = &member.driver else { return format!("m{m}  stopped") };
-            let gauges = node.gauges();
-            let memory = node.memory();
-            format!(
-                "m{m}  {:?} in term {}, applied {} of {}; {} bytes in a database of {}, quota {:?}; memory {} \
-                 (data {}), limit {:?}; alarms {:x?}; doubt {:?}",
-                node.election_status().role,
-                gauges.term,
-                gauges.applied,
-                gauges.last_index,
-                gauges.bytes_in_use,
-                gauges.bytes,
-                member.setup.config.admit.quota_bytes,
-                memory.used_bytes(),
-                memory.data_bytes(),
-                member.setup.options.memory_limit_bytes,
-                node.state().alarms,
-                node.verdict().grounds().map(ToString::to_string),
-            )
-        };
-        self.members.iter().enumerate().map(describe).collect::<Vec<_>>().join("\n")
+    pub(super) fn describe_members(&self) {
+        for (m, member) in self.members.iter().enumerate() {
+            self.transcript.describe_member(
+                self.now_ns,
+                m,
+                member.driver.as_ref().map(|driver| &driver.node),
+            );
+        }
     }
 }
 

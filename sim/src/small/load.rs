@@ -12,7 +12,7 @@ use super::{Outcome, ms, require};
 pub const PREFIX: &str = "load/";
 
 /// The clients renew one lease, which outlasts every outage.
-const LEASE: LeaseId = LeaseId(1);
+pub const LEASE: LeaseId = LeaseId(1);
 const LEASE_TTL_S: i64 = 600;
 
 #[derive(Clone, Default)]
@@ -55,7 +55,10 @@ impl Cluster {
         let value_len = self.rng.log_between(8, value_len_max);
 
         match self.rng.weighted(&[10, 4, 1, 1, 1, 2]) {
-            0 => Request::Put(self.calls.put(&key, value_len)),
+            0 => {
+                let put = self.calls.put(&key, value_len);
+                self.in_any_form(put)
+            }
             1 => Request::Range(get(&key)),
             2 => Request::DeleteRange(DeleteRangeRequest { key: bytes(&key), ..Default::default() }),
             3 => {

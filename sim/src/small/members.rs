@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use holdfast_core::base::MemberId;
 use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::{Instant, Request, Response, Status};
+use holdfast_core::peer::{PeerMessage, PeerResponse};
+use holdfast_core::{Instant, Request, Response, Status, ledger};
+use holdfast_scenarios::Damage;
 
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::{Outcome, ms, require};
@@ -113,7 +115,7 @@ impl Operator<'_> {
         let to_learner = Request::MoveLeader { target: id };
         self.cluster.refuse(leader, to_learner, Status::BadLeaderTransferee, "a learner cannot lead")?;
 
-        self.cluster.succeed(endpoint, promotion.clone(), "the learner has caught up")?;
+        self.promote(endpoint, promotion.clone())?;
         self.listed.insert(id, false);
         self.cluster.pass(HEARTBEAT_NS)?;
         self.cluster.refuse(endpoint, promotion, Status::MemberNotLearner, "it is a voter now")?;
@@ -125,6 +127,26 @@ impl Operator<'_> {
             self.cluster.prompt_ns() + HEARTBEAT_NS,
             "a learner has joined",
         )
+    }
+
+    /// If the leader's response is lost, the request is repeated in vain. That must not look like a refusal.
+    fn promote(&mut self, endpoint: usize, promotion: Request) -> Outcome {
+        if self.cluster.leader() == Some(endpoint) || self.cluster.rng.chance(0.5) {
+            return self.cluster.succeed(endpoint, promotion, "the learner has caught up").map(drop);
+        }
+
+        self.cluster.network.lost = Some(|message| {
+            matches!(message, PeerMessage::Response { response: PeerResponse::Promoted { .. }, .. })
+        });
+        let result = self.cluster.call(endpoint, promotion)?;
+        let is_right = matches!(result, Ok(_) | Err(Status::Timeout));
+        require!(
+            "members",
+            "promotion-is-not-denied",
+            is_right,
+            "m{endpoint} promotes, but answers {result:?}"
+        );
+        Ok(())
     }
 
     fn add_voter(&mut self) -> Outcome {
@@ -142,15 +164,20 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// With one of three voters down, the only safe change is its removal.
+    /// With one of three voters down or in doubt, the only safe change is its removal.
     fn replace_dead_voter(&mut self) -> Outcome {
         let leader = self.cluster.settle("a cluster without faults")?;
         let dead = self.cluster.other_than(&[leader]);
         self.cluster.kill(dead);
         self.cluster.pass(2 * ELECTION_NS)?;
 
-        let endpoint = self.any_voter();
+        let is_in_doubt = self.cluster.rng.chance(0.5);
+        let endpoint = if is_in_doubt { leader } else { self.any_voter() };
         let live = self.any_voter();
+        if is_in_doubt {
+            self.start_in_doubt(dead, leader)?;
+        }
+
         let of_live = Request::MemberRemove { id: self.cluster.id(live) };
         self.cluster.refuse(endpoint, of_live, Status::Unhealthy, "one of two voters would be down")?;
         self.cluster.refuse(
@@ -161,8 +188,20 @@ impl Operator<'_> {
         )?;
 
         self.remove(endpoint, dead)?;
+        self.cluster.kill(dead);
+        self.cluster.heal();
         self.check_lists()?;
         self.add_voter()
+    }
+
+    /// With a damaged ledger, a member waits until it has met all voters. This one reaches only the leader.
+    fn start_in_doubt(&mut self, m: usize, leader: usize) -> Outcome {
+        let follower = self.cluster.other_than(&[leader]);
+        self.cluster.network.severed = Some([m, follower]);
+        self.cluster.members[m].disk.damage(ledger::FILE, 0, Damage::Bit(0));
+
+        self.cluster.start(m)?;
+        self.cluster.pass(HEALTHY_NS)
     }
 
     fn remove(&mut self, endpoint: usize, m: usize) -> Outcome {
@@ -214,7 +253,13 @@ impl Operator<'_> {
     fn await_stop(&mut self, m: usize, within_ns: u64) -> Outcome {
         let has_stopped =
             self.cluster.pass_until(within_ns, |cluster| cluster.members[m].driver.is_none())?;
-        require!("members", "removed-member-stops", has_stopped, "m{m} still runs after {}", ms(within_ns));
+        require!(
+            "members",
+            "removed-member-stops",
+            has_stopped,
+            "m{m} has not stopped within {} of its removal",
+            ms(within_ns)
+        );
 
         let member = &self.cluster.members[m];
         if Driver::start(&member.disk, &member.setup, 1, Instant(0)).is_ok() {

@@ -3,11 +3,11 @@
 
 use holdfast_core::boundary::UNREAD_NS;
 use holdfast_core::memory::Shares;
-use holdfast_core::request::{DeleteRangeRequest, RequestOp, TxnRequest};
+use holdfast_core::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use holdfast_core::sizes::Sizes;
 use holdfast_core::{Request, Response, Status};
 
-use super::calls::{Call, NEVER, delete, list};
+use super::calls::{Call, NEVER, bytes, delete, list};
 use super::cluster::{Cluster, HEARTBEAT_NS, Member, REQUEST_NS};
 use super::load::PREFIX;
 use super::watchers::WatcherState;
@@ -18,8 +18,14 @@ use crate::rng::Rng;
 /// The smallest limit of a world. With the sizes below, it stands for about 64 MiB.
 pub const LIMIT_BYTES: u64 = 1 << 20;
 
+/// The reserve covers the growth of one turn, so the work of a turn is scaled down too.
+const WORK_MAX: u32 = 150;
+
 /// The data is in so many pages of equal size.
 const PAGE_COUNT: u64 = 10;
+
+/// `--max-request-bytes`.
+const REQUEST_BYTES_MAX: u64 = 12 << 10;
 
 /// A response with more is certainly counted.
 const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
@@ -54,6 +60,7 @@ pub fn limit_memory(member: &mut Member, limit_bytes: u64) {
     limits.append_bytes_max = 16 << 10;
     limits.checkpoint_piece_bytes_max = 16 << 10;
     limits.watch_credit_bytes = 32 << 10;
+    limits.work_max = WORK_MAX;
 }
 
 fn configure(member: &mut Member, rng: &mut Rng) {
@@ -64,7 +71,8 @@ fn configure(member: &mut Member, rng: &mut Rng) {
     let client_bytes = *rng.pick(&[limit_bytes / 4, limit_bytes / 2, 16 * limit_bytes]);
     member.setup.options.response_budget_bytes = Some(client_bytes / 2);
     member.setup.options.event_budget_bytes = Some(client_bytes / 4);
-    member.setup.config.limits.work_max = *rng.pick(&[30, 10_000]);
+    member.setup.config.limits.work_max = *rng.pick(&[30, WORK_MAX]);
+    member.setup.config.admit.request_bytes_max = REQUEST_BYTES_MAX as usize;
 }
 
 /// The member whose clients take too much, and its data.
@@ -77,7 +85,9 @@ struct Site {
 
 type Greed = fn(&mut Cluster, Site) -> Outcome;
 
-const GREEDS: [(&str, Greed); 7] = [
+const GREEDS: [(&str, Greed); 9] = [
+    ("a reader that outlasts the requests behind it", outlast_requests),
+    ("a watcher that reads slowly, and never has read everything", trickle_events),
     ("lists that are read at once", read_pages),
     ("lists that are never read", freeze_readers),
     ("slow readers beside a compaction", compact_beside_readers),
@@ -103,7 +113,8 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     for _ in 0..2 {
         let (name, greed) = *cluster.rng.pick(&GREEDS);
         let since_ns = cluster.now_ns;
-        cluster.log(|| format!("m{} has {name}\n{}", site.m, cluster.describe_members()));
+        cluster.log(|| format!("m{} has {name}", site.m));
+        cluster.describe_members();
 
         greed(cluster, site)?;
         cluster.check_load(since_ns, &[], SECOND, &format!("a modest client is beside {name}"))?;
@@ -120,6 +131,55 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     );
     let election_count = cluster.election_count();
     require!("election", "memory-no-election", election_count == 1, "{election_count} leaders were elected");
+    free_everything(cluster, site)?;
+    copy_values(cluster)
+}
+
+/// Small requests with `ignore_value` add several times the limit. The member may refuse them, but stays within it.
+fn copy_values(cluster: &mut Cluster) -> Outcome {
+    const VALUE_LEN: u64 = 10 << 10;
+    let limit_of = |m: &usize| cluster.members[*m].setup.options.memory_limit_bytes;
+    let m = cluster.running().min_by_key(limit_of).expect("all members run");
+
+    let mut copies = Vec::new();
+    for number in 0..cluster.rng.between(1, 8) {
+        let key = format!("copied/{number}");
+        cluster.put(m, &key, VALUE_LEN, "the store is nearly empty")?;
+        copies.push(RequestOp::Put(PutRequest {
+            key: bytes(&key),
+            ignore_value: true,
+            ..PutRequest::default()
+        }));
+    }
+
+    let count = 3 * LIMIT_BYTES / VALUE_LEN / copies.len() as u64;
+    let txn = Request::Txn(TxnRequest { success: copies, ..TxnRequest::default() });
+    let sent: Vec<usize> = (0..count).map(|_| cluster.send(m, txn.clone())).collect();
+    sent.into_iter().try_for_each(|number| cluster.await_reply(number).map(drop))?;
+
+    cluster.succeed(m, Request::DeleteRange(delete("copied/")), "a deletion always fits")?;
+    cluster.compact(m)
+}
+
+/// A compaction keeps the tombstones of its own revision, and the next one removes them.
+fn free_everything(cluster: &mut Cluster, site: Site) -> Outcome {
+    cluster.load.interval_ns = None;
+    cluster.pass(cluster.prompt_ns())?;
+    cluster.succeed(site.m, Request::DeleteRange(delete("page/")), "a deletion always fits")?;
+    cluster.compact(site.m)?;
+    cluster.put(site.m, "last", 10, "the store is nearly empty")?;
+    cluster.compact(site.m)?;
+
+    let node = cluster.node(site.m);
+    let key_count = node.gauges().keys;
+    let record_count = node.state().kv.history(0, 0).count() as u64;
+    require!(
+        "leftover",
+        "memory-history-is-freed",
+        record_count == key_count,
+        "m{} keeps {record_count} revisions of {key_count} keys after a compaction",
+        site.m
+    );
     Ok(())
 }
 
@@ -202,6 +262,41 @@ fn freeze_readers(cluster: &mut Cluster, site: Site) -> Outcome {
     Ok(())
 }
 
+/// A client that is still reading keeps its response. What waits behind it is refused when its time is over, but a
+/// write is applied anyway, and says so.
+fn outlast_requests(cluster: &mut Cluster, site: Site) -> Outcome {
+    const READING_NS: u64 = REQUEST_NS + SECOND;
+    let readers: Vec<usize> =
+        (0..PAGE_COUNT).map(|number| send_list(cluster, site, &page(number), READING_NS)).collect();
+    let whole = send_list(cluster, site, "page/", READING_NS);
+    cluster.pass(cluster.prompt_ns())?;
+
+    let deletion = DeleteRangeRequest { prev_kv: true, ..delete(&page(0)) };
+    let deletion = cluster.send(site.m, Request::DeleteRange(deletion));
+    for number in readers.iter().chain([&whole, &deletion]).copied() {
+        let result = cluster.await_reply(number)?;
+        let refusal = if number == deletion { Status::Canceled } else { Status::TooManyRequests };
+
+        let call = &cluster.calls.list[number];
+        let has_waited = call.took_ns(cluster.now_ns) >= REQUEST_NS || number == whole;
+        let is_right = result.is_ok() || (result == Err(refusal) && has_waited);
+        require!("refusal", "memory-request-had-its-time", is_right, "{}", call.describe(cluster.now_ns));
+    }
+
+    readers.into_iter().chain([whole]).for_each(|number| cluster.release_response(number));
+    write_page(cluster, site, 0)
+}
+
+/// Its stream stays, although others wait for memory meanwhile.
+fn trickle_events(cluster: &mut Cluster, site: Site) -> Outcome {
+    let slow = cluster.watch(site.m, PREFIX, SECOND / 2);
+    cluster.pass(UNREAD_NS + SECOND)?;
+    delete_pages(cluster, site)?;
+
+    cluster.close_watcher(slow);
+    Ok(())
+}
+
 /// The values of a response stay in memory until it is sent. The compaction may wait for that, and no longer.
 fn compact_beside_readers(cluster: &mut Cluster, site: Site) -> Outcome {
     let reading_ns = cluster.rng.between(SECOND / 2, 3 * SECOND);
@@ -221,7 +316,7 @@ fn compact_beside_readers(cluster: &mut Cluster, site: Site) -> Outcome {
 fn freeze_watchers(cluster: &mut Cluster, site: Site) -> Outcome {
     let frozen: Vec<usize> =
         (0..cluster.rng.between(1, 12)).map(|_| cluster.watch(site.m, "page/", NEVER)).collect();
-    let slow = cluster.watch(site.m, "page/", 150 * MS);
+    let slow = cluster.watch(site.m, "page/", 50 * MS);
     let quick = cluster.watch(site.m, "page/", MS);
 
     for number in 0..PAGE_COUNT / 2 {
@@ -308,6 +403,17 @@ fn flood_with_writes(cluster: &mut Cluster, site: Site) -> Outcome {
     let interval_ns = cluster.load.interval_ns.take();
     cluster.pass(cluster.prompt_ns())?;
 
+    // A request that is refused for another reason takes no memory from the next ones.
+    let too_large = [(); 12].map(|()| Request::Put(cluster.calls.put("flood/large", REQUEST_BYTES_MAX)));
+    for number in too_large.map(|put| cluster.send(site.m, put)) {
+        cluster.expect_reply(
+            number,
+            Err(Status::RequestTooLarge),
+            SECOND,
+            "it exceeds the limit for requests",
+        )?;
+    }
+
     let mut accepted_bytes = 0;
     let puts: Vec<Request> =
         (0..40).map(|key| Request::Put(cluster.calls.put(&format!("flood/{key}"), VALUE_LEN))).collect();
@@ -342,7 +448,7 @@ fn flood_with_writes(cluster: &mut Cluster, site: Site) -> Outcome {
 fn delete_pages(cluster: &mut Cluster, site: Site) -> Outcome {
     let frozen: Vec<usize> =
         (0..cluster.rng.below(3)).map(|_| cluster.watch(site.m, "page/", NEVER)).collect();
-    let readers = [cluster.watch(site.m, &page(0), MS), cluster.watch(site.m, &page(1), 150 * MS)];
+    let readers = [cluster.watch(site.m, &page(0), MS), cluster.watch(site.m, &page(1), 50 * MS)];
     let deletion = DeleteRangeRequest { prev_kv: cluster.rng.chance(0.5), ..delete("page/") };
 
     let result = cluster.call(site.m, Request::DeleteRange(deletion))?;

@@ -13,12 +13,17 @@ pub struct Network {
     pub one_way_ns: u64,
     /// The members whose messages vanish in both directions, without an error.
     pub silenced: BTreeSet<usize>,
+    /// Two members between which they vanish.
+    pub severed: Option<[usize; 2]>,
     /// The members whose connections are broken. Senders learn that their messages are lost.
     pub broken: BTreeSet<usize>,
     /// A member whose messages take this much longer in both directions.
     pub distant: Option<(usize, u64)>,
     /// The next message of this kind vanishes.
     pub lost: Option<fn(&PeerMessage) -> bool>,
+    /// The messages that this member receives are also kept in `copies`, each with its sender.
+    pub tapped: Option<usize>,
+    pub copies: Vec<(usize, PeerMessage)>,
     pub sent: Sent,
     /// The pairs of processes that have accepted each other, the lower number first.
     met: BTreeSet<(usize, usize)>,
@@ -40,9 +45,12 @@ impl Network {
         Network {
             one_way_ns,
             silenced: BTreeSet::new(),
+            severed: None,
             broken: BTreeSet::new(),
             distant: None,
             lost: None,
+            tapped: None,
+            copies: Vec::new(),
             sent: Sent::default(),
             met: BTreeSet::new(),
             arrivals_ns: BTreeMap::new(),
@@ -58,7 +66,8 @@ impl Network {
     }
 
     fn is_silent(&self, one: usize, other: usize) -> bool {
-        self.silenced.contains(&one) || self.silenced.contains(&other)
+        let is_severed = self.severed.is_some_and(|pair| pair.contains(&one) && pair.contains(&other));
+        is_severed || self.silenced.contains(&one) || self.silenced.contains(&other)
     }
 
     fn is_broken(&self, one: usize, other: usize) -> bool {
@@ -82,6 +91,7 @@ impl Cluster {
     pub fn heal(&mut self) {
         self.log(|| "the network heals".to_owned());
         self.network.silenced.clear();
+        self.network.severed = None;
         self.network.broken.clear();
         self.network.distant = None;
         self.network.lost = None;
@@ -116,6 +126,10 @@ impl Cluster {
     }
 
     pub(super) fn deliver(&mut self, from: usize, to: usize, message: PeerMessage) {
+        if self.network.tapped == Some(to) {
+            self.network.copies.push((from, message.clone()));
+        }
+
         let from = self.id(from);
         let receiver = &mut self.members[to];
         if let Some(driver) = receiver.driver.as_mut().filter(|_| !receiver.disconnected.contains(&from)) {

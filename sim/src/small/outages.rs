@@ -8,7 +8,7 @@ use holdfast_core::{Request, Status};
 
 use super::calls::get;
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, REQUEST_NS};
-use super::load::PREFIX;
+use super::load::{LEASE, PREFIX};
 use super::network::Sent;
 use super::{Outcome, ms, require};
 use crate::plan::{MS, SECOND};
@@ -33,7 +33,12 @@ struct Roles {
 
 type Fault = fn(&mut Cluster, Roles) -> Outcome<Cost>;
 
-const FAULTS: [(&str, Fault); 17] = [
+const FAULTS: [(&str, Fault); 22] = [
+    ("messages for an earlier run of a follower", repeat_old_messages),
+    ("broken connections of a follower", break_connections),
+    ("a leader with entries that are never committed", strand_entries),
+    ("a leader whose disk is slow now and then", hamper_leader),
+    ("a follower that falls silent during its snapshot", interrupt_snapshot),
     ("nothing", no_fault),
     ("the end of the leader", kill_leader),
     ("the end of the leader", kill_leader),
@@ -182,6 +187,21 @@ fn silence_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     })
 }
 
+/// The new leader's log is shorter than that of the old one, and stays so until the end of the run.
+fn strand_entries(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    cluster.load.interval_ns = None;
+    cluster.pass(cluster.prompt_ns())?;
+    cluster.network.silenced.insert(roles.leader);
+
+    let puts: Vec<Request> = (0..5).map(|_| Request::Put(cluster.calls.put("stranded", 10))).collect();
+    let calls: Vec<usize> = puts.into_iter().map(|put| cluster.send(roles.leader, put)).collect();
+    cluster.pass(silent_failover_ns(cluster))?;
+    calls.into_iter().for_each(|number| cluster.abandon(number));
+
+    cluster.heal();
+    Ok(Cost { election_count: 1, victim: Some(roles.leader), ..Cost::default() })
+}
+
 /// A member without a leader serves what needs none. Everything else fails when its time is over, and no earlier.
 fn check_cut_off_member(cluster: &mut Cluster, m: usize) -> Outcome {
     let local = cluster.send(m, Request::Range(RangeRequest { serializable: true, ..get(PREFIX) }));
@@ -194,7 +214,7 @@ fn check_cut_off_member(cluster: &mut Cluster, m: usize) -> Outcome {
     let calls = [
         (put, Status::ContextDeadlineExceeded),
         (Request::Range(get(PREFIX)), Status::Timeout),
-        (Request::LeaseKeepAlive { id: holdfast_core::base::LeaseId(1) }, Status::NoLeader),
+        (Request::LeaseKeepAlive { id: LEASE }, Status::NoLeader),
     ];
     for (number, status) in calls.map(|(request, status)| (cluster.send(m, request), status)) {
         cluster.expect_reply(
@@ -267,6 +287,18 @@ fn slow_down_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     Ok(Cost { outage_ns: 5 * slow_ns + failover_ns(cluster), election_count: 1, ..Cost::default() })
 }
 
+/// Any disk has its slow moments. They are no reason for an election, however many there have been.
+fn hamper_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    let slow_ns = (12 * cluster.round_ns()).clamp(60 * MS, 200 * MS);
+    for _ in 0..15 {
+        let usual_ns = std::mem::replace(&mut cluster.members[roles.leader].flush_ns, slow_ns);
+        cluster.pass(slow_ns)?;
+        cluster.members[roles.leader].flush_ns = usual_ns;
+        cluster.pass(SECOND / 2 + 8 * cluster.round_ns())?;
+    }
+    Ok(Cost { outage_ns: 3 * slow_ns, ..Cost::default() })
+}
+
 fn stall_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     let victim = roles.leader;
     let usual_ns = std::mem::replace(&mut cluster.members[victim].flush_ns, 1000 * SECOND);
@@ -289,11 +321,51 @@ fn kill_follower(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     Ok(Cost { victim: Some(roles.follower), ..Cost::default() })
 }
 
+/// A follower that has restarted, and lags, must not take the responses to its earlier run for new ones.
+fn repeat_old_messages(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    let Roles { leader, follower } = roles;
+    let read = Request::Range(get("newest"));
+    let restart = |cluster: &mut Cluster| {
+        cluster.kill(follower);
+        cluster.start(follower)?;
+        cluster.settle("a cluster after a restart")
+    };
+
+    restart(cluster)?;
+    cluster.network.tapped = Some(follower);
+    for _ in 0..30 {
+        cluster.succeed(follower, read.clone(), "nothing is broken")?;
+    }
+    cluster.network.tapped = None;
+
+    restart(cluster)?;
+    cluster.network.distant = Some((follower, HEARTBEAT_NS));
+    cluster.put(leader, "newest", 10, "a majority is near")?;
+    cluster.send(follower, read);
+    cluster.pass(MS)?;
+    for (from, message) in std::mem::take(&mut cluster.network.copies) {
+        cluster.deliver(from, follower, message);
+    }
+    Ok(Cost { victim: Some(follower), ..Cost::default() })
+}
+
 /// It campaigns in vain meanwhile, which must not disturb the leader when it is back.
 fn silence_follower(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     cluster.network.silenced.insert(roles.follower);
+    let put = cluster.calls.put("forwarded", 10);
+    let forwarded = cluster.send(roles.follower, Request::Put(put));
+
     cluster.pass(2 * ELECTION_NS + HEARTBEAT_NS)?;
     check_cut_off_member(cluster, roles.follower)?;
+    if !cluster.calls.list[forwarded].is_open() {
+        let within_ns = REQUEST_NS + 2 * HEARTBEAT_NS;
+        cluster.expect_reply(
+            forwarded,
+            Err(Status::TimeoutDueToLeaderFail),
+            within_ns,
+            "its leader was lost",
+        )?;
+    }
 
     cluster.heal();
     Ok(Cost { snapshot_count: 1, victim: Some(roles.follower), ..Cost::default() })
@@ -309,14 +381,20 @@ fn accuse_leader(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     Ok(Cost { victim: Some(roles.follower), ..Cost::default() })
 }
 
-/// The follower knows that its messages are lost, so it need not wait for a timeout.
+/// The follower knows that its messages are lost, so it need not wait for a timeout. The leader keeps what it misses.
 fn break_connections(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    cluster.load.value_len_max = *cluster.rng.pick(&[100, 4 * TAIL_BYTES]);
     let broken_ns = cluster.rng.below(3 * HEARTBEAT_NS);
-    cluster.network.broken.insert(roles.follower);
-    cluster.pass(broken_ns)?;
+    let outage_ns = broken_ns + 4 * HEARTBEAT_NS;
 
-    cluster.heal();
-    Ok(Cost { outage_ns: broken_ns + 4 * HEARTBEAT_NS, ..Cost::default() })
+    // Several times, so that it meets whatever the leader does periodically.
+    for _ in 0..5 {
+        cluster.network.broken.insert(roles.follower);
+        cluster.pass(broken_ns)?;
+        cluster.heal();
+        cluster.pass(outage_ns + cluster.prompt_ns())?;
+    }
+    Ok(Cost { outage_ns, ..Cost::default() })
 }
 
 /// A member sends a write again "if it has not reached the log after an election timeout" (guarantees.md).
@@ -365,26 +443,36 @@ fn slow_down_others(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
     Ok(Cost { victim: Some(roles.follower).filter(|_| !is_everywhere), ..Cost::default() })
 }
 
-/// One snapshot is enough, also if one of its messages is lost, and while the writes go on.
-fn leave_follower_behind(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
-    let Roles { leader, follower } = roles;
-    cluster.kill(follower);
+/// Ends a follower, and writes more than the leader keeps for one that is down.
+fn write_without(cluster: &mut Cluster, roles: Roles) -> Outcome {
+    cluster.kill(roles.follower);
     cluster.pass(2 * ELECTION_NS + HEARTBEAT_NS)?;
     for number in 0..4 {
-        cluster.put(leader, &format!("missed/{number}"), TAIL_BYTES / 2, "a majority runs")?;
+        cluster.put(roles.leader, &format!("missed/{number}"), TAIL_BYTES / 2, "a majority runs")?;
     }
+    Ok(())
+}
 
-    let losses: [fn(&PeerMessage) -> bool; 3] = [
-        |_| false,
-        |message| matches!(message, PeerMessage::SnapshotChunk(chunk) if chunk.number == 2),
-        |message| matches!(message, PeerMessage::SnapshotAck { next: 2, .. }),
-    ];
-    cluster.network.lost = Some(*cluster.rng.pick(&losses));
-    cluster.start(follower)?;
+/// The leader may give the transfer up meanwhile, and then has to begin another one.
+fn interrupt_snapshot(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    write_without(cluster, roles)?;
+    cluster.start(roles.follower)?;
+    cluster.pass_until(SECOND, |cluster| cluster.network.sent.chunk_bytes > 0)?;
 
+    cluster.network.silenced.insert(roles.follower);
+    cluster.pass_up_to(8 * SECOND)?;
+    cluster.heal();
+
+    await_snapshot(cluster, roles, 4 * SECOND)?;
+    Ok(Cost { snapshot_count: 2, victim: Some(roles.follower), ..Cost::default() })
+}
+
+fn await_snapshot(cluster: &mut Cluster, roles: Roles, pause_ns: u64) -> Outcome {
+    let Roles { leader, follower } = roles;
     let last_index = cluster.node(leader).gauges().last_index;
-    let within_ns = 2 * SECOND + 30 * cluster.round_ns();
+    let within_ns = pause_ns + 30 * cluster.round_ns();
     cluster.pass_until(within_ns, |it| it.node(follower).gauges().applied >= last_index)?;
+
     let applied = cluster.node(follower).gauges().applied;
     require!(
         "no_progress",
@@ -393,6 +481,22 @@ fn leave_follower_behind(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
         "m{follower} has applied {applied} of {last_index} entries after {}",
         ms(within_ns)
     );
+    Ok(())
+}
+
+/// One snapshot is enough, also if one of its messages is lost, and while the writes go on.
+fn leave_follower_behind(cluster: &mut Cluster, roles: Roles) -> Outcome<Cost> {
+    let Roles { leader, follower } = roles;
+    write_without(cluster, roles)?;
+
+    let losses: [fn(&PeerMessage) -> bool; 3] = [
+        |_| false,
+        |message| matches!(message, PeerMessage::SnapshotChunk(chunk) if chunk.number == 2),
+        |message| matches!(message, PeerMessage::SnapshotAck { next: 2, .. }),
+    ];
+    cluster.network.lost = Some(*cluster.rng.pick(&losses));
+    cluster.start(follower)?;
+    await_snapshot(cluster, roles, 2 * SECOND)?;
 
     let state_bytes = cluster.node(leader).gauges().bytes_in_use;
     let sent_bytes = cluster.network.sent.chunk_bytes;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use holdfast_core::quotas::QuotaRules;
-use holdfast_core::request::{RequestOp, TxnRequest};
-use holdfast_core::{FurtherInput, Request, Status};
+use holdfast_core::request::{AuthRequest, CompactRequest, Secret};
+use holdfast_core::{FurtherInput, Request, Response, Status};
 
-use super::calls::{delete, get};
+use super::calls::{delete, get, list};
 use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS};
 use super::{Outcome, require};
 use crate::plan::{MS, SECOND};
@@ -48,7 +48,8 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let size = *cluster.rng.pick(&[1, 3, 3]);
     cluster.found(size, |member, rng| {
         member.setup.options.prefix_quotas = Some(rules(quota_bytes));
-        member.setup.config.limits.work_max = *rng.pick(&[5, 10_000]);
+        member.setup.config.limits.work_max = *rng.pick(&[2, 5, 10_000]);
+        member.turn_ns = rng.log_between(MS / 20, MS / 2);
         member.setup.config.limits.log_tail_bytes_max = *rng.pick(&[1 << 10, 1 << 20]);
     })?;
     cluster.begin_load(100 * MS, 10, 300)?;
@@ -57,7 +58,7 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     let mut tenants = Tenants { cluster, quota_bytes, teams };
     for _ in 0..40 {
         let team = tenants.cluster.rng.weighted(&[6, 3, 1]);
-        match tenants.cluster.rng.weighted(&[20, 8, 2, 1, 1]) {
+        match tenants.cluster.rng.weighted(&[20, 8, 2, 2, 1]) {
             0 => tenants.write(team, 1)?,
             1 => tenants.write(team, 12)?,
             2 => tenants.empty(team)?,
@@ -67,7 +68,31 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
     }
 
     tenants.cluster.running().try_for_each(|m| tenants.check_sizes(m))?;
-    cluster.check_load(0, &[], SECOND, "the load has no quota")
+    cluster.check_load(0, &[], SECOND, "the load has no quota")?;
+    hide_quotas(cluster)
+}
+
+/// A user without the permission to write learns nothing about a prefix.
+fn hide_quotas(cluster: &mut Cluster) -> Outcome {
+    cluster.load.interval_ns = None;
+    cluster.pass(cluster.prompt_ns())?;
+
+    let add_user = |name: &str| AuthRequest::UserAdd {
+        name: name.into(),
+        password: Secret::default(),
+        no_password: true,
+    };
+    let make_root = AuthRequest::UserGrantRole { name: "root".into(), role: "root".into() };
+    for request in [add_user("root"), add_user("guest"), make_root, AuthRequest::Enable] {
+        cluster.succeed(0, Request::Auth(request), "anyone may do that")?;
+    }
+
+    cluster.calls.user = Some("guest");
+    let put = Request::Put(cluster.calls.put("team/a/too large", 30_000));
+    cluster.refuse(0, put, Status::PermissionDenied, "its user has no role")?;
+
+    cluster.calls.user = Some("root");
+    cluster.succeed(0, Request::Auth(AuthRequest::Disable), "root may do that").map(drop)
 }
 
 impl Team {
@@ -105,8 +130,7 @@ impl Tenants<'_> {
             let put = self.cluster.calls.put(&key, value_len);
             let bytes = (put.key.len() + put.value.len()) as u64;
 
-            let txn = TxnRequest { success: vec![RequestOp::Put(put.clone())], ..TxnRequest::default() };
-            let request = if self.cluster.rng.chance(0.3) { Request::Txn(txn) } else { Request::Put(put) };
+            let request = self.cluster.in_any_form(put);
             sent.push((self.cluster.send(m, request), bytes));
         }
 
@@ -144,7 +168,8 @@ impl Tenants<'_> {
             "refusal",
             "prefix-is-full-when-refused",
             result == Err(Status::TooManyRequests) && most_bytes + 100 > bytes_max,
-            "{what}; its prefix would have at most {most_bytes} of {bytes_max} bytes"
+            "{what}; its prefix would have at most {most_bytes} of {bytes_max} bytes (new keys may use \
+             {CREATION_PERCENT} % of a quota)"
         );
         Ok(false)
     }
@@ -154,7 +179,11 @@ impl Tenants<'_> {
         let m = self.current_member()?;
         let prefix = self.teams[team].prefix;
         self.cluster.succeed(m, Request::DeleteRange(delete(prefix)), "a full prefix serves deletions")?;
+        self.compact(m)
+    }
 
+    /// Removes the history of all teams.
+    fn compact(&mut self, m: usize) -> Outcome {
         // A compaction keeps the tombstones of its own revision.
         self.cluster.put(m, "other", 10, "it has no quota")?;
         self.cluster.compact(m)?;
@@ -163,7 +192,6 @@ impl Tenants<'_> {
             self.cluster.succeed(m, Request::Defragment, "nothing is broken")?;
         }
 
-        // The compaction has also removed the history of the other teams.
         for team in 0..TEAMS.len() {
             self.recount(m, team)?;
         }
@@ -172,9 +200,8 @@ impl Tenants<'_> {
 
     fn recount(&mut self, m: usize, team: usize) -> Outcome {
         let prefix = self.teams[team].prefix;
-        let response =
-            self.cluster.succeed(m, Request::Range(super::calls::list(prefix)), "nothing is broken")?;
-        let holdfast_core::Response::Range(range) = response else { unreachable!("the request is a range") };
+        let response = self.cluster.succeed(m, Request::Range(list(prefix)), "nothing is broken")?;
+        let Response::Range(range) = response else { unreachable!("the request is a range") };
 
         let count = range.kvs.len() as u64;
         let bytes = range.kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64).sum();
@@ -184,15 +211,21 @@ impl Tenants<'_> {
 
     /// "A member reads the file again [...], and counts its keys by the new rules in the background."
     fn change_rules(&mut self) -> Outcome {
+        // The keys change, and their history is compacted, while they are counted.
+        let revision = self.cluster.calls.revision;
+        let compaction = self.cluster.send(0, Request::Compact(CompactRequest { revision, physical: false }));
+        self.cluster.pass_up_to(self.cluster.round_ns())?;
+
         self.quota_bytes = self.cluster.rng.between(5000, 20_000);
         for m in self.cluster.running() {
             self.cluster.members[m].setup.options.prefix_quotas = Some(rules(self.quota_bytes));
             self.cluster.driver(m).pass(FurtherInput::PrefixQuotas(rules(self.quota_bytes)));
         }
-
-        // The keys change while they are counted.
         self.cluster.put(0, "team/large/key", 100, "its prefix has room")?;
-        self.cluster.pass(2 * HEARTBEAT_NS)
+        let _may_be_compacted = self.cluster.await_reply(compaction)?;
+
+        self.cluster.pass(2 * HEARTBEAT_NS)?;
+        self.compact(0)
     }
 
     /// "After a start or a snapshot, a member enforces no quota until it has counted its keys."

@@ -6,7 +6,7 @@ use holdfast_core::request::{Alarm, StatusResponse};
 use holdfast_core::{FurtherOutput, Request, Response, Status};
 
 use super::calls::{delete, get};
-use super::cluster::{Cluster, HEARTBEAT_NS, RECOVERY_NS, Reported};
+use super::cluster::{Cluster, ELECTION_NS, HEARTBEAT_NS, RECOVERY_NS, Reported};
 use super::load::PREFIX;
 use super::memory::{LIMIT_BYTES, limit_memory};
 use super::{Outcome, ms, require};
@@ -65,6 +65,8 @@ pub fn run(cluster: &mut Cluster) -> Outcome {
 
     if frees_space {
         update_few_keys(cluster, smallest)?;
+    } else if size > 1 && smallest.is_memory {
+        return_by_snapshot(cluster, smallest)?;
     }
     for _ in 0..if frees_space { 1 } else { 2 } {
         fill(cluster, smallest)?;
@@ -138,12 +140,42 @@ fn check_retention(cluster: &Cluster, since_ns: u64) -> Outcome {
     Ok(())
 }
 
+/// A member whose data takes half of its memory receives a snapshot. It has no room for both states.
+fn return_by_snapshot(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
+    let mut key = 0;
+    let mut put = |cluster: &mut Cluster| {
+        key += 1;
+        let m = cluster.other_than(&[smallest.m]);
+        cluster
+            .put(m, &format!("{PREFIX}large/{key}"), smallest.value_len_max(), "the store has room")
+            .map(drop)
+    };
+    let interval_ns = cluster.load.interval_ns.take();
+    while smallest.used_bytes(cluster) < LIMIT_BYTES / 2 {
+        put(cluster)?;
+    }
+
+    cluster.kill(smallest.m);
+    cluster.pass(2 * ELECTION_NS + HEARTBEAT_NS)?;
+    (0..10).try_for_each(|_| put(cluster))?;
+
+    cluster.start(smallest.m)?;
+    cluster.settle("a cluster without faults")?;
+    cluster.load.interval_ns = interval_ns;
+    Ok(())
+}
+
 /// Lets the load leak keys until the smallest member raises its alarm.
 fn fill(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
     let since_ns = cluster.now_ns;
     let m = smallest.m;
     let alarm = (cluster.id(m), Alarm::NoSpace);
     cluster.load.key_count = 1_000_000;
+
+    // Without clients of its own, it notices only when it applies the writes of the others.
+    if cluster.members.len() > 1 && cluster.rng.chance(0.5) {
+        cluster.load.spared.push(m);
+    }
 
     let mut used_bytes_max = 0;
     let mut full_since_ns = None;
@@ -156,13 +188,16 @@ fn fill(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
         has_alarm(cluster) || full_since_ns.is_some_and(|since_ns| cluster.now_ns > since_ns + SECOND / 2)
     })?;
 
+    cluster.load.spared.clear();
+
     let alarms = &cluster.node(m).state().alarms;
     let full_bytes = smallest.full_bytes();
     require!(
         "refusal",
         "quota-alarm-when-due",
         alarms.iter().eq([&alarm]) && used_bytes_max + REQUEST_BYTES_MAX >= full_bytes,
-        "m{m} has had {used_bytes_max} of {full_bytes} bytes, and knows the alarms {alarms:x?}"
+        "m{m} has used up to {used_bytes_max} bytes, and knows the alarms {alarms:x?}; its own NOSPACE is due at \
+         {full_bytes} bytes, give or take one request of {REQUEST_BYTES_MAX}"
     );
 
     let refused =
@@ -186,6 +221,7 @@ fn check_full_store(cluster: &mut Cluster, smallest: Smallest) -> Outcome {
         cluster.kill(m);
         cluster.start(m)?;
         cluster.settle("a full cluster")?;
+        cluster.pass(3 * HEARTBEAT_NS)?;
     }
 
     // A store that frees its own space may have found enough history.

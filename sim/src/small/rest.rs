@@ -175,16 +175,13 @@ impl Cluster {
         let driver = self.members[m].driver.as_ref().expect("it runs");
 
         let gauges = driver.node.gauges();
-        let vote = driver.node.election_status().vote.unwrap_or_default();
+        let vote = driver.node.election_status().vote;
         let believed = (gauges.term, vote, gauges.last_index, driver.checkpoints.indexes().max());
-        let last_index = found.log.entries.last().map_or(LogIndex(0), |entry| entry.index);
+
+        // A member that may have forgotten its vote stores one for no member.
+        let stored_vote = (0..self.members.len()).map(|m| self.id(m)).find(|id| *id == found.log.hard.vote);
         let checkpoint = found.checkpoint.as_ref().map(|(_, index, _)| *index);
-        let stored = (
-            found.log.hard.term.0,
-            found.log.hard.vote,
-            last_index.max(found.checkpoint_index()).0,
-            checkpoint,
-        );
+        let stored = (found.log.hard.term.0, stored_vote, last_index_of(&found).0, checkpoint);
         require!(
             "durability",
             "small-stored-as-believed",
@@ -265,6 +262,29 @@ impl Cluster {
         Ok(())
     }
 
+    /// Checks that a member which gives up damaged files still has all entries that it has reported as durable.
+    pub(super) fn check_repaired_log(&self, m: usize) -> Outcome {
+        if self.members[m].driver.as_ref().is_none_or(|driver| driver.is_flushing()) {
+            return Ok(());
+        }
+        let mut disk = self.members[m].disk.clone();
+        disk.lose_power();
+
+        // A power failure may bring the damaged files back.
+        let Ok(Some(found)) = recover_disk(&disk, STATE_VERSION).map(|recovered| recovered.found) else {
+            return Ok(());
+        };
+        let stored = last_index_of(&found);
+        let believed = self.node(m).log_progress().persisted;
+        require!(
+            "durability",
+            "small-repair-keeps-entries",
+            stored >= believed,
+            "m{m} believes that entry {believed} is durable, but its repaired files end at {stored}"
+        );
+        Ok(())
+    }
+
     /// Checks that a checkpoint which a member reports as written has the state after its entry.
     pub(super) fn check_written(&self, m: usize, index: LogIndex) -> Outcome {
         if self.members[m].disk.counts.damaged > 0 {
@@ -281,4 +301,8 @@ impl Cluster {
         );
         Ok(())
     }
+}
+
+fn last_index_of(found: &Found) -> LogIndex {
+    found.log.entries.last().map_or(LogIndex(0), |entry| entry.index).max(found.checkpoint_index())
 }

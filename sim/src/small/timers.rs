@@ -67,18 +67,26 @@ fn check_end(cluster: &mut Cluster, watcher: usize, lease: &Lease, latest_ns: u6
     };
     cluster.pass(latest_ns.saturating_sub(cluster.now_ns))?;
 
-    let ended_ns = ended_ns(cluster).unwrap_or(u64::MAX);
+    let name = format!("lease {:x}, with a TTL of {},", lease.id.0, ms(lease.ttl_ns));
+    let ended_ns = ended_ns(cluster).filter(|ended_ns| *ended_ns <= latest_ns);
+    require!(
+        "lease_late",
+        "timer-lease-ends",
+        ended_ns.is_some(),
+        "{name} has not ended at {}",
+        ms(latest_ns)
+    );
+
+    let ended_ns = ended_ns.expect("that was required");
     let earliest_ns = lease.sent_ns + lease.ttl_ns;
-    let what = || format!("lease {} of {} ends at {}", lease.id, ms(lease.ttl_ns), ms(ended_ns));
     require!(
         "lease_early",
         "timer-lease-lasts",
         ended_ns >= earliest_ns,
-        "{}, before {}",
-        what(),
+        "{name} ends at {}, before {}",
+        ms(ended_ns),
         ms(earliest_ns)
     );
-    require!("lease_late", "timer-lease-ends", ended_ns <= latest_ns, "{}, after {}", what(), ms(latest_ns));
     Ok(ended_ns)
 }
 
@@ -241,10 +249,11 @@ fn compact_by_count(cluster: &mut Cluster) -> Outcome {
     let every_ns = cluster.rng.between(1, 2) * SECOND;
     // With equal intervals, a compaction would come in the middle of each comparison.
     let comparison_ns = every_ns * 7 / 10;
-    cluster.found(3, |member, _| {
+    cluster.found(3, |member, rng| {
         member.setup.config.auto_compaction = Some(AutoCompaction::Revision { retention, every_ns });
         member.setup.config.integrity.periodic_ns = Some(comparison_ns);
         member.setup.config.integrity.initial = true;
+        member.flush_ns *= rng.between(1, 4);
     })?;
     cluster.begin_load(60 * MS, 10, 50)?;
     let since_ns = cluster.now_ns;
@@ -284,7 +293,7 @@ fn check_comparisons(
     // A periodic comparison counts the other members, unless a compaction comes in between.
     let is_complete = |count: &u32| if kind == IntegrityCheck::Periodic { *count == 2 } else { *count > 0 };
     require!(
-        "comparison",
+        "corruption",
         "timer-comparisons-when-due",
         allowed.contains(&counts.len())
             && counts.iter().any(is_complete)

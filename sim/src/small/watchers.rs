@@ -26,6 +26,8 @@ pub struct Watcher {
     pub unread_bytes: u64,
     /// When the client has last read, or has had nothing to read.
     read_at_ns: u64,
+    /// When it will have read all that it has received.
+    done_at_ns: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,7 @@ impl Cluster {
             refused_count: 0,
             unread_bytes: 0,
             read_at_ns: self.now_ns,
+            done_at_ns: 0,
         });
 
         let create = WatchCreate {
@@ -120,9 +123,10 @@ impl Cluster {
         let earlier_bytes = watcher.unread_bytes;
         watcher.unread_bytes += response.credit_bytes();
 
-        let reading_ns = watcher.reading_ns;
-        if reading_ns != NEVER {
-            self.schedule(reading_ns, Due::EventsRead { watcher: number, bytes: response.credit_bytes() });
+        if watcher.reading_ns != NEVER {
+            watcher.done_at_ns = watcher.done_at_ns.max(self.now_ns) + watcher.reading_ns;
+            let after_ns = watcher.done_at_ns - self.now_ns;
+            self.schedule(after_ns, Due::EventsRead { watcher: number, bytes: response.credit_bytes() });
         }
         self.check_event_budget(number, earlier_bytes)
     }

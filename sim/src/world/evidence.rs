@@ -23,7 +23,10 @@ impl World {
                 Some(mut rng) => rng.log_between(MS, 10 * SECOND),
                 None => self.network.round_trip_ns(m, ended) * 3 / 2,
             };
-            for pause_ns in [pause_ns, 2 * pause_ns + MS] {
+
+            // The end of a connection follows its last message, after which the member may follow its sender again.
+            let closed_ns = self.network.last_arrival_ns(ended, m).saturating_sub(self.env.clock.now_ns) + MS;
+            for pause_ns in [pause_ns, closed_ns.max(2 * pause_ns + MS)] {
                 self.env
                     .clock
                     .schedule_after(pause_ns, Event::Evidence { run: run as u32, ended: ended as u32 });

@@ -140,6 +140,11 @@ impl Network {
         self.sent_messages.iter_mut().flatten().for_each(|message| message.is_ended = true);
     }
 
+    /// When the last message that was sent on a link arrives, except for late copies and large transfers.
+    pub fn last_arrival_ns(&self, from: usize, to: usize) -> u64 {
+        self.links[from * self.size + to].last_ns
+    }
+
     /// When a message that is sent now arrives.
     fn arrival(&mut self, from: usize, to: usize, now_ns: u64, is_bulk: bool) -> u64 {
         let link = &mut self.links[from * self.size + to];

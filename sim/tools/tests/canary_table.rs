@@ -126,8 +126,8 @@ fn literals_after<'a>(text: &'a str, starts: &'a [&str]) -> impl Iterator<Item =
 #[test]
 fn no_two_places_share_the_name_of_a_rule() {
     let text = sources_in(&workspace().join("sim/src"));
-    let after_checks =
-        literals_after(&text, &["fail(", "fail_step(", "require!("]).filter_map(|(_, rest)| literal(rest));
+    let after_checks = literals_after(&text, &["fail(", "fail!(", "fail_step(", "require!("])
+        .filter_map(|(_, rest)| literal(rest));
     let rules = literals_after(&text, &["rule: ", "broken!("]).chain(after_checks);
     let mut rules: Vec<&str> = rules.map(|(rule, _)| rule).filter(|rule| !rule.is_empty()).collect();
     assert!(rules.len() > 4 * TABLE.len(), "only {} rules are found", rules.len());

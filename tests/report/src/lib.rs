@@ -14,10 +14,6 @@ use std::io::Write;
 pub use groups::Group;
 pub use skips::{Skip, chromium, find_program, is_installed, is_linux, on_path, or_skip, skip};
 
-/// The priority of the simulated rings. One of their threads gets a third of the CPU time of another, so that it hardly
-/// delays the heartbeats of real members. With the lowest priority, it would take hours beside a busy program.
-pub const BACKGROUND_NICE: i32 = 5;
-
 /// The number in a variable of the environment: decimal, or hexadecimal after `0x`.
 pub fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;

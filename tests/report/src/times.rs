@@ -1,6 +1,6 @@
 //! How long the parts of one run of `cargo test` have taken.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use crate::records;
 
@@ -40,23 +40,24 @@ pub(crate) fn closing_lines() -> Vec<String> {
 fn successive_parts() -> Option<String> {
     let running = records::running_time()?;
     let began_s = records::read(PROCESSES_FILE)?.lines().filter_map(|line| line.parse::<u64>().ok()).min()?;
-    let built_s = running.saturating_sub(time_since_build()?).as_secs().min(began_s);
-
     let all_s = running.as_secs();
-    let others_s = began_s - built_s;
     let processes_s = all_s - began_s;
+
+    let age_of_build = age_of_build(Duration::from_secs(processes_s))?;
+    let built_s = all_s.saturating_sub(age_of_build.as_secs()).min(began_s);
+    let others_s = began_s - built_s;
     Some(format!(
         "times: build {built_s} s, tests without processes {others_s} s, tests with processes {processes_s} s, \
          in all {all_s} s"
     ))
 }
 
-/// The age of the newest test program.
-fn time_since_build() -> Option<Duration> {
+/// The age of the newest test program. The tests with processes build further programs, which are younger than they.
+fn age_of_build(age_of_process_tests: Duration) -> Option<Duration> {
     let here = std::env::current_exe().ok()?;
     let files = std::fs::read_dir(here.parent()?).ok()?.flatten();
     let programs = files.filter(|file| file.path().extension().is_none());
 
-    let newest = programs.filter_map(|program| program.metadata().ok()?.modified().ok()).max()?;
-    SystemTime::now().duration_since(newest).ok()
+    let ages = programs.filter_map(|program| program.metadata().ok()?.modified().ok()?.elapsed().ok());
+    ages.filter(|age| *age > age_of_process_tests).min()
 }

@@ -111,10 +111,10 @@ impl Deadlines {
             if !(earliest..=latest).contains(&deadline) {
                 return Some(broken!(
                     "only-renewal-moves-deadline",
-                    "gives lease {id} a deadline at {} ns of its clock, but its renewals allow {} to {}",
+                    "gives lease {id} a deadline at {} ns of its clock, but its grant and renewals allow {} {} ns",
                     deadline.0,
-                    earliest.0,
-                    latest.0
+                    if deadline > latest { "at most" } else { "no less than" },
+                    if deadline > latest { latest.0 } else { earliest.0 }
                 ));
             }
         }

@@ -29,7 +29,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
 use holdfast_sim::rng::parse_seed;
-use holdfast_sim::run::Worlds;
+use holdfast_sim::run::{Job, Worlds, program};
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::small::SmallWorld;
 
@@ -172,6 +172,7 @@ impl Seed {
         let plan = match scenario {
             Some(scenario) => scenario.plan(seed),
             None => {
+                self.mention_small_world();
                 let profile = self.profile.unwrap_or_else(|| Profile::of_seed(seed));
                 holdfast_sim::run::draw(seed, profile, self.members)
             }
@@ -186,6 +187,17 @@ impl Seed {
             );
         }
         Ok(Plan { planted: self.plant.or(plan.planted), ..plan })
+    }
+
+    /// The user may have taken a bare seed from a failure of another world.
+    fn mention_small_world(&self) {
+        let bare = self.seed.filter(|_| self.profile.is_none() && self.members.is_none());
+        if let Some(job @ Job::Small(..)) = bare.map(Job::of_seed) {
+            let replay = format!("{} replay {}", program(), job.arguments());
+            eprintln!(
+                "note: this is the full mix; `run` gives this seed to a small world, which `{replay}` shows"
+            );
+        }
     }
 }
 

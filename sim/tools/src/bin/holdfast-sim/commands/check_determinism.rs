@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use holdfast_sim::plan::Profile;
-use holdfast_sim::run::{draw, program, run_plan};
+use holdfast_sim::run::{Worlds, program};
 
 use super::run::Many;
 use super::{refuse, scenarios};
@@ -94,6 +93,7 @@ fn spawn(many: &Many, program: &Path) -> std::io::Result<Child> {
     command.args(many.minutes.map(|minutes| format!("--minutes={minutes}")));
     command.args(many.profile.map(|profile| format!("--profile={}", profile.name())));
     command.args(many.members.map(|members| format!("--members={members}")));
+    command.args(many.world.and_then(Worlds::name).map(|name| format!("--world={name}")));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
 }
 
@@ -111,8 +111,8 @@ fn show_difference(many: &Many, seed: u64, own: u64, other: u64) {
     println!(
         "FAIL determinism  seed {seed:#018x} has trace {own:016x} here and {other:016x} in another process"
     );
-    let profile = many.profile.unwrap_or_else(|| Profile::of_seed(seed));
-    let lines = || run_plan(draw(seed, profile, many.members), true).1;
+    let job = many.runner(Instant::now()).job(seed);
+    let lines = || job.run_with_lines(true).1;
     let (first, second) = (lines(), lines());
     match first.iter().zip(&second).position(|(a, b)| a != b) {
         Some(index) => println!(" line {index}\n  {}\n  {}", first[index], second[index]),
@@ -122,9 +122,5 @@ fn show_difference(many: &Many, seed: u64, own: u64, other: u64) {
             )
         }
     }
-    println!(
-        " replay   {program} replay --profile {} --seed {seed:#018x}",
-        profile.name(),
-        program = program()
-    );
+    println!(" replay   {} replay {}", program(), job.arguments());
 }

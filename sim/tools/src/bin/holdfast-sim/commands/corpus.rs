@@ -183,7 +183,7 @@ fn repeat(run: &FailedRun) -> Result<Option<Failure>, String> {
         ["holdfast-sim"].into_iter().chain(run_arguments).chain(["--seed"]).chain(seed.split(' '));
     let named = Named::try_parse_from(arguments).map_err(|error| error.to_string())?;
     let result = match named.world.zip(named.seed.seed) {
-        Some((world, seed)) => run_small(world, seed, false),
+        Some((world, seed)) => run_small(world, seed, false).0,
         None => run_plan(named.seed.plan()?, false).0,
     };
     Ok(result.err())

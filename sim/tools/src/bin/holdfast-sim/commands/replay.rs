@@ -2,21 +2,20 @@
 
 use std::process::ExitCode;
 
-use holdfast_sim::run::{Failure, Report, arguments, program, run_small, run_world};
-use holdfast_sim::small::SmallWorld;
+use holdfast_sim::run::{Failure, Worlds, arguments, program, run_small, run_world};
 use holdfast_sim::world::World;
 use holdfast_sim_tools::answer::Answer;
 
-use super::{Seed, parse_small_world, refuse};
+use super::{Seed, parse_worlds, refuse};
 
 #[derive(clap::Args)]
 pub struct Replay {
     #[command(flatten)]
     seed: Seed,
-    /// Run the seed in this small world, such as `memory`, and print what happens there.
-    #[arg(long, value_parser = parse_small_world)]
+    /// Run the seed in this small world, such as `memory`; default: the full mix (`full`).
+    #[arg(long, value_parser = parse_worlds)]
     #[arg(conflicts_with_all = ["scenario", "profile", "members", "plant", "from"])]
-    world: Option<SmallWorld>,
+    world: Option<Worlds>,
     /// Print only this many lines at the end of the trace; 0 prints none.
     #[arg(long)]
     last: Option<usize>,
@@ -27,8 +26,12 @@ pub struct Replay {
 
 impl Replay {
     pub fn run(&self) -> ExitCode {
-        if let Some(world) = self.world {
-            return print_result(run_small(world, self.seed.seed.unwrap_or(1), self.last != Some(0)));
+        if let Some(Worlds::Only(world)) = self.world {
+            let (result, lines) = run_small(world, self.seed.seed.unwrap_or(1), true);
+            self.print_trace(&lines);
+            return print_result(
+                result.map(|report| format!("passed, with the trace {:016x}", report.trace_hash)),
+            );
         }
 
         let plan = match self.seed.plan() {
@@ -39,7 +42,13 @@ impl Replay {
         let answer = Answer::of(&output, result.as_ref().err());
         let hint =
             format!("`{} story {}` tells this run in a few lines.", program(), arguments(&output.plan));
-        let lines = output.trace.into_lines();
+        self.print_trace(&output.trace.into_lines());
+        // On a terminal, only the end of a trace is seen.
+        eprintln!("\n{answer}\n{hint}\n");
+        print_result(result.map(|report| format!("{report:?}")))
+    }
+
+    fn print_trace(&self, lines: &[String]) {
         let skipped = match (self.from, self.last) {
             (Some(turn), _) => {
                 lines.iter().position(|line| turn_of(line) >= Some(turn)).unwrap_or(lines.len())
@@ -50,20 +59,13 @@ impl Replay {
         for line in &lines[skipped..] {
             println!("{line}");
         }
-        // On a terminal, only the end of a trace is seen.
-        eprintln!("\n{answer}\n{hint}\n");
-        print_result(result)
     }
 }
 
-fn print_result(result: Result<Report, Failure>) -> ExitCode {
+fn print_result(result: Result<String, Failure>) -> ExitCode {
     match result {
-        Ok(Report { is_small: true, trace_hash, .. }) => {
-            println!("passed, with the trace {trace_hash:016x}");
-            ExitCode::SUCCESS
-        }
         Ok(report) => {
-            println!("{report:?}");
+            println!("{report}");
             ExitCode::SUCCESS
         }
         Err(failure) => {

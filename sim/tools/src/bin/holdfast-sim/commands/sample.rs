@@ -22,7 +22,7 @@ pub struct SampleArgs {
     /// Draw every second change from the lines that are newer than this commit.
     #[arg(long, value_name = "COMMIT")]
     since: Option<String>,
-    /// Number of seeds; the default is that of the tests in the group `ring-1`.
+    /// Number of seeds; the default is that of `cargo test`.
     #[arg(long, default_value_t = TEST_SEEDS)]
     seeds: u64,
     /// Number of seeds with which a change runs alone. Then survivors run together, which is faster but can hide some.
