@@ -233,6 +233,9 @@ impl WatchHub {
             watcher.set_state(WatcherState::Lagging(start), &mut self.lagging);
             self.runnable.push_back(id);
         }
+
+        // If this member or its leader has wrong data, the new store may have fewer revisions.
+        self.position.0 = next.min(store.current().next());
         self.skip_unwatched(store);
     }
 

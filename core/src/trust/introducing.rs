@@ -47,7 +47,7 @@ impl Trust {
         }
     }
 
-    /// An older copy does not list the members that have joined since. One of them may lead, and must hear of its doubt.
+    /// An older copy does not list the members that have joined since. One may lead, and must hear of its doubt.
     pub fn acquaintances(&self, own: Own<'_>) -> BTreeSet<MemberId> {
         let listed = own.state.members.iter().map(|member| member.id);
         listed.chain(self.peers.keys().copied()).filter(|id| *id != self.settings.id).collect()
