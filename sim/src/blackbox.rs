@@ -47,27 +47,11 @@ impl fmt::Display for Conflict {
     }
 }
 
-/// How much was checked, so that a check that never runs is noticed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CheckCounts {
-    /// Calls that have a position in the order because they have a response.
-    pub placed: u64,
-    /// Reads of one member's own state.
-    pub local_reads: u64,
-    pub events: u64,
-    /// `unanswered_applied`: revisions explained by a write without a response. `expired`: those explained by the end
-    /// of a lease.
-    pub unanswered_applied: u64,
-    pub expired: u64,
-    /// Steps that the search has undone.
-    pub undone: u64,
-}
-
 /// The result for a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// An order explains the history.
-    Ok(CheckCounts),
+    Ok,
     /// No order explains it.
     Violation(Conflict),
     /// The search reached its limit.
@@ -96,9 +80,8 @@ pub fn check(history: &ClientHistory) -> Verdict {
 
 /// Checks a history, and returns the order that was found.
 pub fn explain(history: &ClientHistory) -> (Verdict, Option<Explanation>) {
-    let mut counts = CheckCounts::default();
-    match Constraints::of(history, &mut counts) {
-        Ok(constraints) => search::search(&constraints, counts),
+    match Constraints::of(history) {
+        Ok(constraints) => search::search(&constraints),
         Err(conflict) => (Verdict::Violation(conflict), None),
     }
 }

@@ -141,11 +141,6 @@ pub fn arguments(plan: &Plan) -> String {
     format!("{source} --seed {:#018x}{planted}", plan.seed)
 }
 
-/// Runs one seed. A panic of the core counts as a failure.
-pub fn run_seed(seed: u64, profile: Profile) -> Result<Report, Failure> {
-    run_plan(Plan::draw(seed, profile), false).0
-}
-
 pub fn run_small(world: SmallWorld, seed: u64, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
     let transcript = Transcript::new(keeps_lines);
     let outcome = world.run(seed, &transcript);
@@ -158,6 +153,7 @@ pub fn run_small(world: SmallWorld, seed: u64, keeps_lines: bool) -> (Result<Rep
     (result, transcript.take_lines())
 }
 
+/// Runs one plan. A panic of the core counts as a failure.
 pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<Report, Failure>, Vec<String>) {
     let (result, output) = run_world(World::new(plan, keeps_lines));
     (result, output.trace.into_lines())

@@ -22,7 +22,7 @@ use holdfast_sim::blackbox::{self, Verdict};
 /// found; false if the search was undecided. Errors: no order explains the responses.
 pub fn check_history(history: &History) -> Result<bool, String> {
     match blackbox::check(&history.blackbox()) {
-        Verdict::Ok(_) => Ok(true),
+        Verdict::Ok => Ok(true),
         Verdict::Undecided { .. } => Ok(false),
         Verdict::Violation(conflict) => {
             let calls = conflict.calls.iter().map(|call| format!("\n  {:?}", history.seen[*call]));

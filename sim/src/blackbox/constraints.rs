@@ -8,11 +8,11 @@ use holdfast_core::request::{LeaseGrantRequest, Request, RequestOp, Response, Re
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
 
+use super::Conflict;
 use super::facts::Facts;
 use super::history::{Call, ClientHistory, StreamMessage, Time};
 use super::response::is_wrong_refusal;
 use super::watch::{self, ObservedWatch};
-use super::{CheckCounts, Conflict};
 use crate::checks::history::matching::{goes_through_log, is_overload};
 use crate::checks::history::order::is_local;
 use crate::oracle::model::{is_read_only, needs_space};
@@ -88,9 +88,9 @@ pub struct Constraints<'a> {
 
 impl<'a> Constraints<'a> {
     /// Derives the constraints of a history. Errors: a contradiction that exists in every order.
-    pub fn of(history: &'a ClientHistory, counts: &mut CheckCounts) -> Result<Constraints<'a>, Conflict> {
+    pub fn of(history: &'a ClientHistory) -> Result<Constraints<'a>, Conflict> {
         let compactions = compactions(history);
-        let watched = watch::check_streams(history, &compactions, counts)?;
+        let watched = watch::check_streams(history, &compactions)?;
         let observations = Observations::of(history);
         let mut constraints = Constraints {
             history,
@@ -106,7 +106,7 @@ impl<'a> Constraints<'a> {
             compactions,
         };
         for call in 0..history.calls.len() {
-            constraints.classify(call, &observations, counts)?;
+            constraints.classify(call, &observations)?;
         }
         constraints.required.sort_by_key(|op| op.from);
         constraints.optional.sort_by_key(|op| op.from);
@@ -125,12 +125,7 @@ impl<'a> Constraints<'a> {
 
     /// Classifies one call: refused as invalid, local read, required in the order, optional in the order, or
     /// irrelevant.
-    fn classify(
-        &mut self,
-        index: usize,
-        observations: &Observations,
-        counts: &mut CheckCounts,
-    ) -> Result<(), Conflict> {
+    fn classify(&mut self, index: usize, observations: &Observations) -> Result<(), Conflict> {
         let call = &self.history.calls[index];
         let bounds = &self.history.bounds;
         let result = call.response.as_ref().map(|response| &response.result);
@@ -172,7 +167,7 @@ impl<'a> Constraints<'a> {
             return Err(Conflict::of("blackbox_read", what, [index]));
         }
         if is_local(&call.request) {
-            return self.add_local_read(index, observations, counts);
+            return self.add_local_read(index, observations);
         }
         let class = class_of(&call.request, &response.result);
         let floor = observations.floor(call.call);
@@ -187,7 +182,6 @@ impl<'a> Constraints<'a> {
         if !is_write && !has_position(&call.request) {
             return Ok(());
         }
-        counts.placed += 1;
         if let Some(exact) = exact {
             *self.due.entry(exact).or_default() += 1;
             if let (false, Ok(response)) = (is_write, &response.result) {
@@ -200,12 +194,7 @@ impl<'a> Constraints<'a> {
     }
 
     /// Records a read of one member's own state. Its content is checked when the revision is made.
-    fn add_local_read(
-        &mut self,
-        index: usize,
-        observations: &Observations,
-        counts: &mut CheckCounts,
-    ) -> Result<(), Conflict> {
+    fn add_local_read(&mut self, index: usize, observations: &Observations) -> Result<(), Conflict> {
         let call = &self.history.calls[index];
         let floor = observations.floor_of_run(call.run, call.call);
         let Some(revision) = call.revision() else { return Ok(()) };
@@ -225,7 +214,6 @@ impl<'a> Constraints<'a> {
                 format!("{:?} must be refused, because the member was at revision {revision}", call.request);
             return Err(Conflict::of("blackbox_local", what, [index]));
         }
-        counts.local_reads += 1;
         self.shown.entry(at).or_default().push(index);
         Ok(())
     }

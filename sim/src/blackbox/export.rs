@@ -43,10 +43,10 @@ enum Effect {
 /// either `set` or `saw`, which map keys to numbers. A write makes `revision`, a read sees the state at `revision`.
 pub fn export(history: &ClientHistory) -> Result<String, String> {
     let explanation = match explain(history) {
-        (Verdict::Ok(_), Some(explanation)) => explanation,
+        (Verdict::Ok, Some(explanation)) => explanation,
         (Verdict::Violation(conflict), _) => return Err(conflict.to_string()),
         (Verdict::Undecided { why }, _) => return Err(why),
-        (Verdict::Ok(_), None) => unreachable!("a valid history has an order"),
+        (Verdict::Ok, None) => unreachable!("a valid history has an order"),
     };
     Ok(json_lines(&records(history, &explanation)))
 }

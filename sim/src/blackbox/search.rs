@@ -11,7 +11,7 @@ use super::constraints::{Class, Constraints, Op, names_lease};
 use super::furthest::{Furthest, Obstacle};
 use super::history::{Call, Time};
 use super::response::is_unversioned;
-use super::{CheckCounts, Conflict, Verdict};
+use super::{Conflict, Verdict};
 use crate::oracle::model::Model;
 use crate::oracle::store::Store;
 use crate::rng::{Rng, mix};
@@ -81,14 +81,13 @@ pub(super) struct Search<'a> {
     guess: Rng,
     pub(super) furthest: Furthest,
     pub(super) formatting: Formatting,
-    counts: CheckCounts,
 }
 
 /// Runs the search. Returns the order if there is one.
-pub fn search(constraints: &Constraints<'_>, counts: CheckCounts) -> (Verdict, Option<Explanation>) {
-    let mut search = Search::new(constraints, counts);
+pub fn search(constraints: &Constraints<'_>) -> (Verdict, Option<Explanation>) {
+    let mut search = Search::new(constraints);
     let verdict = search.run();
-    let explained = matches!(verdict, Verdict::Ok(_)).then(|| search.explain());
+    let explained = (verdict == Verdict::Ok).then(|| search.explain());
     (verdict, explained)
 }
 
@@ -100,7 +99,7 @@ pub struct Explanation {
 }
 
 impl<'a> Search<'a> {
-    fn new(constraints: &'a Constraints<'a>, counts: CheckCounts) -> Search<'a> {
+    fn new(constraints: &'a Constraints<'a>) -> Search<'a> {
         let count = constraints.required.len();
         Search {
             constraints,
@@ -121,7 +120,6 @@ impl<'a> Search<'a> {
             guess: Rng::new(0),
             furthest: Furthest::default(),
             formatting: Formatting::Full,
-            counts,
         }
     }
 
@@ -158,7 +156,7 @@ impl<'a> Search<'a> {
             let is_possible = self.place_calls_without_effect();
             if is_possible && self.remaining == 0 && self.model.now().revision() >= self.constraints.newest()
             {
-                return Some(Verdict::Ok(self.final_counts()));
+                return Some(Verdict::Ok);
             }
             let key = self.key();
             let options =
@@ -194,7 +192,6 @@ impl<'a> Search<'a> {
 
     fn backtrack_to(&mut self, length: usize) {
         while self.trail.len() > length {
-            self.counts.undone += 1;
             self.undo();
         }
     }
@@ -392,18 +389,6 @@ impl<'a> Search<'a> {
             revision = now;
         }
         Explanation { store: self.model.store, made_by }
-    }
-
-    fn final_counts(&self) -> CheckCounts {
-        let mut counts = self.counts;
-        for trail in &self.trail {
-            match trail.step {
-                SearchStep::Required(_) => {}
-                SearchStep::Optional(_) => counts.unanswered_applied += 1,
-                SearchStep::Expire(_) => counts.expired += 1,
-            }
-        }
-        counts
     }
 }
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use holdfast_core::base::{KeyRange, KeyValue, WatchId};
 use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
 
+use super::Conflict;
 use super::brief::{Formatting, brief};
 use super::history::{ClientHistory, StreamMessage, Time};
-use super::{CheckCounts, Conflict};
 use crate::oracle::store::{Change, Store};
 
 /// One watch from its creation to its end, with the events that it received.
@@ -31,7 +31,6 @@ pub struct ObservedWatch {
 pub fn check_streams(
     history: &ClientHistory,
     compactions: &[(i64, Time)],
-    counts: &mut CheckCounts,
 ) -> Result<Vec<ObservedWatch>, Conflict> {
     let mut watches = Vec::new();
     for stream in &history.streams {
@@ -52,8 +51,6 @@ pub fn check_streams(
         watches.extend(stream_check.ended);
         watches.extend(stream_check.open.into_values());
     }
-    let events = watches.iter().flat_map(|watched| watched.events.values()).map(|events| events.len() as u64);
-    counts.events = events.sum();
     Ok(watches)
 }
 

@@ -36,11 +36,6 @@ impl Store {
         self.revision() + i64::from(!self.open.is_empty())
     }
 
-    /// Number of changes in the revision in progress.
-    pub fn open_changes(&self) -> usize {
-        self.open.len()
-    }
-
     /// Writes a key; returns its previous record.
     pub fn put(&mut self, key: &[u8], value: Bytes, lease: LeaseId) -> Option<KeyValue> {
         let main = self.revision() + 1;

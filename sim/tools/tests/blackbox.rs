@@ -56,7 +56,7 @@ fn check_history(p: u64, profile: Profile, n: u64, totals: &Mutex<Totals>) {
     let verdict = check(&history);
     let spent_ms = start.elapsed().as_secs_f64() * 1e3;
     let undecided = match verdict {
-        Verdict::Ok(_) => None,
+        Verdict::Ok => None,
         Verdict::Violation(conflict) => panic!("{profile:?} {n}: {conflict}"),
         Verdict::Undecided { why } => Some(format!("{profile:?} {n}: {why}")),
     };

@@ -479,7 +479,7 @@ fn run_checks(name: &str, n: u64, history: &History) -> (bool, bool) {
     let brute = is_explained(&clients);
     let verdict = blackbox::check(&clients);
     let is_ok = match &verdict {
-        Verdict::Ok(_) => true,
+        Verdict::Ok => true,
         Verdict::Violation(_) => false,
         Verdict::Undecided { why } => panic!("history {n} {name}: {why}"),
     };

@@ -129,7 +129,7 @@ impl Example {
                 checks::history::check(&self.history).err().map(|violation| (violation.check, violation.what))
             }
             Checker::Clients => match blackbox::check(&ClientHistory::from(&self.history)) {
-                Verdict::Ok(_) => None,
+                Verdict::Ok => None,
                 Verdict::Violation(conflict) => Some((conflict.check, conflict.what)),
                 Verdict::Undecided { why } => Some(("undecided", why)),
             },

@@ -5,7 +5,6 @@ use holdfast_core::base::LeaseId;
 use holdfast_core::request::{Request, Response};
 use holdfast_core::status::Status;
 use holdfast_scenarios::is_unknown;
-use holdfast_sim::blackbox::CheckCounts;
 use holdfast_sim::blackbox::brief::Formatting;
 use holdfast_sim::blackbox::history::{Call, ClientHistory, StreamMessage, Time};
 use holdfast_sim::blackbox::response::{command_of, fits, is_wrong_refusal, shows};
@@ -71,7 +70,7 @@ pub fn is_explained(history: &ClientHistory) -> bool {
             calls.push((index, is_known));
         }
     }
-    let Ok(mut watched) = watch::check_streams(history, &compactions, &mut CheckCounts::default()) else {
+    let Ok(mut watched) = watch::check_streams(history, &compactions) else {
         return false;
     };
     let newest = observations(history).map(|(_, revision)| revision).max().unwrap_or(1).max(1);
