@@ -116,3 +116,18 @@ macro_rules! broken {
     };
 }
 use broken;
+
+/// Returns a `Violation` unless the condition holds. The text gives the numbers that were compared, and a caller adds
+/// the moment.
+#[cfg(not(madsim))]
+macro_rules! require {
+    ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            let what = format!($($text)+);
+            return Err($crate::checks::Violation { check: $check, rule: $rule, what, at: Default::default() });
+        }
+    };
+}
+#[cfg(not(madsim))]
+pub(crate) use require;

@@ -22,7 +22,7 @@ mod transcript;
 mod watchers;
 
 use crate::bad_member::{self, Combination};
-use crate::checks::Violation;
+use crate::checks::{Violation, require};
 use crate::rng::Rng;
 use cluster::Cluster;
 pub use memory::scaled_sizes;
@@ -99,18 +99,6 @@ impl SmallWorld {
 
 /// Errors: the rule that the run has broken.
 pub type Outcome<T = ()> = Result<T, Violation>;
-
-/// Ends the run unless the condition holds. The text gives the numbers that were compared.
-macro_rules! require {
-    ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
-        let holds: bool = $condition;
-        if !holds {
-            let what = format!($($text)+);
-            return Err($crate::checks::Violation { check: $check, rule: $rule, what, at: Default::default() });
-        }
-    };
-}
-use require;
 
 /// A time as messages show it.
 fn ms(ns: u64) -> String {

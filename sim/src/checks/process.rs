@@ -16,27 +16,16 @@ use holdfast_core::node::Gauges;
 use holdfast_core::request::{Credentials, Request};
 use holdfast_core::status::Status;
 
-use super::Broken;
 use super::cluster::{Checks, Turn};
+use super::{Violation, require};
 use crate::oracle::model::ModelCommand;
 use crate::plan::MemberPlan;
 use crate::world::environment::{Environment, op_of};
 use crate::world::machines::Machines;
 pub use limits::limited_puts;
 
-/// Errors: the name of a check, and its broken rule.
-type Verdict = Result<(), (&'static str, Broken)>;
-
-/// Returns a `Verdict` with this check, rule and text unless the condition holds.
-macro_rules! require {
-    ($check:literal, $rule:literal, $condition:expr, $($text:tt)+) => {
-        let holds: bool = $condition;
-        if !holds {
-            return Err(($check, $crate::checks::broken!($rule, $($text)+)));
-        }
-    };
-}
-use require;
+/// Errors: the broken rule, whose text continues the name of the member.
+type Verdict = Result<(), Violation>;
 
 /// What the checks have observed in a process.
 #[derive(Debug)]
@@ -197,7 +186,7 @@ impl Checks {
         };
 
         let verdict = process.check(&after).and_then(|()| etcd_move::check(turn, run.etcd_difference));
-        if let Err((check, Broken { rule, what })) = verdict {
+        if let Err(Violation { check, rule, what, .. }) = verdict {
             env.fail(check, rule, format!("m{m} {what}"));
         }
     }

@@ -300,18 +300,12 @@ impl World {
     pub(super) fn refuse(&mut self, m: usize, why: String) {
         self.env.log(Some(m), Class::Start, || format!("m{m} refuses its data directory: {why}"));
         if self.machines[m].disk.counts.damaged == 0 && !self.machines[m].directory.is_mishandled {
-            return self.env.fail(
-                "recovery",
-                "intact-directory-starts",
-                format!("m{m} refuses a data directory without damage: {why}"),
-            );
+            let what = format!("m{m} refuses a data directory without damage: {why}");
+            return self.env.fail("recovery", "intact-directory-starts", what);
         }
         if self.env.phase == Phase::FinalRestart && !self.machines[m].directory.has_damaged_end {
-            return self.env.fail(
-                "scrub",
-                "damage-repaired-while-running",
-                format!("m{m} has not repaired its damage while it ran: {why}"),
-            );
+            let what = format!("m{m} has not repaired its damage while it ran: {why}");
+            return self.env.fail("scrub", "damage-repaired-while-running", what);
         }
         if !self.machines.may_refuse(m) {
             let what =

@@ -67,11 +67,8 @@ impl World {
         let next = self.checks.logs[m].at(applied + 1);
         let is_next = next.is_some_and(|record| Command::state_version_of(&record.data) > Some(known));
         if self.checks.versions.state_version <= known && !is_next {
-            return self.env.fail(
-                "version",
-                "stop-for-state-version",
-                format!("m{m} supports state version {known}, and there is no later one: {why}"),
-            );
+            let what = format!("m{m} supports state version {known}, and there is no later one: {why}");
+            return self.env.fail("version", "stop-for-state-version", what);
         }
         self.env.marks.hit(Mark::EarlierReleaseRefused);
         self.env.log(Some(m), Class::Start, || format!("m{m} stops at a state version later than {known}"));

@@ -94,11 +94,8 @@ impl World {
         let at = self.env.moment();
         let run = self.machines[m].run_number();
         let Some(op) = self.env.history.ops.get(op_of(waiter)) else {
-            return self.env.fail(
-                "reply",
-                "response-has-request",
-                format!("a response to no request: {waiter} {result:?}"),
-            );
+            let what = format!("a response to no request: {waiter} {result:?}");
+            return self.env.fail("reply", "response-has-request", what);
         };
         if op.response.is_some() || run != Some(op.run) {
             let what = format!("a second response to {:?}: {result:?}", op.request);

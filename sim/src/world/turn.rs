@@ -62,11 +62,8 @@ impl World {
         }
         self.env.counts.turns += 1;
         if self.env.counts.turns > TURNS_MAX {
-            return self.env.fail(
-                "no_progress",
-                "run-ends",
-                format!("the run has not ended after {TURNS_MAX} turns"),
-            );
+            let what = format!("the run has not ended after {TURNS_MAX} turns");
+            return self.env.fail("no_progress", "run-ends", what);
         }
         self.take_turn(m);
     }

@@ -108,13 +108,10 @@ impl Checks {
         if known != hash {
             self.compactions.differing = Some(compaction.0);
             self.compactions.differing_ns = env.clock.now_ns;
-            env.fail(
-                "hash_kv",
-                "same-compaction-hash",
-                format!(
-                    "m{m} computes the hash {hash} for the compaction {compaction:?}, another member {known}"
-                ),
+            let what = format!(
+                "m{m} computes the hash {hash} for the compaction {compaction:?}, another member {known}"
             );
+            env.fail("hash_kv", "same-compaction-hash", what);
         }
     }
 
@@ -150,11 +147,8 @@ impl Checks {
         // A leader that applied its own removal in this turn was still leader when it decided to compact.
         let status = self.statuses[m];
         if !status.leads && !status.led {
-            return env.fail(
-                "auto_compaction",
-                "only-leader-compacts",
-                format!("m{m} compacts at {revision} although it does not lead"),
-            );
+            let what = format!("m{m} compacts at {revision} although it does not lead");
+            return env.fail("auto_compaction", "only-leader-compacts", what);
         }
         if let Some(AutoCompaction::Periodic { retention_ns }) = env.plan.settings.auto_compaction {
             // Clocks run less than twice as fast as true time.

@@ -23,11 +23,8 @@ impl Checks {
             if let Some(kept) =
                 machines.damaged_checkpoints(m).pop().filter(|last| has_later_entry || Some(*last) == newest)
             {
-                env.fail(
-                    "scrub",
-                    "damaged-checkpoint-replaced",
-                    format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept)),
-                );
+                let what = format!("m{m} has not replaced {}, which is damaged", checkpoint_file(kept));
+                env.fail("scrub", "damaged-checkpoint-replaced", what);
             }
         }
     }
@@ -72,18 +69,12 @@ impl Checks {
         let may_have_lost = |m: usize| self.wiped_logs.contains_key(&m);
         match verdict {
             Ok(()) if self.knows_lost_run(machines, to, from) && self.statuses[from].applied == 0 => {
-                env.fail(
-                    "wiped",
-                    "witness-refuses-wiped",
-                    format!("m{to} accepts m{from}, which has lost a run that it knows"),
-                );
+                let what = format!("m{to} accepts m{from}, which has lost a run that it knows");
+                env.fail("wiped", "witness-refuses-wiped", what);
             }
             Err(objection) if !may_have_lost(from) && !may_have_lost(to) => {
-                env.fail(
-                    "wiped",
-                    "intact-members-meet",
-                    format!("m{to} refuses m{from}, although both are intact: {objection}"),
-                );
+                let what = format!("m{to} refuses m{from}, although both are intact: {objection}");
+                env.fail("wiped", "intact-members-meet", what);
             }
             _ => {}
         }
@@ -150,10 +141,7 @@ impl Checks {
 /// Checks that a scrub has found all damage.
 pub fn check_scrub(env: &mut Environment, machines: &Machines, m: usize, found: &[LogIndex]) {
     if let Some(missed) = machines.damaged_checkpoints(m).into_iter().find(|index| !found.contains(index)) {
-        env.fail(
-            "scrub",
-            "scrub-finds-damage",
-            format!("m{m} does not find the damage in {}", checkpoint_file(missed)),
-        );
+        let what = format!("m{m} does not find the damage in {}", checkpoint_file(missed));
+        env.fail("scrub", "scrub-finds-damage", what);
     }
 }

@@ -88,11 +88,8 @@ impl Checks {
         self.forced_start = Some(ForcedStart { member: m, through: Some(committed) });
         let last = self.logs[m].last();
         if committed < last {
-            env.fail(
-                "recovery",
-                "forced-start-keeps-log",
-                format!("m{m} founds a new cluster with {committed} of its {last} entries"),
-            );
+            let what = format!("m{m} founds a new cluster with {committed} of its {last} entries");
+            env.fail("recovery", "forced-start-keeps-log", what);
         }
     }
 

@@ -31,11 +31,8 @@ impl Checks {
         let comment = if is_right { "which is true" } else { "which is wrong" };
         let differing =
             machines.number_of(member).map_or("an unknown member".to_owned(), |m| format!("m{m}"));
-        env.fail(
-            "corruption",
-            "only-differing-data-reported",
-            format!("m{m} reports that the data of {differing} differs, {comment}"),
-        );
+        let what = format!("m{m} reports that the data of {differing} differs, {comment}");
+        env.fail("corruption", "only-differing-data-reported", what);
     }
 
     /// Ends the run if a newly committed entry raises the alarm.
@@ -47,11 +44,8 @@ impl Checks {
             return;
         };
         if !env.expects_divergence() || !self.may_be_named(machines, member) {
-            return env.fail(
-                "corruption",
-                "alarm-names-right-member",
-                format!("entry {index} raises the alarm for member {member:x}, which is wrong"),
-            );
+            let what = format!("entry {index} raises the alarm for member {member:x}, which is wrong");
+            return env.fail("corruption", "alarm-names-right-member", what);
         }
         env.marks.hit(Mark::DivergenceReported);
         env.phase = Phase::Over;
@@ -60,11 +54,8 @@ impl Checks {
     /// Ends the run if the member that has stopped because of its data is the right one.
     pub fn on_inconsistent_start(&self, env: &mut Environment, machines: &Machines, m: usize) {
         if self.divergent_member(machines) != Some(m) {
-            return env.fail(
-                "corruption",
-                "only-differing-member-stops",
-                format!("m{m} stops, but its data is right"),
-            );
+            let what = format!("m{m} stops, but its data is right");
+            return env.fail("corruption", "only-differing-member-stops", what);
         }
         env.marks.hit(Mark::DivergentMemberStopped);
         env.phase = Phase::Over;
@@ -88,10 +79,7 @@ impl Checks {
 
     pub fn fail_without_report(&self, env: &mut Environment, machines: &Machines) {
         let m = self.divergent_member(machines).expect("a report is expected only after a change");
-        env.fail(
-            "corruption",
-            "difference-is-reported",
-            format!("the data of m{m} differs, but {:?} reports nothing", env.plan.settings.integrity),
-        );
+        let what = format!("the data of m{m} differs, but {:?} reports nothing", env.plan.settings.integrity);
+        env.fail("corruption", "difference-is-reported", what);
     }
 }

@@ -72,11 +72,8 @@ impl Checks {
                 // The downgrade may have been canceled after the leader's proposal.
                 let was_target = self.versions.within(0, index).any(|past| past.downgrade == Some(version));
                 if version != ClusterVersion::OURS && !was_target {
-                    env.fail(
-                        "downgrade",
-                        "version-falls-on-request",
-                        format!("entry {index} sets the cluster version {version} without a request"),
-                    );
+                    let what = format!("entry {index} sets the cluster version {version} without a request");
+                    env.fail("downgrade", "version-falls-on-request", what);
                 }
                 env.marks.hit_if(Mark::ClusterVersionRaised, version > versions.cluster);
                 versions.cluster = version;
@@ -126,11 +123,8 @@ impl Checks {
             (Ok(_), _) => false,
         };
         if !is_right {
-            env.fail(
-                "downgrade",
-                "downgrade-response",
-                format!("m{m} answers {action:?} {version} with {result:?}"),
-            );
+            let what = format!("m{m} answers {action:?} {version} with {result:?}");
+            env.fail("downgrade", "downgrade-response", what);
         }
     }
 
@@ -141,11 +135,8 @@ impl Checks {
         let members = self.configs.members_at(status.applied_before);
         let is_newer = |other: &usize| !self.members[*other].has_run_older_release;
         if let Some(newer) = members.into_iter().filter_map(|id| machines.number_of(id)).find(is_newer) {
-            env.fail(
-                "downgrade",
-                "downgrade-waits-for-all",
-                format!("m{m} ends the downgrade, but m{newer} has never run the older release"),
-            );
+            let what = format!("m{m} ends the downgrade, but m{newer} has never run the older release");
+            env.fail("downgrade", "downgrade-waits-for-all", what);
         }
     }
 
@@ -158,11 +149,8 @@ impl Checks {
         let newer_count = self.healthy(machines).filter(|m| is_newer(*m)).count();
         let expected = versions.downgrade.unwrap_or(ClusterVersion::OURS);
         if newer_count == self.configs.member_table().list().len() && versions.cluster != expected {
-            env.fail(
-                "downgrade",
-                "cluster-version-after-faults",
-                format!("all members run the newer release, but the cluster has {versions:?}"),
-            );
+            let what = format!("all members run the newer release, but the cluster has {versions:?}");
+            env.fail("downgrade", "cluster-version-after-faults", what);
         }
     }
 }

@@ -56,11 +56,8 @@ impl Checks {
         self.runs[m].forged.refused += 1;
         env.marks.hit(Mark::InvalidMessageRefused);
         if self.runs[m].forged.refused > self.runs[m].forged.received {
-            env.fail(
-                "peer",
-                "valid-message-accepted",
-                format!("m{m} refuses a valid message: from {from:x}: {what}"),
-            );
+            let what = format!("m{m} refuses a valid message: from {from:x}: {what}");
+            env.fail("peer", "valid-message-accepted", what);
         }
     }
 
@@ -68,11 +65,8 @@ impl Checks {
     pub fn check_forged(&self, env: &mut Environment, m: usize) {
         let Forged { received, refused, maybe_refused } = self.runs[m].forged;
         if refused + maybe_refused < received {
-            env.fail(
-                "peer",
-                "forged-message-refused",
-                format!("m{m} received {received} forged messages and refused {refused}"),
-            );
+            let what = format!("m{m} received {received} forged messages and refused {refused}");
+            env.fail("peer", "forged-message-refused", what);
         }
     }
 

@@ -32,15 +32,12 @@ impl Checks {
         if let Some((m, held)) = self.leftovers.by_member.first_key_value() {
             if env.clock.now_ns - self.leftovers.listed_ns > LEFTOVER_NS_MAX {
                 let held: Vec<String> = held.iter().map(|(name, size)| format!("{name} ({size})")).collect();
-                env.fail(
-                    "leftover",
-                    "nothing-held-at-rest",
-                    format!(
-                        "after {} s without clients and faults, m{m} keeps: {}",
-                        LEFTOVER_NS_MAX / SECOND,
-                        held.join(", ")
-                    ),
+                let what = format!(
+                    "after {} s without clients and faults, m{m} keeps: {}",
+                    LEFTOVER_NS_MAX / SECOND,
+                    held.join(", ")
                 );
+                env.fail("leftover", "nothing-held-at-rest", what);
             }
             return false;
         }

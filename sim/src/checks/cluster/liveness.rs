@@ -35,11 +35,8 @@ impl Checks {
         let healthy: Vec<usize> = self.healthy(machines).collect();
         for m in healthy {
             let Some(process) = &machines[m].process else {
-                return env.fail(
-                    "no_progress",
-                    "running-after-faults",
-                    format!("m{m} is not running at the end"),
-                );
+                let what = format!("m{m} is not running at the end");
+                return env.fail("no_progress", "running-after-faults", what);
             };
             let LogIndex(applied) = process.node.state().applied;
             if applied < committed {

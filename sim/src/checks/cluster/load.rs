@@ -198,14 +198,11 @@ impl Checks {
             * self.requested_bytes();
         let sent = self.load.done[m].sent_bytes;
         if sent > limit {
-            env.fail(
-                "busy",
-                "sent-bytes",
-                format!(
-                    "m{m} sent {sent} bytes in a second, more than {limit} for requests of {} bytes",
-                    self.requested_bytes()
-                ),
+            let what = format!(
+                "m{m} sent {sent} bytes in a second, more than {limit} for requests of {} bytes",
+                self.requested_bytes()
             );
+            env.fail("busy", "sent-bytes", what);
         }
     }
 
@@ -219,11 +216,8 @@ impl Checks {
             self.load.proposed = (term, BTreeSet::new());
         }
         if !self.load.proposed.1.insert(id) {
-            env.fail(
-                "busy",
-                "leader-proposes-once",
-                format!("the leader of term {term} has {id:?} twice in its log"),
-            );
+            let what = format!("the leader of term {term} has {id:?} twice in its log");
+            env.fail("busy", "leader-proposes-once", what);
         }
     }
 
@@ -235,11 +229,8 @@ impl Checks {
         }
         let before = &self.load.forwarded.1;
         if commands.iter().any(|command| before.contains(command)) {
-            return env.fail(
-                "busy",
-                "one-forward-per-turn",
-                format!("m{m} forwards a command to a leader twice in a turn"),
-            );
+            let what = format!("m{m} forwards a command to a leader twice in a turn");
+            return env.fail("busy", "one-forward-per-turn", what);
         }
         self.load.forwarded.1.extend_from_slice(commands);
     }
@@ -311,15 +302,12 @@ impl Checks {
             ("messages", queues.messages, others * HELD_MESSAGES_MAX + 2 * requests),
             ("bytes of log", queues.tail_bytes, limits.log_tail_bytes_max.max(limits.log_lag_bytes_max)),
         ];
-        for (what, held, limit) in bounds {
+        for (kind, held, limit) in bounds {
             if held > limit {
-                env.fail(
-                    "memory",
-                    "queue-lengths",
-                    format!(
-                        "m{m} holds {held} {what}; its limits and {requests} recent requests allow {limit}"
-                    ),
+                let what = format!(
+                    "m{m} holds {held} {kind}; its limits and {requests} recent requests allow {limit}"
                 );
+                env.fail("memory", "queue-lengths", what);
             }
         }
     }

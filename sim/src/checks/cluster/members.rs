@@ -188,13 +188,10 @@ impl Checks {
         let floor = self.members[m].promotion_floor.unwrap_or(0);
         let last = self.logs[m].last();
         if !machines[m].directory.is_wiped && !machines[m].is_destroyed && last * 10 < floor * 9 {
-            env.fail(
-                "members",
-                "promoted-learner-caught-up",
-                format!(
-                    "m{m} is promoted with {last} entries, less than nine tenths of the {floor} of all voters"
-                ),
+            let what = format!(
+                "m{m} is promoted with {last} entries, less than nine tenths of the {floor} of all voters"
             );
+            env.fail("members", "promoted-learner-caught-up", what);
         }
     }
 

@@ -43,13 +43,10 @@ impl Checks {
         env.marks.hit_if(Mark::ReadWaitedForMemory, process.node.response_memory().waiting_count > 0);
         if !process.node.holds_response(waiter) {
             if bytes > SMALL_BYTES_MAX || (is_list && bytes > budget_bytes / SMALL_PER_BUDGET) {
-                env.fail(
-                    "memory",
-                    "large-response-counted",
-                    format!(
-                        "m{m} does not count a response of {bytes} bytes against its budget of {budget_bytes}"
-                    ),
+                let what = format!(
+                    "m{m} does not count a response of {bytes} bytes against its budget of {budget_bytes}"
                 );
+                env.fail("memory", "large-response-counted", what);
             }
             return;
         }
@@ -59,18 +56,15 @@ impl Checks {
         let counted = process.node.response_memory();
         let counted_bytes = counted.held_bytes + counted.exempt_bytes;
         if counted_bytes < sending.values().sum() {
-            env.fail(
-                "memory",
-                "response-bytes-counted",
-                format!("m{m} counts only {counted_bytes} bytes for responses of {sending:?} bytes"),
-            );
+            let what = format!("m{m} counts only {counted_bytes} bytes for responses of {sending:?} bytes");
+            env.fail("memory", "response-bytes-counted", what);
         }
         let held_bytes = sending.values().sum::<u64>() - sending.values().max().unwrap_or(&0);
         if held_bytes > budget_bytes {
-            env.fail(
-                "memory", "response-budget",
-                format!("m{m} holds responses of {held_bytes} bytes besides the largest; its budget is {budget_bytes}"),
+            let what = format!(
+                "m{m} holds responses of {held_bytes} bytes besides the largest; its budget is {budget_bytes}"
             );
+            env.fail("memory", "response-budget", what);
         }
     }
 }
@@ -83,11 +77,8 @@ pub fn check_store(env: &mut Environment, m: usize, store: &Mvcc) {
     });
     // The tombstones of a large deletion are listed before they are written.
     if !store.is_deleting() && !(least..=most).contains(&store.bytes()) {
-        env.fail(
-            "memory",
-            "store-size",
-            format!("m{m} counts {} bytes for records of {least} to {most}", store.bytes()),
-        );
+        let what = format!("m{m} counts {} bytes for records of {least} to {most}", store.bytes());
+        env.fail("memory", "store-size", what);
     }
 }
 

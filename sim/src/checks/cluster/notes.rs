@@ -99,11 +99,8 @@ impl Checks {
             let Effect::Note(note) = effect else { continue };
             has_new_state |= matches!(note, Note::SnapshotInstalled { .. });
             if !noted.take(env, turn, note, has_new_state) {
-                return env.fail(
-                    "report",
-                    "note-is-true",
-                    format!("m{m} reports {note:?}, which has not happened now"),
-                );
+                let what = format!("m{m} reports {note:?}, which has not happened now");
+                return env.fail("report", "note-is-true", what);
             }
         }
         if has_new_state {

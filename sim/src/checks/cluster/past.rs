@@ -26,11 +26,8 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
         let found = match response {
             Ok(found) => found,
             Err(why) if journal.must_know(recorded) => {
-                return env.fail(
-                    "read",
-                    "recorded-revision-known",
-                    format!("m{m} has recorded the revision at {at_ns} ns, but answers {why:?}"),
-                );
+                let what = format!("m{m} has recorded the revision at {at_ns} ns, but answers {why:?}");
+                return env.fail("read", "recorded-revision-known", what);
             }
             Err(_) => continue,
         };
@@ -54,10 +51,7 @@ pub fn check_recalled(env: &mut Environment, m: usize, journal: &Journal, recall
     let at_ns = env.clock.now_ns.checked_sub(retention_ns + retention_ns / 10);
     let Some(revision) = at_ns.and_then(|at_ns| journal.revision_at(at_ns)) else { return };
     if !recalled.iter().any(|past| past.age_ns >= retention_ns && past.revision >= revision) {
-        env.fail(
-            "auto_compaction",
-            "ages-survive-restart",
-            format!("m{m} has forgotten the age of revision {revision}: {recalled:?}"),
-        );
+        let what = format!("m{m} has forgotten the age of revision {revision}: {recalled:?}");
+        env.fail("auto_compaction", "ages-survive-restart", what);
     }
 }

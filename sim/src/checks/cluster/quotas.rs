@@ -120,15 +120,12 @@ impl Checks {
         };
         let late = self.healthy(machines).find(is_late);
         if let Some(m) = late {
-            env.fail(
-                "no_progress",
-                "full-member-raises-alarm",
-                format!(
-                    "m{m} has been at its quota of {:?} bytes since {:?} ns, but does not raise the alarm",
-                    env.plan.member(m).quota_bytes,
-                    self.runs[m].quota.alarm_due_since
-                ),
+            let what = format!(
+                "m{m} has been at its quota of {:?} bytes since {:?} ns, but does not raise the alarm",
+                env.plan.member(m).quota_bytes,
+                self.runs[m].quota.alarm_due_since
             );
+            env.fail("no_progress", "full-member-raises-alarm", what);
         }
     }
 
@@ -150,13 +147,10 @@ impl Checks {
             || env.history.ops.iter().rev().any(|op| op.request == request);
 
         if !has_cause {
-            env.fail(
-                "refusal",
-                "disarmed-with-cause",
-                format!(
-                    "the alarm of {member:x} ends unrequested, at {DISARMING_PERCENT} % of its quota or more"
-                ),
+            let what = format!(
+                "the alarm of {member:x} ends unrequested, at {DISARMING_PERCENT} % of its quota or more"
             );
+            env.fail("refusal", "disarmed-with-cause", what);
         }
     }
 

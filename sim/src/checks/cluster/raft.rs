@@ -168,27 +168,18 @@ impl Checks {
         let before = std::mem::replace(&mut self.statuses[m], status);
         if status.term < before.term || status.committed < before.committed || status.applied < before.applied
         {
-            return env.fail(
-                "raft",
-                "indexes-never-fall",
-                format!("m{m} went back from {before:?} to {status:?}"),
-            );
+            let what = format!("m{m} went back from {before:?} to {status:?}");
+            return env.fail("raft", "indexes-never-fall", what);
         }
         let version = process.node.state().version;
         let known = env.plan.member(m).state_version;
         if version > known {
-            return env.fail(
-                "version",
-                "state-version-supported",
-                format!("m{m} supports state versions up to {known}, but has version {version}"),
-            );
+            let what = format!("m{m} supports state versions up to {known}, but has version {version}");
+            return env.fail("version", "state-version-supported", what);
         }
         if status.applied > status.committed {
-            return env.fail(
-                "raft",
-                "applied-within-commit",
-                format!("m{m} has applied beyond its commit index: {status:?}"),
-            );
+            let what = format!("m{m} has applied beyond its commit index: {status:?}");
+            return env.fail("raft", "applied-within-commit", what);
         }
         if before.leads && status.leads && status.term == before.term && status.committed > before.committed {
             self.observe_commit(env, m, &status);
@@ -242,15 +233,12 @@ impl Checks {
             if index <= log.base().0 && index <= committed {
                 return;
             }
-            return env.fail(
-                "raft",
-                "applied-from-log",
-                format!(
-                    "m{m} applied entry {index}, but its log has the entries {} to {}",
-                    log.base().0 + 1,
-                    log.last()
-                ),
+            let what = format!(
+                "m{m} applied entry {index}, but its log has the entries {} to {}",
+                log.base().0 + 1,
+                log.last()
             );
+            return env.fail("raft", "applied-from-log", what);
         };
         if let Some(known) = env.history.log.get(index as usize - 1) {
             if !record.is(known) {
@@ -263,11 +251,8 @@ impl Checks {
             return;
         }
         if index != committed + 1 {
-            return env.fail(
-                "raft",
-                "applied-in-order",
-                format!("m{m} applied entry {index}, but the last committed one is {committed}"),
-            );
+            let what = format!("m{m} applied entry {index}, but the last committed one is {committed}");
+            return env.fail("raft", "applied-in-order", what);
         }
         let term = record.term;
         let record = record.clone();
@@ -379,21 +364,16 @@ impl Checks {
         message: &PeerMessage,
     ) {
         if !self.logs[m].is_booted() {
-            return env.fail(
-                "durability",
-                "boot-record-before-send",
-                format!("m{m} sends {message:?} before its boot record is durable"),
-            );
+            let what = format!("m{m} sends {message:?} before its boot record is durable");
+            return env.fail("durability", "boot-record-before-send", what);
         }
         self.check_change_written(env, m, message);
         let PeerMessage::Raft(raft_message) = message else { return };
         let kind = raft_message.get_msg_type();
         if raft_message.from != machines[m].id.0 {
-            return env.fail(
-                "raft",
-                "own-sender",
-                format!("m{m} sends a message with the sender {:x}: {raft_message:?}", raft_message.from),
-            );
+            let what =
+                format!("m{m} sends a message with the sender {:x}: {raft_message:?}", raft_message.from);
+            return env.fail("raft", "own-sender", what);
         }
         let is_pre = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
         let hard = self.logs[m].durable_hard();
@@ -447,11 +427,8 @@ impl Checks {
     pub fn observe_vote(&mut self, env: &mut Environment, m: usize, term: u64, to: u64) {
         let known = *self.elections.votes.entry((term, m)).or_insert(to);
         if known != to {
-            return env.fail(
-                "election",
-                "one-vote-per-term",
-                format!("m{m} votes for {known:x} and {to:x} in term {term}"),
-            );
+            let what = format!("m{m} votes for {known:x} and {to:x} in term {term}");
+            return env.fail("election", "one-vote-per-term", what);
         }
         let hard = self.logs[m].durable_hard();
         let is_kept = hard.term.0 > term || (hard.term.0 == term && hard.vote == MemberId(to));

@@ -61,14 +61,11 @@ impl Checks {
             process.is_some_and(|process| process.node.state().version < STATE_VERSION)
         });
         if let Some(m) = outdated.filter(|_| all_healthy) {
-            env.fail(
-                "no_progress",
-                "state-version-after-faults",
-                format!(
-                    "all members support state version {STATE_VERSION}, but m{m} uses {:?}",
-                    machines[m].process.as_ref().map(|process| process.node.state().version)
-                ),
+            let what = format!(
+                "all members support state version {STATE_VERSION}, but m{m} uses {:?}",
+                machines[m].process.as_ref().map(|process| process.node.state().version)
             );
+            env.fail("no_progress", "state-version-after-faults", what);
         }
     }
 }

@@ -91,11 +91,8 @@ impl Checks {
                 requests.dropped.remove(&number).filter(|dropped| *dropped < env.counts.turns)
             {
                 let request = describe::request(&env.history.ops[number].request);
-                env.fail(
-                    "leftover",
-                    "abandoned-request-is-dropped",
-                    format!("m{m} answers {request}, which was abandoned in turn {dropped}"),
-                );
+                let what = format!("m{m} answers {request}, which was abandoned in turn {dropped}");
+                env.fail("leftover", "abandoned-request-is-dropped", what);
             }
 
             if let (Some(arrived), Err(status)) = (requests.arrivals.remove(&number), result)
@@ -264,21 +261,15 @@ impl Timeout {
         let due_ns = REQUEST_NS + 2 * env.plan.election_ns_of(m);
         if waited_ns < due_ns {
             if !env.excuses.accept_any(&causes) {
-                env.fail(
-                    "timeout",
-                    "no-early-timeout",
-                    format!("{}; 5 s and two election timeouts are {due_ns}", what()),
-                );
+                let what = format!("{}; 5 s and two election timeouts are {due_ns}", what());
+                env.fail("timeout", "no-early-timeout", what);
             }
         } else if env.is_known_to_be_good() {
             let is_renewal = matches!(request, Request::LeaseKeepAlive { .. });
             if !env.excuses.accept(Exception::LateRevocation, is_renewal && env.history.bounds.backlog_ns > 0)
             {
-                env.fail(
-                    "timeout",
-                    "no-timeout-without-fault",
-                    format!("{}, although there is no fault", what()),
-                );
+                let what = format!("{}, although there is no fault", what());
+                env.fail("timeout", "no-timeout-without-fault", what);
             }
         }
     }

@@ -26,22 +26,16 @@ impl Checks {
                 env.fail("leftover", "log-files-as-known", format!("m{m} {what}"));
             }
             if let Some(revision) = compacted_record(process.node.state()) {
-                env.fail(
-                    "leftover",
-                    "no-compacted-record",
-                    format!(
-                        "m{m} keeps a record of revision {revision}, although it has compacted at {}",
-                        process.node.state().kv.compact_revision()
-                    ),
+                let what = format!(
+                    "m{m} keeps a record of revision {revision}, although it has compacted at {}",
+                    process.node.state().kv.compact_revision()
                 );
+                env.fail("leftover", "no-compacted-record", what);
             }
             let others = process.node.state().members.iter().filter(|member| member.id != machine.id);
             if !others.map(|member| (&member.id, &member.peer_urls)).eq(&process.connected) {
-                env.fail(
-                    "members",
-                    "connected-to-members",
-                    format!("m{m} is connected to {:?}, not to its members", process.connected),
-                );
+                let what = format!("m{m} is connected to {:?}, not to its members", process.connected);
+                env.fail("members", "connected-to-members", what);
             }
         }
     }

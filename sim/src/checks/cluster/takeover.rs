@@ -40,11 +40,8 @@ impl Takeover {
     pub fn observe(&mut self, env: &mut Environment, index: u64, entry: &mut LogEntry) {
         let Some(id) = entry.id else { return };
         if self.ids.contains(&(id, entry.run)) {
-            env.fail(
-                "takeover",
-                "no-repeat-of-etcd",
-                format!("entry {index} repeats {id:?}, which etcd has applied"),
-            );
+            let what = format!("entry {index} repeats {id:?}, which etcd has applied");
+            env.fail("takeover", "no-repeat-of-etcd", what);
         }
         let grant_of = |id| self.grants.get(&id).copied().unwrap_or(0);
         match &mut entry.command {
@@ -63,11 +60,8 @@ impl Takeover {
             return;
         }
         if self.is_committed {
-            env.fail(
-                "takeover",
-                "etcd-ends-at-takeover",
-                format!("etcd commits entry {index} after the takeover"),
-            );
+            let what = format!("etcd commits entry {index} after the takeover");
+            env.fail("takeover", "etcd-ends-at-takeover", what);
         }
         self.ids.insert((id, entry.run));
         let is_login = matches!(entry.command, ModelCommand::Login { .. });
@@ -104,11 +98,8 @@ pub fn check_inputs_of_etcd(env: &mut Environment, m: usize, inputs: &[Input]) {
         _ => false,
     };
     if env.plan.member(m).runs_etcd && inputs.iter().any(has_own_command) {
-        env.fail(
-            "takeover",
-            "no-entry-for-etcd",
-            format!("m{m} runs etcd, and receives an entry of Holdfast"),
-        );
+        let what = format!("m{m} runs etcd, and receives an entry of Holdfast");
+        env.fail("takeover", "no-entry-for-etcd", what);
     }
 }
 
@@ -133,10 +124,7 @@ pub fn check_passed(env: &mut Environment, message: &PeerMessage, is_to_etcd: bo
     };
     if is_passed != (is_for_leader == is_to_etcd) {
         let verb = if is_passed { "passes" } else { "drops" };
-        env.fail(
-            "takeover",
-            "direction-of-connection",
-            format!("a connection to etcd {verb} {}", describe::peer_message(message)),
-        );
+        let what = format!("a connection to etcd {verb} {}", describe::peer_message(message));
+        env.fail("takeover", "direction-of-connection", what);
     }
 }

@@ -222,22 +222,16 @@ impl Checks {
             }
         }
         if turn.has_tick && !witness.due.is_empty() {
-            return env.fail(
-                "timeline",
-                "event-is-recorded",
-                format!("the timeline of m{m} lacks {:?}", witness.due),
-            );
+            let what = format!("the timeline of m{m} lacks {:?}", witness.due);
+            return env.fail("timeline", "event-is-recorded", what);
         }
 
         // The answer about a change of the leader needs the members, and may be requested before the next tick.
         let changes_leader = turn.entries.iter().any(|entry| matches!(entry.event, Event::Leader { .. }));
         let needs_members = (turn.has_tick || changes_leader) && !turn.node.is_replaying();
         if needs_members && !witness.lists_members_of(turn.node) {
-            env.fail(
-                "timeline",
-                "members-are-current",
-                format!("the timeline of m{m} has outdated members: {:?}", witness.members),
-            );
+            let what = format!("the timeline of m{m} has outdated members: {:?}", witness.members);
+            env.fail("timeline", "members-are-current", what);
         }
     }
 }

@@ -123,11 +123,8 @@ impl Checks {
         run.is_idle = turn.is_idle;
         let work = run.last_turn.work;
         if run.is_needless && work.total() > 0 {
-            env.fail(
-                "no_progress",
-                "work-asks-for-turn",
-                format!("m{} has not asked for a turn, but had {work:?} to do", turn.member),
-            );
+            let what = format!("m{} has not asked for a turn, but had {work:?} to do", turn.member);
+            env.fail("no_progress", "work-asks-for-turn", what);
         }
     }
 }

@@ -133,11 +133,9 @@ impl Checks {
             |payload: &Payload| if let Payload::Command(bytes) = payload { bytes.len() as u64 } else { 0 };
         let units: u64 = entries.iter().map(|entry| 1 + length(&entry.payload) / BYTES_PER_UNIT).sum();
         if units > work_max {
-            env.fail(
-                "work",
-                "entries-of-turn",
-                format!("m{m} applies entries of {units} units in a turn, although `work_max` is {work_max}"),
-            );
+            let what =
+                format!("m{m} applies entries of {units} units in a turn, although `work_max` is {work_max}");
+            env.fail("work", "entries-of-turn", what);
         }
     }
 
@@ -172,11 +170,8 @@ impl Checks {
         if let Some(items) =
             result.as_ref().ok().map(copied_items).filter(|items| counted < key_units_max.min(*items))
         {
-            return env.fail(
-                "work",
-                "list-is-counted",
-                format!("m{m} counts {counted} units for a list of {items} items"),
-            );
+            let what = format!("m{m} counts {counted} units for a list of {items} items");
+            return env.fail("work", "list-is-counted", what);
         }
         let turns = self.runs[m].last_turn.count - arrival.turn_count;
         if units > turns * READ_BUDGETS * work_max {
@@ -194,15 +189,12 @@ impl Checks {
             u64::from(member.sizes.record_bytes_max) + self.load.request_bytes_max + BYTES_PER_UNIT;
         let bytes_max = member.limits.checkpoint_piece_bytes_max as u64 + record_bytes;
         if chunk.number > 0 && chunk.bytes.len() as u64 > bytes_max {
-            env.fail(
-                "work",
-                "snapshot-chunk-size",
-                format!(
-                    "m{m} sends a chunk of {} bytes, more than {bytes_max}: \
+            let what = format!(
+                "m{m} sends a chunk of {} bytes, more than {bytes_max}: \
                  `checkpoint_piece_bytes_max` and a record of {record_bytes}",
-                    chunk.bytes.len()
-                ),
+                chunk.bytes.len()
             );
+            env.fail("work", "snapshot-chunk-size", what);
         }
     }
 
