@@ -8,6 +8,7 @@ pub mod views;
 
 use holdfast_core::base::MemberId;
 use holdfast_core::peer::PeerMessage;
+use holdfast_scenarios::named_enum;
 use raft::StateRole;
 use raft::eraftpb::MessageType;
 
@@ -93,33 +94,35 @@ pub struct MessageRecord {
     pub is_late: bool,
 }
 
-/// Kinds of messages that the page of a run distinguishes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageKind {
-    Vote,
-    Append,
-    Heartbeat,
-    Snapshot,
-    Forward,
-    Request,
-    Other,
+named_enum! {
+    /// Kinds of messages that the page of a run distinguishes.
+    pub enum MessageKind {
+        Vote = "vote",
+        Append = "append",
+        Heartbeat = "heartbeat",
+        Snapshot = "snapshot",
+        Forward = "forward",
+        Request = "request",
+        Other = "other",
+    }
 }
 
-/// The result of sending a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeliveryResult {
-    InFlight,
-    Arrived,
-    /// Dropped by the network at random.
-    Lost,
-    /// Sent over a blocked link.
-    Cut,
-    /// Held back by a script. If the script releases it, that is another `MessageRecord`.
-    Held,
-    /// The receiver was not running.
-    NotRunning,
-    /// The receiver has closed its connection to the sender.
-    Disconnected,
+named_enum! {
+    /// The result of sending a message. Its name continues a sentence about the message.
+    pub enum DeliveryResult {
+        InFlight = "is still in flight at the end",
+        Arrived = "arrives",
+        /// Dropped by the network at random.
+        Lost = "is lost",
+        /// Sent over a blocked link.
+        Cut = "is lost in a partition",
+        /// Held back by a script. If the script releases it, that is another `MessageRecord`.
+        Held = "is held by the script",
+        /// The receiver was not running.
+        NotRunning = "is lost, since the receiver is not running",
+        /// The receiver has closed its connection to the sender.
+        Disconnected = "is lost, since the receiver has closed the connection",
+    }
 }
 
 /// A fault with a duration.
@@ -221,28 +224,6 @@ impl Record {
 }
 
 impl MessageKind {
-    pub const ALL: [MessageKind; 7] = [
-        MessageKind::Vote,
-        MessageKind::Append,
-        MessageKind::Heartbeat,
-        MessageKind::Snapshot,
-        MessageKind::Forward,
-        MessageKind::Request,
-        MessageKind::Other,
-    ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            MessageKind::Vote => "vote",
-            MessageKind::Append => "append",
-            MessageKind::Heartbeat => "heartbeat",
-            MessageKind::Snapshot => "snapshot",
-            MessageKind::Forward => "forward",
-            MessageKind::Request => "request",
-            MessageKind::Other => "other",
-        }
-    }
-
     pub fn of(message: &PeerMessage) -> MessageKind {
         use MessageType::*;
         match message {
@@ -261,31 +242,6 @@ impl MessageKind {
             PeerMessage::Ping | PeerMessage::StateVersion { .. } | PeerMessage::Release { .. } => {
                 MessageKind::Other
             }
-        }
-    }
-}
-
-impl DeliveryResult {
-    pub const ALL: [DeliveryResult; 7] = [
-        DeliveryResult::InFlight,
-        DeliveryResult::Arrived,
-        DeliveryResult::Lost,
-        DeliveryResult::Cut,
-        DeliveryResult::Held,
-        DeliveryResult::NotRunning,
-        DeliveryResult::Disconnected,
-    ];
-
-    /// Text that follows a message and describes its delivery.
-    pub fn name(self) -> &'static str {
-        match self {
-            DeliveryResult::InFlight => "is still in flight at the end",
-            DeliveryResult::Arrived => "arrives",
-            DeliveryResult::Lost => "is lost",
-            DeliveryResult::Cut => "is lost in a partition",
-            DeliveryResult::Held => "is held by the script",
-            DeliveryResult::NotRunning => "is lost, since the receiver is not running",
-            DeliveryResult::Disconnected => "is lost, since the receiver has closed the connection",
         }
     }
 }

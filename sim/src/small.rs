@@ -21,6 +21,8 @@ mod timers;
 mod transcript;
 mod watchers;
 
+use holdfast_scenarios::named_enum;
+
 use crate::bad_member::{self, Combination};
 use crate::checks::{Violation, require};
 use crate::rng::Rng;
@@ -28,52 +30,45 @@ use cluster::Cluster;
 pub use memory::scaled_sizes;
 pub use transcript::Transcript;
 
-/// What a seed runs, unless it is one of the full mix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SmallWorld {
-    BadDisks,
-    Volumes,
-    Outages,
-    Handovers,
-    Members,
-    Memory,
-    Quotas,
-    Prefixes,
-    Checkpoints,
-    Timers,
+named_enum! {
+    /// What a seed runs, unless it is one of the full mix.
+    pub enum SmallWorld {
+        BadDisks = "bad-disks",
+        Volumes = "volumes",
+        Outages = "outages",
+        Handovers = "handovers",
+        Members = "members",
+        Memory = "memory",
+        Quotas = "quotas",
+        Prefixes = "prefixes",
+        Checkpoints = "checkpoints",
+        Timers = "timers",
+    }
 }
 
 /// Of 100 seeds, so many belong to the full mix.
 const FULL_MIX_PERCENT: u32 = 34;
 
 impl SmallWorld {
-    /// Each world with its name, and with its share of 100 seeds.
-    const ALL: [(SmallWorld, &str, u32); 10] = [
-        (SmallWorld::BadDisks, "bad-disks", 14),
-        (SmallWorld::Volumes, "volumes", 8),
-        (SmallWorld::Outages, "outages", 11),
-        (SmallWorld::Handovers, "handovers", 5),
-        (SmallWorld::Members, "members", 3),
-        (SmallWorld::Memory, "memory", 7),
-        (SmallWorld::Quotas, "quotas", 5),
-        (SmallWorld::Prefixes, "prefixes", 3),
-        (SmallWorld::Checkpoints, "checkpoints", 6),
-        (SmallWorld::Timers, "timers", 4),
-    ];
-
-    pub fn all() -> impl Iterator<Item = SmallWorld> {
-        SmallWorld::ALL.into_iter().map(|(world, ..)| world)
-    }
-
-    pub fn name(self) -> &'static str {
-        SmallWorld::ALL[self as usize].1
+    /// Of 100 seeds, so many belong to this world.
+    fn percent(self) -> u32 {
+        match self {
+            SmallWorld::BadDisks => 14,
+            SmallWorld::Outages => 11,
+            SmallWorld::Volumes => 8,
+            SmallWorld::Memory => 7,
+            SmallWorld::Checkpoints => 6,
+            SmallWorld::Handovers | SmallWorld::Quotas => 5,
+            SmallWorld::Timers => 4,
+            SmallWorld::Members | SmallWorld::Prefixes => 3,
+        }
     }
 
     /// `None`: the seed belongs to the full mix.
     pub fn of_seed(seed: u64) -> Option<SmallWorld> {
-        let shares = SmallWorld::ALL.map(|(.., percent)| percent);
+        let shares = SmallWorld::ALL.map(SmallWorld::percent);
         let drawn = Rng::named(seed, "world").weighted(&[&shares[..], &[FULL_MIX_PERCENT]].concat());
-        SmallWorld::all().nth(drawn)
+        SmallWorld::ALL.get(drawn).copied()
     }
 
     pub fn run(self, seed: u64, transcript: &Transcript) -> Outcome {

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When};
+use holdfast_scenarios::{Action, MemberGroup, MemberRef, ScenarioStep, When, named_enum};
 use holdfast_sim::plan::{CrashPoint, MS, Plan, Profile};
 use holdfast_sim::run::{Failure, run_plan, run_world};
 use holdfast_sim::threads;
@@ -16,61 +16,37 @@ use holdfast_sim::world::World;
 /// Cluster size in all scenarios.
 const SIZE: usize = 3;
 
-/// What the cluster does while a member crashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EffectScenario {
-    Put,
-    Txn,
-    Lease,
-    Compaction,
-    /// Writes checkpoints and reclaims the log before them.
-    Checkpoint,
-    /// Values are so large that a few of them fill a segment of the log.
-    Rotation,
-    /// A member that was cut off receives a snapshot.
-    Snapshot,
+named_enum! {
+    /// What the cluster does while a member crashes.
+    pub enum EffectScenario {
+        Put = "put",
+        Txn = "txn",
+        Lease = "lease",
+        Compaction = "compaction",
+        /// Writes checkpoints and reclaims the log before them.
+        Checkpoint = "checkpoint",
+        /// Values are so large that a few of them fill a segment of the log.
+        Rotation = "rotation",
+        /// A member that was cut off receives a snapshot.
+        Snapshot = "snapshot",
+    }
 }
 
-/// What a crash loses of the data that was not flushed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// Nothing: the process is killed, but its machine keeps running.
-    Killed,
-    Nothing,
-    All,
-    /// A power loss keeps a head, random sectors, or a tail.
-    Tail,
-    Random,
-    Head,
+named_enum! {
+    /// What a crash loses of the data that was not flushed.
+    pub enum Loss {
+        /// Nothing: the process is killed, but its machine keeps running.
+        Killed = "killed",
+        Nothing = "nothing",
+        All = "all",
+        /// A power loss keeps a head, random sectors, or a tail.
+        Tail = "tail",
+        Random = "random",
+        Head = "head",
+    }
 }
 
 impl EffectScenario {
-    pub const ALL: [EffectScenario; 7] = [
-        EffectScenario::Put,
-        EffectScenario::Txn,
-        EffectScenario::Lease,
-        EffectScenario::Compaction,
-        EffectScenario::Checkpoint,
-        EffectScenario::Rotation,
-        EffectScenario::Snapshot,
-    ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            EffectScenario::Put => "put",
-            EffectScenario::Txn => "txn",
-            EffectScenario::Lease => "lease",
-            EffectScenario::Compaction => "compaction",
-            EffectScenario::Checkpoint => "checkpoint",
-            EffectScenario::Rotation => "rotation",
-            EffectScenario::Snapshot => "snapshot",
-        }
-    }
-
-    pub fn by_name(name: &str) -> Option<EffectScenario> {
-        EffectScenario::ALL.into_iter().find(|scenario| scenario.name() == name)
-    }
-
     /// The plan of the scenario without a crash.
     pub fn plan(self, seed: u64) -> Plan {
         let mut plan = Plan::draw_sized(seed, Profile::NoFaults, SIZE);
@@ -133,23 +109,6 @@ fn cut_off(member: usize) -> Vec<ScenarioStep> {
 }
 
 impl Loss {
-    pub const ALL: [Loss; 6] = [Loss::Killed, Loss::Nothing, Loss::All, Loss::Tail, Loss::Random, Loss::Head];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Loss::Killed => "killed",
-            Loss::Nothing => "nothing",
-            Loss::All => "all",
-            Loss::Tail => "tail",
-            Loss::Random => "random",
-            Loss::Head => "head",
-        }
-    }
-
-    pub fn by_name(name: &str) -> Option<Loss> {
-        Loss::ALL.into_iter().find(|loss| loss.name() == name)
-    }
-
     /// Weights for `DiskFaults::loss`.
     fn weights(self) -> [u32; 5] {
         match self {

@@ -207,18 +207,22 @@ fn refuse(why: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
+/// Errors: the list of all names.
+fn parse_name<T: Copy>(text: &str, names: &[(&str, T)]) -> Result<T, String> {
+    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value).ok_or_else(|| one_of(names))
+}
+
+fn one_of<T>(names: &[(&str, T)]) -> String {
+    let names: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
+    format!("one of {}", names.join(", "))
+}
+
 fn parse_profile(text: &str) -> Result<Profile, String> {
-    Profile::by_name(text).ok_or_else(|| {
-        let names: Vec<&str> = Profile::ALL.iter().map(|profile| profile.name()).collect();
-        format!("one of {}", names.join(", "))
-    })
+    Profile::by_name(text).ok_or_else(|| one_of(Profile::NAMES))
 }
 
 fn parse_small_world(text: &str) -> Result<SmallWorld, String> {
-    SmallWorld::all().find(|world| world.name() == text).ok_or_else(|| {
-        let names: Vec<&str> = SmallWorld::all().map(SmallWorld::name).collect();
-        format!("one of {}", names.join(", "))
-    })
+    parse_name(text, SmallWorld::NAMES)
 }
 
 fn parse_worlds(text: &str) -> Result<Worlds, String> {
@@ -229,10 +233,7 @@ fn parse_worlds(text: &str) -> Result<Worlds, String> {
 }
 
 fn parse_planted_fault(text: &str) -> Result<PlantedFault, String> {
-    PlantedFault::by_name(text).ok_or_else(|| {
-        let names: Vec<&str> = PlantedFault::ALL.iter().map(|planted| planted.name()).collect();
-        format!("one of {}", names.join(", "))
-    })
+    PlantedFault::by_name(text).ok_or_else(|| one_of(PlantedFault::NAMES))
 }
 
 #[cfg(test)]

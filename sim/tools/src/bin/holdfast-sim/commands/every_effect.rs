@@ -6,7 +6,7 @@ use std::time::Instant;
 use holdfast_sim::run::{program, run_plan};
 use holdfast_sim_tools::every_effect::{EffectScenario, Loss, Variant, run_all};
 
-use super::parse_seed;
+use super::{parse_name, parse_seed};
 
 #[derive(clap::Args)]
 pub struct CrashAtEveryEffect {
@@ -75,10 +75,9 @@ fn replay(variant: &Variant) -> ExitCode {
 }
 
 fn parse_scenario(text: &str) -> Result<EffectScenario, String> {
-    EffectScenario::by_name(text)
-        .ok_or_else(|| format!("one of {}", EffectScenario::ALL.map(|scenario| scenario.name()).join(", ")))
+    parse_name(text, EffectScenario::NAMES)
 }
 
 fn parse_loss(text: &str) -> Result<Loss, String> {
-    Loss::by_name(text).ok_or_else(|| format!("one of {}", Loss::ALL.map(|loss| loss.name()).join(", ")))
+    parse_name(text, Loss::NAMES)
 }
