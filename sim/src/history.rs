@@ -170,7 +170,7 @@ pub struct Figures {
 }
 
 /// Bounds that the run keeps, as far as the checks depend on them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct RunBounds {
     /// Largest rate error of the members' clocks.
     pub drift: f64,
@@ -217,7 +217,7 @@ pub struct Leadership {
 }
 
 /// Everything that happened in one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     pub bounds: RunBounds,
     pub runs: Vec<ProcessRun>,
@@ -271,24 +271,6 @@ impl History {
 
     /// The empty history of a new run.
     pub fn new(bounds: RunBounds) -> History {
-        History {
-            bounds,
-            runs: Vec::new(),
-            ops: Vec::new(),
-            log: Vec::new(),
-            proposals: BTreeMap::new(),
-            streams: Vec::new(),
-            lulls: BTreeMap::new(),
-            digests: Vec::new(),
-            skipped: Vec::new(),
-            reports: BTreeMap::new(),
-            figures: BTreeMap::new(),
-            leaderships: Vec::new(),
-            suspensions: Vec::new(),
-            ids: Vec::new(),
-            recovery_since: Moment::default(),
-            waited_until: Moment::default(),
-            end: Moment::default(),
-        }
+        History { bounds, ..History::default() }
     }
 }

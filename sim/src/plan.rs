@@ -100,6 +100,28 @@ pub struct MemberPlan {
 }
 
 impl MemberPlan {
+    /// A member of this release with an exact clock, the sizes of production, and no quota or limit of its memory.
+    fn plain(disk: DiskFaults) -> MemberPlan {
+        MemberPlan {
+            clock_rate: 1.0,
+            slowness: 1,
+            election_ticks: None,
+            limits: Limits::default(),
+            sizes: Sizes::default(),
+            layout: LayoutConfig::default(),
+            quota_bytes: None,
+            request_bytes_max: REQUEST_BYTES_MAX,
+            client_memory_bytes: None,
+            memory_limit_bytes: None,
+            free_space_ns: None,
+            prefix_quota_bytes: None,
+            reads_checkpoints: false,
+            disk,
+            state_version: STATE_VERSION,
+            runs_etcd: false,
+        }
+    }
+
     pub fn event_budget_bytes(&self) -> Option<u64> {
         self.client_memory_bytes.map(|bytes| bytes / 2)
     }
@@ -522,25 +544,7 @@ fn draw_members(
         let has_quota = profile == Profile::FullDisk && rng.chance(0.5);
         let quota_bytes = has_quota.then(|| rng.log_between(20_000, 2_000_000));
         let disk = Draw { rng, profile, is_single: size == 1, election_ns }.disk();
-        let state_version = STATE_VERSION;
-        members.push(MemberPlan {
-            clock_rate,
-            slowness: 1,
-            election_ticks: None,
-            limits,
-            sizes: Sizes::default(),
-            layout,
-            quota_bytes,
-            request_bytes_max: REQUEST_BYTES_MAX,
-            client_memory_bytes: None,
-            memory_limit_bytes: None,
-            free_space_ns: None,
-            prefix_quota_bytes: None,
-            reads_checkpoints: false,
-            disk,
-            state_version,
-            runs_etcd: false,
-        });
+        members.push(MemberPlan { clock_rate, limits, layout, quota_bytes, ..MemberPlan::plain(disk) });
     }
     members
 }

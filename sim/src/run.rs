@@ -48,23 +48,6 @@ pub enum Origin {
 }
 
 impl Failure {
-    /// A failure of this plan, with the violation still empty.
-    fn of(plan: &Plan) -> Failure {
-        Failure {
-            seed: plan.seed,
-            origin: Origin::Profile(plan.profile),
-            arguments: arguments(plan).into(),
-            violation: Box::new(Violation {
-                check: "assert",
-                rule: "",
-                what: String::new(),
-                at: Default::default(),
-            }),
-            trace_hash: 0,
-            recorded_plan: None,
-        }
-    }
-
     /// Exit code of the tool: 10 failed assertion, 11 safety, 12 no progress or too much work, 13 two runs of a seed
     /// differ.
     pub fn exit_code(&self) -> u8 {
@@ -161,8 +144,9 @@ pub fn run_plan(plan: Plan, keeps_lines: bool) -> (Result<Report, Failure>, Vec<
 
 /// Runs a world and checks its result. The output is available even after a panic.
 pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
-    let failure = Failure::of(world.plan());
-    let seed = failure.seed;
+    let seed = world.plan().seed;
+    let origin = Origin::Profile(world.plan().profile);
+    let arguments = arguments(world.plan()).into();
     let panicked = std::panic::catch_unwind(AssertUnwindSafe(|| world.process_events()));
     let output = world.into_outcome();
     let checked =
@@ -178,7 +162,7 @@ pub fn run_world(mut world: World) -> (Result<Report, Failure>, RunOutput) {
     let trace_hash = output.trace.hash();
     let result = result.map_err(|violation| {
         let recorded_plan = Some(Box::new(recorded_plan(&output)));
-        Failure { violation: violation.into(), trace_hash, recorded_plan, ..failure }
+        Failure { seed, origin, arguments, violation: violation.into(), trace_hash, recorded_plan }
     });
     (result, output)
 }

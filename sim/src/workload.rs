@@ -504,7 +504,7 @@ fn bulk_key(number: u64) -> Bytes {
 }
 
 /// The end of the range of all keys with the prefix `key`, as etcd's clients compute it.
-fn prefix_end(key: &[u8]) -> Bytes {
+pub fn prefix_end(key: &[u8]) -> Bytes {
     let mut end = key.to_vec();
     while let Some(last) = end.pop() {
         if last < 0xff {

@@ -5,6 +5,7 @@ use holdfast_core::node::IntegrityChecks;
 use holdfast_core::sizes::Sizes;
 use holdfast_core::work::BYTES_PER_UNIT;
 
+use super::extra_conditions::draw_condition;
 use super::{MS, MembershipPlan, Plan, Profile, SECOND};
 use crate::rng::Rng;
 use crate::workload::Mix;
@@ -105,10 +106,7 @@ impl Plan {
     pub(super) fn add_costs(&mut self) {
         let seed = self.seed;
         let profile = self.profile;
-        let switched_on = |name: &str, probability: f64| {
-            let mut rng = Rng::named(seed, name);
-            rng.chance(probability).then_some(rng)
-        };
+        let switched_on = |name: &str, probability: f64| draw_condition(seed, name, probability);
         self.timing.work_unit_ns = self.timing.work_unit_ns.max(REAL_UNIT_NS);
         if matches!(profile, Profile::Greedy | Profile::Divergence) {
             return;

@@ -61,10 +61,7 @@ impl Plan {
     pub(super) fn add_extra_conditions(&mut self) {
         let seed = self.seed;
         let profile = self.profile;
-        let switched_on = |name: &str, probability: f64| {
-            let mut rng = Rng::named(seed, name);
-            rng.chance(probability).then_some(rng)
-        };
+        let switched_on = |name: &str, probability: f64| draw_condition(seed, name, probability);
         let has_lagging_members = matches!(profile, Profile::LaggingMembers | Profile::WatchPartitions);
         if let Some(mut rng) = switched_on("key space", 0.1) {
             self.use_many_keys(&mut rng);
@@ -196,4 +193,10 @@ impl Plan {
     pub(super) fn each_limit(&mut self, mut change: impl FnMut(&mut holdfast_core::boundary::Limits)) {
         self.members.iter_mut().for_each(|member| change(&mut member.limits));
     }
+}
+
+/// The random stream of a condition, if the seed has that condition.
+pub(super) fn draw_condition(seed: u64, name: &str, probability: f64) -> Option<Rng> {
+    let mut rng = Rng::named(seed, name);
+    rng.chance(probability).then_some(rng)
 }

@@ -1,10 +1,6 @@
 //! Plans without random values: what a scenario leaves open is the same for each seed.
 
-use holdfast_core::boundary::Limits;
 use holdfast_core::node::IntegrityChecks;
-use holdfast_core::sizes::Sizes;
-use holdfast_core::state::STATE_VERSION;
-use holdfast_core::wal::LayoutConfig;
 
 use super::{MS, MemberPlan, Plan, SECOND};
 use crate::disk::DiskFaults;
@@ -28,25 +24,7 @@ impl Plan {
         (self.settings.lease_checkpoint_ns, self.settings.watch_progress_ns) = (None, 600 * SECOND);
         (self.settings.auto_compaction, self.settings.integrity) = (None, IntegrityChecks::default());
         (self.clients.cancels_timed_out, self.clients.reply_lost) = (0.0, 0.0);
-        for member in &mut self.members {
-            *member = MemberPlan {
-                clock_rate: 1.0,
-                slowness: 1,
-                election_ticks: None,
-                limits: Limits::default(),
-                sizes: Sizes::default(),
-                layout: LayoutConfig::default(),
-                quota_bytes: None,
-                request_bytes_max: super::REQUEST_BYTES_MAX,
-                client_memory_bytes: None,
-                memory_limit_bytes: None,
-                free_space_ns: None,
-                prefix_quota_bytes: None,
-                reads_checkpoints: false,
-                disk: DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() },
-                state_version: STATE_VERSION,
-                runs_etcd: false,
-            };
-        }
+        let disk = DiskFaults { sync_ns: (MS, MS), torn: 0.0, ..DiskFaults::default() };
+        self.members.fill(MemberPlan::plain(disk));
     }
 }

@@ -9,6 +9,7 @@ use holdfast_core::{FurtherInput, Input};
 use super::cluster::{Cluster, Due};
 use crate::plan::SECOND;
 
+#[derive(Default)]
 pub struct Network {
     pub one_way_ns: u64,
     /// The members whose messages vanish in both directions, without an error.
@@ -42,19 +43,7 @@ pub struct Sent {
 
 impl Network {
     pub fn new(one_way_ns: u64) -> Network {
-        Network {
-            one_way_ns,
-            silenced: BTreeSet::new(),
-            severed: None,
-            broken: BTreeSet::new(),
-            distant: None,
-            lost: None,
-            tapped: None,
-            copies: Vec::new(),
-            sent: Sent::default(),
-            met: BTreeSet::new(),
-            arrivals_ns: BTreeMap::new(),
-        }
+        Network { one_way_ns, ..Network::default() }
     }
 
     pub fn round_trip_ns(&self) -> u64 {

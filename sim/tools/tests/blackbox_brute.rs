@@ -54,23 +54,15 @@ struct TinyDatabase {
 impl TinyDatabase {
     fn new(seed: u64) -> TinyDatabase {
         let bounds = RunBounds {
-            drift: 0.0,
             ttl_min_s: 2,
             txn_ops_max: 128,
             expiry_slack_ns: 1 << 60,
             election_ns: SECOND_NS,
             progress_ns: u64::MAX / 4,
-            progress_slack_ns: 0,
             token_ttl_ns: u64::MAX / 4,
-            token_slack_ns: 0,
-            is_undisturbed: false,
-            is_calm: false,
-            lease_checkpoint_ns: None,
-            backlog_ns: 0,
-            frees_space: false,
-            has_quota: false,
             strict_reconfig: true,
             learners_max: 1,
+            ..RunBounds::default()
         };
         let runs = vec![ProcessRun { member: 0, from: Moment::default(), until: None }];
         let history = History { runs, ..History::new(bounds) };

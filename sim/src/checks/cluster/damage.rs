@@ -37,7 +37,7 @@ impl Checks {
             let machine = &machines[other];
             other != m && !machine.is_off && !machine.directory.is_wiped
         };
-        let known = |other: usize| self.logs[other].durable_hard().commit.0;
+        let known = |other: usize| self.logs[other].hard.commit.0;
         let others = (0..machines.len()).filter(|other| has_disk(*other));
         let members = others.filter(|other| self.configs.member_table().get(machines[*other].id).is_some());
         let floor = members.map(known).min().unwrap_or(0);
@@ -83,7 +83,7 @@ impl Checks {
     /// Whether the log of `m` has had a term or a vote that `found` lacks, or an entry that another voter lacks too.
     pub fn needs_lost_append(&self, m: usize, found: &Found) -> bool {
         let log = &self.logs[m];
-        let had = log.durable_hard();
+        let had = log.hard;
         let has_vote = had.term == found.log.hard.term && had.vote == found.log.hard.vote;
 
         let last = log.last_durable();

@@ -104,11 +104,6 @@ impl MemberLog {
         self.boot.is_some_and(|boot| boot <= self.durable)
     }
 
-    /// Term and vote on disk.
-    pub fn durable_hard(&self) -> HardState {
-        self.hard
-    }
-
     /// The term that the process would have after a restart now. A state on disk has a term too.
     pub fn term_on_disk(&self) -> u64 {
         let (_, base_term, through) = self.base;

@@ -376,7 +376,7 @@ impl Checks {
             return env.fail("raft", "own-sender", what);
         }
         let is_pre = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
-        let hard = self.logs[m].durable_hard();
+        let hard = self.logs[m].hard;
         let term = self.logs[m].term_on_disk();
         if !is_pre && raft_message.term > term {
             let what = format!(
@@ -430,7 +430,7 @@ impl Checks {
             let what = format!("m{m} votes for {known:x} and {to:x} in term {term}");
             return env.fail("election", "one-vote-per-term", what);
         }
-        let hard = self.logs[m].durable_hard();
+        let hard = self.logs[m].hard;
         let is_kept = hard.term.0 > term || (hard.term.0 == term && hard.vote == MemberId(to));
         if !is_kept {
             let what = format!("m{m} votes for {to:x} in term {term}, but {hard:?} is on its disk");

@@ -49,7 +49,6 @@ impl ModelCluster {
     /// Members with ids from 1 on. Each is one process run, and the first one leads.
     pub fn new(members: usize) -> ModelCluster {
         let bounds = RunBounds {
-            drift: 0.0,
             ttl_min_s: 2,
             txn_ops_max: 128,
             expiry_slack_ns: 4 * SECOND_NS,
@@ -59,13 +58,9 @@ impl ModelCluster {
             token_ttl_ns: 300 * SECOND_NS,
             token_slack_ns: SECOND_NS,
             is_undisturbed: true,
-            is_calm: false,
-            lease_checkpoint_ns: None,
-            backlog_ns: 0,
-            frees_space: false,
-            has_quota: false,
             strict_reconfig: true,
             learners_max: 1,
+            ..RunBounds::default()
         };
         let mut cluster = ModelCluster {
             history: History::new(bounds),

@@ -8,11 +8,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use bytes::Bytes;
 use holdfast_core::base::Instant;
 use holdfast_core::request::{RangeRequest, Response};
 use holdfast_incident::recording::{Ending, Replay};
 use holdfast_incident::words::printable;
 use holdfast_sim::threads::panic_message;
+use holdfast_sim::workload::prefix_end;
 use holdfast_sim_tools::explain::Bound;
 
 use super::refuse;
@@ -102,9 +104,9 @@ impl Recording {
     }
 
     fn print_keys(&self, replay: FileReplay, key: Vec<u8>) -> ExitCode {
-        let range_end = if self.prefix { prefix_end(&key) } else { Vec::new() };
+        let range_end = if self.prefix { prefix_end(&key) } else { Bytes::new() };
         let key = if key.is_empty() && self.prefix { vec![0] } else { key };
-        let range = RangeRequest { key: key.into(), range_end: range_end.into(), ..RangeRequest::default() };
+        let range = RangeRequest { key: key.into(), range_end, ..RangeRequest::default() };
         match replay.read(range) {
             Some(Ok(Response::Range(range))) => {
                 println!("\nAt revision {}, {} found:", range.header.revision, range.kvs.len());
@@ -118,12 +120,6 @@ impl Recording {
             _ => refuse("the member does not serve reads at that moment"),
         }
     }
-}
-
-/// The first key after all that begin with a prefix, as in etcd's API.
-fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else { return vec![0] };
-    [&prefix[..last], &[prefix[last] + 1]].concat()
 }
 
 fn last_turn(replay: &FileReplay) -> String {
