@@ -5,11 +5,9 @@ use std::path::Path;
 
 use holdfast_sim::blackbox::CHECKS;
 use holdfast_sim::plan::{Plan, PlantedFault, Profile};
-use holdfast_sim::replay;
 use holdfast_sim::run::run_plan;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::workspace::workspace;
-use holdfast_sim::world::World;
 
 use crate::examples::Example;
 use crate::planted;
@@ -75,7 +73,7 @@ const TABLE: [(&str, Canary); 54] = [
     ("real_time", Canary::Example),
     ("recovery", Canary::Fault(PlantedFault::FlushIsNoFlush)),
     ("refusal", Canary::Example),
-    ("replay", Canary::ThisFile),
+    ("replay", Canary::Example),
     ("reply", Canary::Fault(PlantedFault::RepeatedResponse)),
     ("report", Canary::Example),
     ("script", Canary::Script),
@@ -203,12 +201,4 @@ fn disk_that_never_flushes_is_no_progress() {
     plan.members[0].disk.sync_ns = (1 << 50, 1 << 50);
     let failure = run_plan(plan, false).0.expect_err("nothing can be acknowledged");
     assert_eq!(failure.violation.check, "no_progress");
-}
-
-#[test]
-fn digest_that_differs_from_the_replay_is_detected() {
-    let mut history = World::new(Plan::draw_sized(2, Profile::NoFaults, 1), false).run().history;
-    assert!(replay::check_digests(&history, 1).is_ok_and(|compared| compared > 0));
-    history.digests.iter_mut().for_each(|digest| digest.hash ^= 1);
-    assert_eq!(replay::check_digests(&history, 1).expect_err("no state has this digest").check, "replay");
 }

@@ -5,7 +5,7 @@ use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResp
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::watches::{EMPTY_RANGE, change_events, replace, watched_puts};
+use super::watches::{change_events, replace, watched_puts};
 use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
@@ -18,12 +18,6 @@ pub fn examples() -> Vec<Example> {
 
 fn events() -> Vec<Steps> {
     vec![
-        valid("a watch receives all events", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=3);
-            c.deliver_events(stream, 0, 4..=4);
-            c.history.streams[stream].stays_open = true;
-        }),
         valid("a watch begins at an earlier revision, another at the next one", |c| {
             c.call(put("a", "1"));
             let stream = c.watch(WatchCreate { start_revision: 1, ..watch("a", ALL) });
@@ -49,11 +43,6 @@ fn wrong_events() -> Vec<Steps> {
             c.deliver_events(stream, 0, 2..=5);
             change_events(c, stream, |events| events[3].kind = EventKind::Put);
         }),
-        refused("blackbox_watch", "an event has another value", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            change_events(c, stream, |events| events[0].kv.value = bytes("9"));
-        }),
         valid("a stream ends before the last event", |c| {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=3);
@@ -62,46 +51,11 @@ fn wrong_events() -> Vec<Steps> {
 }
 
 fn messages() -> Vec<Steps> {
-    vec![
-        valid("a client cancels a watch", |c| {
-            let stream = c.watch(watch("a", ALL));
-            c.stream_op(stream, StreamOp::Cancel { watch_id: WatchId(0) });
-            let response = WatchResponse { canceled: true, ..c.message(0) };
-            c.deliver(stream, response);
-        }),
-        valid("a watch is refused", |c| {
-            let stream = c.open();
-            c.create(stream, watch("b", "a"), -1);
-            let response = c.last_message(stream);
-            (response.canceled, response.cancel_reason) = (true, EMPTY_RANGE);
-        }),
-        refused("blackbox_watch_order", "a refused watch has a compact revision", |c| {
-            let stream = c.open();
-            c.create(stream, watch("b", "a"), -1);
-            let response = c.last_message(stream);
-            (response.canceled, response.compact_revision) = (true, 1);
-        }),
-        refused("blackbox_watch_order", "a watch has another id than requested", |c| {
-            let stream = c.open();
-            c.create(stream, WatchCreate { watch_id: WatchId(1), ..watch("a", ALL) }, 2);
-        }),
-        refused("blackbox_watch_order", "a refused watch has an id", |c| {
-            let stream = c.open();
-            c.create(stream, watch("b", "a"), 1);
-            let response = c.last_message(stream);
-            (response.canceled, response.cancel_reason) = (true, EMPTY_RANGE);
-        }),
-        refused("blackbox_watch_order", "a message has a reason, but does not cancel its watch", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).cancel_reason = EMPTY_RANGE;
-        }),
-        refused("blackbox_watch_order", "a watch that does not exist is canceled", |c| {
-            let stream = c.watch(watch("a", ALL));
-            let response = WatchResponse { canceled: true, ..c.message(1) };
-            c.deliver(stream, response);
-        }),
-    ]
+    vec![refused("blackbox_watch_order", "a watch that does not exist is canceled", |c| {
+        let stream = c.watch(watch("a", ALL));
+        let response = WatchResponse { canceled: true, ..c.message(1) };
+        c.deliver(stream, response);
+    })]
 }
 
 fn created() -> Vec<Steps> {
@@ -119,20 +73,12 @@ fn created() -> Vec<Steps> {
 }
 
 fn progress() -> Vec<Steps> {
-    vec![
-        valid("a client requests progress, and a watch reports it by itself", |c| {
-            let stream = c.watch(WatchCreate { progress_notify: true, ..watch("a", ALL) });
-            c.stream_op(stream, StreamOp::Progress);
-            c.deliver(stream, c.message(-1));
-            c.deliver(stream, c.message(0));
-        }),
-        refused("blackbox_watch_order", "a watch without an id is canceled", |c| {
-            let stream = c.watch(watch("a", ALL));
-            c.stream_op(stream, StreamOp::Progress);
-            let response = WatchResponse { canceled: true, ..c.message(-1) };
-            c.deliver(stream, response);
-        }),
-    ]
+    vec![refused("blackbox_watch_order", "a watch without an id is canceled", |c| {
+        let stream = c.watch(watch("a", ALL));
+        c.stream_op(stream, StreamOp::Progress);
+        let response = WatchResponse { canceled: true, ..c.message(-1) };
+        c.deliver(stream, response);
+    })]
 }
 
 /// Compacts at a revision, and ends a watch from another revision on with this compact revision.
@@ -181,14 +127,6 @@ fn compactions() -> Vec<Steps> {
             c.history.streams[stream].messages.push((call, response.1));
             assert!(call < at);
         }),
-        valid("a compaction removes a deletion within a revision", |c| {
-            c.call(put("a", "1"));
-            watch_replaced(c, Some(3), |events| drop(events.remove(0)));
-        }),
-        refused("blackbox_watch", "a deletion within a revision is missing without a compaction", |c| {
-            c.call(put("a", "1"));
-            watch_replaced(c, None, |events| drop(events.remove(0)));
-        }),
         refused("blackbox_watch", "a deletion within a revision is missing after another compaction", |c| {
             c.call(put("a", "1"));
             watch_replaced(c, Some(2), |events| drop(events.remove(0)));
@@ -197,10 +135,6 @@ fn compactions() -> Vec<Steps> {
             c.call(put("a", "1"));
             watch_replaced(c, None, |events| drop(events.remove(0)));
             c.call(compact(3));
-        }),
-        refused("blackbox_watch", "a compaction removes the last change of a key", |c| {
-            c.call(put("a", "1"));
-            watch_replaced(c, Some(3), |events| drop(events.pop()));
         }),
         refused("blackbox_watch", "a compaction removes the deletion of another key", |c| {
             c.call(put("b", "1"));
@@ -220,13 +154,6 @@ fn compactions() -> Vec<Steps> {
             c.call(put("a", "2"));
             c.deliver_events(stream, 0, 3..=3);
             c.call(compact(3));
-        }),
-        valid("after a compaction, a previous value is missing", |c| {
-            c.call(put("a", "1"));
-            let stream = c.watch(WatchCreate { prev_kv: true, start_revision: 3, ..watch("a", ALL) });
-            c.call(put("a", "2"));
-            c.call(compact(3));
-            c.deliver_events(stream, 0, 3..=3);
         }),
     ]
 }

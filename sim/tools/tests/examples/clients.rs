@@ -32,15 +32,6 @@ fn real_time() -> Vec<Steps> {
             c.call(delete("a", ""));
             c.call(range("a"));
         }),
-        refused("blackbox_real_time", "a read misses what a watch has delivered", |c| {
-            let op = c.call(range("a"));
-            let before = c.recorded(op).result.clone();
-            let stream = c.watch(watch("a", ALL));
-            let write = c.send(put("a", "1"));
-            c.commit(write);
-            c.deliver_events(stream, 0, 2..=2);
-            c.answer(range("a"), before);
-        }),
         refused("blackbox_real_time", "a write makes a revision that a client saw before", |c| {
             c.call(put("a", "1"));
             let op = c.send(put("b", "1"));
@@ -57,23 +48,6 @@ fn real_time() -> Vec<Steps> {
 
 fn lagging_members() -> Vec<Steps> {
     vec![
-        valid("a lagging member returns an old state to a serializable read", |c| {
-            let op = c.call(local_range("a"));
-            let before = c.recorded(op).result.clone();
-            c.call(put("a", "1"));
-            c.run = 1;
-            c.answer(local_range("a"), before);
-        }),
-        refused(
-            "blackbox_local",
-            "a member returns an older state to a serializable read than before",
-            |c| {
-                let op = c.call(local_range("a"));
-                let before = c.recorded(op).result.clone();
-                c.call(put("a", "1"));
-                c.answer(local_range("a"), before);
-            },
-        ),
         refused("blackbox_local", "a serializable read misses a key", |c| {
             let op = c.call(local_range("a"));
             let before = c.recorded(op).result.clone();
@@ -342,19 +316,6 @@ fn lease_keys() -> Vec<Steps> {
         refused("blackbox_read", "a lease lacks a key, which only a later write detaches", |c| {
             change_lease(c, |_, _, keys| keys.clear());
             c.call(put("a", "1"));
-        }),
-        refused("blackbox_read", "a lease has keys that were not requested", |c| {
-            c.call(grant(5, 60));
-            c.call(put_with("a", 5));
-            changed!(c, Request::LeaseTimeToLive { id: LeaseId(5), keys: false },
-                Response::LeaseTimeToLive { keys, .. } => keys.push(bytes("a")));
-        }),
-        valid("a key is detached while the keys of a lease are collected", |c| {
-            c.call(grant(5, 60));
-            c.call(put_with("a", 5));
-            let op = c.send(time_to_live(5));
-            c.call(put("a", "1"));
-            c.respond(op);
         }),
     ]
 }

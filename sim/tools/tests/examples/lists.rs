@@ -94,7 +94,8 @@ fn times_to_live() -> Vec<Steps> {
             let op = c.send(time_to_live(5));
             c.call(put("a", "1"));
             c.respond(op);
-        }),
+        })
+        .for_clients(None),
         refused("read", "a lease lacks a key", |c| {
             change_keys(c, |keys| {
                 keys.pop();
@@ -111,7 +112,8 @@ fn times_to_live() -> Vec<Steps> {
             c.call(put_with("a", 5));
             changed!(c, Request::LeaseTimeToLive { id: LeaseId(5), keys: false },
                 Response::LeaseTimeToLive { keys, .. } => keys.push(bytes("a")));
-        }),
+        })
+        .for_clients(Some("blackbox_read")),
         refused("read", "the response contains another lease", |c| {
             c.call(grant(5, 10));
             changed!(c, time_to_live(5), Response::LeaseTimeToLive { id, .. } => *id = LeaseId(6));

@@ -52,7 +52,8 @@ fn real_time() -> Vec<Steps> {
             c.commit(op);
             c.deliver_events(stream, 0, 3..=3);
             c.answer(range("a"), before);
-        }),
+        })
+        .for_clients(Some("blackbox_real_time")),
         valid("after a timeout, a write may be missing in later reads", |c| {
             let op = c.call(range("a"));
             let before = c.recorded(op).result.clone();
@@ -75,14 +76,16 @@ fn stale_members() -> Vec<Steps> {
             c.call(put("a", "1"));
             c.run = 1;
             c.answer(local_range("a"), before);
-        }),
+        })
+        .for_clients(None),
         refused("read", "a member returns an older state to a serializable read than before", |c| {
             c.run = 1;
             let op = c.call(local_range("a"));
             let before = c.recorded(op).result.clone();
             c.call(put("a", "1"));
             c.answer(local_range("a"), before);
-        }),
+        })
+        .for_clients(Some("blackbox_local")),
         refused("read", "a member forgets a lease that it granted", |c| {
             let op = c.call(Request::LeaseLeases);
             let before = c.recorded(op).result.clone();

@@ -72,14 +72,16 @@ fn replaced_changes() -> Vec<Steps> {
             let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
             c.deliver_events(stream, 0, 3..=3);
             change_events(c, stream, |events| drop(events.remove(0)));
-        }),
+        })
+        .for_clients(None),
         refused("watch", "a deletion within a revision is missing without a compaction", |c| {
             c.call(put("a", "1"));
             c.call(replace());
             let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
             c.deliver_events(stream, 0, 3..=3);
             change_events(c, stream, |events| drop(events.remove(0)));
-        }),
+        })
+        .for_clients(Some("blackbox_watch")),
         refused("watch", "a compaction removes the last change of a key", |c| {
             c.call(put("a", "1"));
             c.call(replace());
@@ -87,7 +89,8 @@ fn replaced_changes() -> Vec<Steps> {
             let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
             c.deliver_events(stream, 0, 3..=3);
             change_events(c, stream, |events| drop(events.pop()));
-        }),
+        })
+        .for_clients(Some("blackbox_watch")),
         refused("watch", "a compaction removes the deletion of another key", |c| {
             c.call(put("a", "1"));
             c.call(put("b", "1"));
@@ -121,7 +124,8 @@ fn progress() -> Vec<Steps> {
             c.deliver_events(stream, 0, 2..=2);
             c.deliver(stream, c.message(-1));
             c.deliver(stream, c.message(0));
-        }),
+        })
+        .for_clients(None),
         refused("watch", "progress is reported without a request", |c| {
             let stream = c.watch(watch("a", ALL));
             c.deliver(stream, c.message(-1));
@@ -266,7 +270,8 @@ fn ends() -> Vec<Steps> {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=4);
             c.history.streams[stream].stays_open = true;
-        }),
+        })
+        .for_clients(None),
         refused("watch", "an open stream lacks the last event", |c| {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=3);

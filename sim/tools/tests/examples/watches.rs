@@ -12,7 +12,7 @@ use super::{Checker, Example, Steps, play, refused, valid};
 
 pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
-pub(super) const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
+const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 const INVALID_TOKEN: &str = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
 
@@ -45,7 +45,8 @@ fn events() -> Vec<Steps> {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=2);
             c.deliver_events(stream, 0, 3..=4);
-        }),
+        })
+        .for_clients(None),
         refused("watch", "an event is missing", |c| {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 3..=4);
@@ -149,7 +150,8 @@ fn messages() -> Vec<Steps> {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=4);
             c.last_message(stream).cancel_reason = COMPACTED;
-        }),
+        })
+        .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a message has a compact revision, but does not cancel its watch", |c| {
             let stream = watched_puts(c);
             c.deliver_events(stream, 0, 2..=4);
@@ -208,7 +210,8 @@ fn previous_values() -> Vec<Steps> {
             c.call(put("a", "2"));
             c.call(compact(3));
             c.deliver_events(stream, 0, 3..=3);
-        }),
+        })
+        .for_clients(None),
     ]
 }
 
@@ -265,7 +268,8 @@ fn refusals() -> Vec<Steps> {
         valid("a watch with a negative revision or an empty range is refused", |c| {
             refuse(c, WatchCreate { start_revision: -1, ..watch("a", ALL) }, COMPACTED);
             refuse(c, watch("b", "a"), EMPTY_RANGE);
-        }),
+        })
+        .for_clients(None),
         refused("watch", "a watch with a negative revision is created", |c| {
             c.watch(WatchCreate { start_revision: -1, ..watch("a", ALL) });
         }),
@@ -292,11 +296,13 @@ fn refusals() -> Vec<Steps> {
         refused("watch", "a refused watch has an id", |c| {
             let stream = refuse(c, watch("b", "a"), EMPTY_RANGE);
             c.last_message(stream).watch_id = WatchId(0);
-        }),
+        })
+        .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a refused watch has a compact revision", |c| {
             let stream = refuse(c, watch("b", "a"), EMPTY_RANGE);
             c.last_message(stream).compact_revision = 1;
-        }),
+        })
+        .for_clients(Some("blackbox_watch_order")),
     ]
 }
 
@@ -315,7 +321,8 @@ fn ids() -> Vec<Steps> {
         refused("watch", "a watch has another id than requested", |c| {
             let stream = c.open();
             c.create(stream, with_id(1), 2);
-        }),
+        })
+        .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a member chooses another id than the next free one", |c| {
             let stream = c.open();
             c.create(stream, watch("a", ALL), 99);
@@ -379,7 +386,8 @@ fn canceled() -> Vec<Steps> {
             let stream = c.watch(watch("a", ALL));
             c.stream_op(stream, StreamOp::Cancel { watch_id: WatchId(5) });
             cancel(c, stream, 0);
-        }),
+        })
+        .for_clients(None),
         refused("watch", "a watch is canceled without a request", |c| {
             let stream = c.watch(watch("a", ALL));
             let response = WatchResponse { canceled: true, ..c.message(0) };
