@@ -84,10 +84,12 @@ fn settled() -> World {
     world
 }
 
-/// The leader, and another member.
-fn pair(world: &World) -> (usize, usize) {
-    let leader = world.checks.leader().expect("the cluster has settled");
-    (leader, (leader + 1) % 3)
+fn leader(world: &World) -> usize {
+    world.checks.leader().expect("the cluster has settled")
+}
+
+fn follower(world: &World) -> usize {
+    (leader(world) + 1) % 3
 }
 
 /// The last entry of all logs.

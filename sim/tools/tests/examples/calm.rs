@@ -23,8 +23,7 @@ fn calm_cluster() -> ModelCluster {
 }
 
 fn elect_again(c: &mut ModelCluster) {
-    c.term += 1;
-    c.elect(0);
+    c.elect_next(0);
     c.entry(ModelCommand::Nothing);
 }
 
@@ -50,11 +49,9 @@ fn service() -> Vec<Steps> {
         refused("calm_service", "a modest read takes three seconds", |c| respond_after(c, range("a"), 3.0)),
         valid("a hash takes three seconds", |c| respond_after(c, Request::Hash, 3.0)),
         refused("calm_service", "a modest put is refused", |c| {
-            c.answer(put("a", "v"), Err(Status::TooManyRequests));
+            c.refuse(put("a", "v"), Status::TooManyRequests);
         }),
-        refused("calm_service", "a modest put times out", |c| {
-            c.answer(put("a", "v"), Err(Status::Timeout));
-        }),
+        refused("calm_service", "a modest put times out", |c| c.refuse(put("a", "v"), Status::Timeout)),
     ]
 }
 

@@ -1,19 +1,15 @@
 //! Watch streams, as their clients see them: `blackbox/watch.rs`.
 
 use holdfast_core::base::WatchId;
-use holdfast_core::boundary::{Event, EventKind, StreamOp, WatchCreate, WatchResponse};
+use holdfast_core::boundary::{EventKind, StreamOp, WatchCreate};
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::watches::{change_events, replace, watched_puts};
+use super::watches::{change_events, compacted, watch_replaced, watched_puts};
 use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
-    play(
-        Checker::Clients,
-        || ModelCluster::new(1),
-        [events(), wrong_events(), messages(), created(), progress(), compactions()],
-    )
+    play(Checker::Clients, || ModelCluster::new(1), [events(), messages(), compactions()])
 }
 
 fn events() -> Vec<Steps> {
@@ -32,11 +28,6 @@ fn events() -> Vec<Steps> {
             c.call(put("b", "1"));
             c.deliver_events(stream, 0, 3..=3);
         }),
-    ]
-}
-
-fn wrong_events() -> Vec<Steps> {
-    vec![
         refused("blackbox_watch", "a deletion is delivered as a put", |c| {
             let stream = watched_puts(c);
             c.call(delete("a", ""));
@@ -51,15 +42,11 @@ fn wrong_events() -> Vec<Steps> {
 }
 
 fn messages() -> Vec<Steps> {
-    vec![refused("blackbox_watch_order", "a watch that does not exist is canceled", |c| {
-        let stream = c.watch(watch("a", ALL));
-        let response = WatchResponse { canceled: true, ..c.message(1) };
-        c.deliver(stream, response);
-    })]
-}
-
-fn created() -> Vec<Steps> {
     vec![
+        refused("blackbox_watch_order", "a watch that does not exist is canceled", |c| {
+            let stream = c.watch(watch("a", ALL));
+            c.deliver_cancel(stream, 1);
+        }),
         refused("blackbox_watch_order", "a new watch has a negative id", |c| {
             let stream = c.open();
             c.create(stream, watch("a", ALL), -2);
@@ -69,58 +56,30 @@ fn created() -> Vec<Steps> {
             c.stream_op(stream, StreamOp::Progress);
             c.deliver_events(stream, -1, 2..=4);
         }),
+        refused("blackbox_watch_order", "a watch without an id is canceled", |c| {
+            let stream = c.watch(watch("a", ALL));
+            c.stream_op(stream, StreamOp::Progress);
+            c.deliver_cancel(stream, -1);
+        }),
     ]
-}
-
-fn progress() -> Vec<Steps> {
-    vec![refused("blackbox_watch_order", "a watch without an id is canceled", |c| {
-        let stream = c.watch(watch("a", ALL));
-        c.stream_op(stream, StreamOp::Progress);
-        let response = WatchResponse { canceled: true, ..c.message(-1) };
-        c.deliver(stream, response);
-    })]
-}
-
-/// Compacts at a revision, and ends a watch from another revision on with this compact revision.
-fn compacted(c: &mut ModelCluster, at: i64, start_revision: i64, compact_revision: i64) -> usize {
-    for value in ["1", "2", "3"] {
-        c.call(put("a", value));
-    }
-    c.call(compact(at));
-    let stream = c.watch(WatchCreate { start_revision, ..watch("a", ALL) });
-    let response = WatchResponse { canceled: true, compact_revision, revision: 0, ..c.message(0) };
-    c.deliver(stream, response);
-    stream
-}
-
-/// Replaces all keys at revision 3, and compacts at another one. A watch receives the changes of revision 3, except for
-/// one.
-fn watch_replaced(c: &mut ModelCluster, compact_revision: Option<i64>, remove: fn(&mut Vec<Event>)) {
-    c.call(replace());
-    if let Some(revision) = compact_revision {
-        c.call(compact(revision));
-    }
-    let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
-    c.deliver_events(stream, 0, 3..=3);
-    change_events(c, stream, remove);
 }
 
 fn compactions() -> Vec<Steps> {
     vec![
         valid("a watch ends because of a compaction, and its client cancels it", |c| {
-            let stream = compacted(c, 3, 1, 3);
+            let stream = compacted(c, 1);
             c.stream_op(stream, StreamOp::Cancel { watch_id: WatchId(0) });
-            let response = WatchResponse { canceled: true, ..c.message(0) };
-            c.deliver(stream, response);
+            c.deliver_cancel(stream, 0);
         }),
         refused("blackbox_watch_order", "a watch ends because of a compaction that was not requested", |c| {
-            compacted(c, 3, 1, 2);
+            let stream = compacted(c, 1);
+            c.last_message(stream).compact_revision = 2;
         }),
         refused("blackbox_watch_order", "a watch ends although its revision is not compacted", |c| {
-            compacted(c, 3, 3, 3);
+            compacted(c, 3);
         }),
         refused("blackbox_watch_order", "a watch ends because of a later compaction", |c| {
-            let stream = compacted(c, 3, 1, 3);
+            let stream = compacted(c, 1);
             let response = c.history.streams[stream].messages.pop().expect("just added");
             let call = c.history.ops[3].call;
             let at = response.0;

@@ -3,6 +3,7 @@
 use holdfast_core::base::LeaseId;
 use holdfast_core::request::{Request, RequestOp, Response};
 use holdfast_core::status::Status;
+use holdfast_sim::oracle::model::ModelCommand;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
@@ -34,8 +35,7 @@ fn real_time() -> Vec<Steps> {
         }),
         refused("blackbox_real_time", "a write makes a revision that a client saw before", |c| {
             c.call(put("a", "1"));
-            let op = c.send(put("b", "1"));
-            c.commit(op);
+            let op = c.send_and_commit(put("b", "1"));
             c.call(range("b"));
             c.respond(op);
             let late = c.moment();
@@ -49,8 +49,7 @@ fn real_time() -> Vec<Steps> {
 fn lagging_members() -> Vec<Steps> {
     vec![
         refused("blackbox_local", "a serializable read misses a key", |c| {
-            let op = c.call(local_range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(local_range("a"));
             c.call(put("a", "1"));
             let op = c.answer(local_range("a"), before);
             c.header(op).revision = 2;
@@ -122,33 +121,33 @@ fn revisions() -> Vec<Steps> {
 fn refusals() -> Vec<Steps> {
     vec![
         valid("malformed requests are refused, and overloaded members refuse others", |c| {
-            c.answer(put("", "1"), Err(Status::EmptyKey));
-            c.answer(put("", "1"), Err(Status::TooManyRequests));
-            c.answer(put("a", "1"), Err(Status::TooManyRequests));
-            c.answer(put("a", "1"), Err(Status::NotSupportedForLearner));
+            c.refuse(put("", "1"), Status::EmptyKey);
+            c.refuse(put("", "1"), Status::TooManyRequests);
+            c.refuse(put("a", "1"), Status::TooManyRequests);
+            c.refuse(put("a", "1"), Status::NotSupportedForLearner);
         }),
         refused("blackbox_read", "a serializable read is refused for no reason", |c| {
-            c.answer(local_range("a"), Err(Status::Compacted));
+            c.refuse(local_range("a"), Status::Compacted);
         }),
         refused("blackbox_read", "a hash of a revision is refused for no reason", |c| {
-            c.answer(Request::HashKv { revision: 1 }, Err(Status::KeyNotFound));
+            c.refuse(Request::HashKv { revision: 1 }, Status::KeyNotFound);
         }),
         refused("blackbox_read", "the list of members is refused for no reason", |c| {
-            c.answer(Request::MemberList { linearizable: true }, Err(Status::FutureRev));
+            c.refuse(Request::MemberList { linearizable: true }, Status::FutureRev);
         }),
         valid("a hash of a later revision is refused", |c| {
-            c.answer(Request::HashKv { revision: 5 }, Err(Status::FutureRev));
+            c.refuse(Request::HashKv { revision: 5 }, Status::FutureRev);
         }),
         refused("blackbox_form", "a deletion is refused for missing space", |c| {
             c.history.bounds.has_quota = true;
-            c.answer(delete("a", ""), Err(Status::NoSpace));
+            c.refuse(delete("a", ""), Status::NoSpace);
         }),
         refused("blackbox_lease", "a put is refused because its lease does not exist, but it does", |c| {
             c.call(grant(5, 60));
-            c.answer(put_with("a", 5), Err(Status::LeaseNotFound));
+            c.refuse(put_with("a", 5), Status::LeaseNotFound);
         }),
         refused("blackbox_read", "a read is refused for no reason", |c| {
-            c.answer(range("a"), Err(Status::Compacted));
+            c.refuse(range("a"), Status::Compacted);
         }),
         valid("a read of a compacted revision is refused", |c| {
             c.call(put("a", "1"));
@@ -162,44 +161,35 @@ fn refusals() -> Vec<Steps> {
 fn unanswered() -> Vec<Steps> {
     vec![
         valid("a write without a response took effect, another did not", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
+            c.send_and_commit(put("a", "1"));
             c.send(put("a", "2"));
             c.call(range("a"));
         }),
         valid("a write took effect although it timed out", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::Timeout));
+            c.commit_and_refuse(put("a", "1"), Status::Timeout);
             c.call(range("a"));
         }),
         refused("blackbox_unexplained_revision", "a write took effect although it was refused", |c| {
             c.history.bounds.has_quota = true;
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::NoSpace));
+            c.commit_and_refuse(put("a", "1"), Status::NoSpace);
             c.call(range("a"));
         }),
         refused("blackbox_unexplained_revision", "an overloaded member carried out a write", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::TooManyRequests));
+            c.commit_and_refuse(put("a", "1"), Status::TooManyRequests);
             c.call(range("a"));
         }),
         refused(
             "blackbox_unexplained_revision",
             "a write without a response took effect before it was sent",
             |c| {
-                let op = c.send(put("a", "1"));
-                c.commit(op);
+                let op = c.send_and_commit(put("a", "1"));
                 c.call(range("a"));
                 let late = c.moment();
                 c.history.ops[op].call = late;
             },
         ),
         valid("a grant without a response is needed by a later transaction", |c| {
-            let op = c.send(grant(5, 60));
-            c.commit(op);
+            c.send_and_commit(grant(5, 60));
             let Request::Put(put) = put_with("a", 5) else { return };
             c.call(txn(vec![RequestOp::Put(put)]));
             c.call(range("a"));
@@ -207,15 +197,13 @@ fn unanswered() -> Vec<Steps> {
         valid("a revoke without a response deletes a key", |c| {
             c.call(grant(5, 60));
             c.call(put_with("a", 5));
-            let op = c.send(revoke(5));
-            c.commit(op);
+            c.send_and_commit(revoke(5));
             c.call(range("a"));
         }),
         valid("a compaction without a response took effect", |c| {
             c.call(put("a", "1"));
             c.call(put("a", "2"));
-            let op = c.send(compact(3));
-            c.commit(op);
+            c.send_and_commit(compact(3));
             c.call(range_at("a", 2));
         }),
     ]
@@ -240,8 +228,7 @@ fn leases() -> Vec<Steps> {
         }),
         refused("blackbox_lease", "a revoked lease is renewed", |c| {
             c.call(grant(5, 10));
-            let op = c.call(keep_alive(5));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(keep_alive(5));
             c.call(revoke(5));
             c.answer(keep_alive(5), before);
         }),
@@ -255,14 +242,14 @@ fn lease_times() -> Vec<Steps> {
             c.call(grant(5, 10));
             c.call(put_with("a", 5));
             c.wait(10.0);
-            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.entry(ModelCommand::Request(revoke(5)));
             c.call(range("a"));
         }),
         refused("blackbox_lease", "a key disappears before the TTL of its lease has passed", |c| {
             c.call(grant(5, 10));
             c.call(put_with("a", 5));
             c.wait(9.0);
-            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.entry(ModelCommand::Request(revoke(5)));
             c.call(range("a"));
         }),
         refused("blackbox_lease", "a key disappears before the TTL has passed since the last renewal", |c| {
@@ -271,12 +258,12 @@ fn lease_times() -> Vec<Steps> {
             c.wait(9.0);
             c.call(keep_alive(5));
             c.wait(9.0);
-            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.entry(ModelCommand::Request(revoke(5)));
             c.call(range("a"));
         }),
         refused("blackbox_lease", "a lease without keys is gone before its TTL has passed", |c| {
             c.call(grant(5, 10));
-            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.entry(ModelCommand::Request(revoke(5)));
             c.call(keep_alive(5));
         }),
         valid("a shorter lease with the same id expires", |c| {
@@ -285,7 +272,7 @@ fn lease_times() -> Vec<Steps> {
             c.call(grant(5, 2));
             c.call(put_with("a", 5));
             c.wait(2.0);
-            c.entry(holdfast_sim::oracle::model::ModelCommand::Request(revoke(5)));
+            c.entry(ModelCommand::Request(revoke(5)));
             c.call(range("a"));
         }),
     ]

@@ -23,6 +23,8 @@ use holdfast_sim::oracle::auth::EntryUser;
 use holdfast_sim::oracle::members::{Change, change_of};
 use holdfast_sim::oracle::model::{Model, ModelCommand};
 
+use super::requests::{compact, put, users};
+
 const SECOND_NS: u64 = 1_000_000_000;
 /// Distance between two moments, so that others fit between them.
 const STRIDE: u64 = 16;
@@ -99,7 +101,7 @@ impl ModelCluster {
     }
 
     pub fn add_users(&mut self) {
-        for request in super::requests::users() {
+        for request in users() {
             self.call(request);
         }
         self.credentials = Credentials::Certificate("root".to_owned());
@@ -120,6 +122,12 @@ impl ModelCluster {
         let term = self.term;
         let member = self.history.ids[member];
         self.history.leaderships.push(Leadership { at, term, member, run });
+    }
+
+    /// A member becomes leader of the next term.
+    pub fn elect_next(&mut self, member: usize) {
+        self.term += 1;
+        self.elect(member);
     }
 
     /// A member publishes its name.
@@ -278,6 +286,38 @@ impl ModelCluster {
         }
         self.respond(op);
         op
+    }
+
+    /// A client sends a request and receives the correct response. Returns that, for an example that repeats it.
+    pub fn result_of(&mut self, request: Request) -> Result<Response, Status> {
+        let op = self.call(request);
+        self.recorded(op).result.clone()
+    }
+
+    /// A client sends a request, whose entry is committed. There is no response yet.
+    pub fn send_and_commit(&mut self, request: Request) -> usize {
+        let op = self.send(request);
+        self.commit(op);
+        op
+    }
+
+    /// A client sends a request and receives this error, although its entry is committed.
+    pub fn commit_and_refuse(&mut self, request: Request, status: Status) {
+        let op = self.send_and_commit(request);
+        self.respond_with(op, Err(status));
+    }
+
+    /// A client sends a request and receives this error. It has no entry.
+    pub fn refuse(&mut self, request: Request, status: Status) {
+        self.answer(request, Err(status));
+    }
+
+    /// Puts the key a at the revisions 2 to 4, and compacts at this one.
+    pub fn put_and_compact(&mut self, revision: i64) {
+        for value in ["1", "2", "3"] {
+            self.call(put("a", value));
+        }
+        self.call(compact(revision));
     }
 
     /// A client sends a request and receives the correct response with a change.
@@ -488,6 +528,17 @@ impl ModelCluster {
         let at = self.moment();
         let applied = self.history.log.len() as u64;
         self.history.streams[stream].messages.push((at, StreamMessage::Delivered(response, applied)));
+    }
+
+    /// The member cancels a watch without a reason.
+    pub fn deliver_cancel(&mut self, stream: usize, id: i64) {
+        self.deliver(stream, WatchResponse { canceled: true, ..self.message(id) });
+    }
+
+    /// The member ends a watch because of a compaction at this revision.
+    pub fn deliver_compaction(&mut self, stream: usize, id: i64, compact_revision: i64) {
+        let response = WatchResponse { canceled: true, compact_revision, revision: 0, ..self.message(id) };
+        self.deliver(stream, response);
     }
 
     /// Delivers all changes of these revisions to a watch, without previous values.

@@ -68,7 +68,7 @@ fn keep_alives() -> Vec<Steps> {
             c.in_later_term(keep_alive(5));
         }),
         refused("read", "a renewal is refused for no reason", |c| {
-            c.answer(keep_alive(5), Err(Status::LeaseNotFound));
+            c.refuse(keep_alive(5), Status::LeaseNotFound);
         }),
     ]
 }
@@ -127,8 +127,7 @@ fn times_to_live() -> Vec<Steps> {
             c.in_later_term(time_to_live(5));
         }),
         refused("read", "a lease that exists is not found", |c| {
-            let op = c.call(time_to_live(5));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(time_to_live(5));
             c.call(grant(5, 10));
             c.answer(time_to_live(5), before);
         }),

@@ -63,13 +63,11 @@ fn changes() -> Vec<Steps> {
             c.answer(remove(3), c.predicted(entry));
         }),
         refused("members", "two acknowledged changes have one entry", |c| {
-            let op = c.call(update(2, URL));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(update(2, URL));
             c.answer(update(2, URL), result);
         }),
         refused("members", "the entry contains another change than its request", |c| {
-            let op = c.send(update(2, URL));
-            c.commit(op);
+            let op = c.send_and_commit(update(2, URL));
             c.history.ops[op].request = update(3, URL);
         }),
         refused("members", "the member responds before it has applied the change", |c| {
@@ -89,23 +87,16 @@ fn changes() -> Vec<Steps> {
 fn unanswered() -> Vec<Steps> {
     vec![
         valid("a change without a response took effect", |c| {
-            let op = c.send(remove(3));
-            c.commit(op);
+            c.send_and_commit(remove(3));
         }),
         valid("after a timeout, a change may have taken effect", |c| {
-            let op = c.send(remove(3));
-            c.commit(op);
-            c.respond_with(op, Err(Status::Timeout));
+            c.commit_and_refuse(remove(3), Status::Timeout);
         }),
         refused("members", "a change took effect although it was refused", |c| {
-            let op = c.send(remove(3));
-            c.commit(op);
-            c.respond_with(op, Err(Status::Unhealthy));
+            c.commit_and_refuse(remove(3), Status::Unhealthy);
         }),
         refused("members", "a change took effect although the request is malformed", |c| {
-            let op = c.send(update(2, "http://two"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::MemberBadUrls));
+            c.commit_and_refuse(update(2, "http://two"), Status::MemberBadUrls);
         }),
     ]
 }
@@ -150,22 +141,26 @@ fn promotions() -> Vec<Steps> {
             changed!(c, promote(id), Response::MemberPromote { members, .. } => members.pop());
         }),
         refused("members", "an initial member is not found", |c| {
-            c.answer(promote(MemberId(2)), Err(Status::MemberNotFound));
+            c.refuse(promote(MemberId(2)), Status::MemberNotFound);
         }),
         valid("a learner is not ready, or does not exist", |c| {
             let id = learner(c);
-            c.answer(promote(id), Err(Status::LearnerNotReady));
-            c.answer(promote(MemberId(99)), Err(Status::MemberNotFound));
+            c.refuse(promote(id), Status::LearnerNotReady);
+            c.refuse(promote(MemberId(99)), Status::MemberNotFound);
         }),
     ]
+}
+
+fn add_two_voters(c: &mut ModelCluster) {
+    c.call(add("http://d:2380", false));
+    c.call(add("http://e:2380", false));
 }
 
 /// With the strict check, a voter is added only if enough voters have started. A new voter has not.
 fn strict_checks() -> Vec<Steps> {
     vec![
         refused("strict", "a voter is removed although too few others have started", |c| {
-            c.call(add("http://d:2380", false));
-            c.call(add("http://e:2380", false));
+            add_two_voters(c);
             c.call(remove(1));
         }),
         refused("strict", "a voter is added although too few others have started", |c| {
@@ -175,24 +170,21 @@ fn strict_checks() -> Vec<Steps> {
         }),
         valid("without the strict check, any voter may be removed", |c| {
             c.history.bounds.strict_reconfig = false;
-            c.call(add("http://d:2380", false));
-            c.call(add("http://e:2380", false));
+            add_two_voters(c);
             c.call(remove(1));
         }),
         valid("the strict check refuses a removal", |c| {
-            c.call(add("http://d:2380", false));
-            c.call(add("http://e:2380", false));
-            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+            add_two_voters(c);
+            c.refuse(remove(1), Status::MemberNotEnoughStarted);
         }),
         refused("members", "the strict check refuses a removal although all voters have started", |c| {
             c.call(range("a"));
-            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+            c.refuse(remove(1), Status::MemberNotEnoughStarted);
         }),
         refused("members", "the strict check refuses a removal although it is off", |c| {
             c.history.bounds.strict_reconfig = false;
-            c.call(add("http://d:2380", false));
-            c.call(add("http://e:2380", false));
-            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+            add_two_voters(c);
+            c.refuse(remove(1), Status::MemberNotEnoughStarted);
         }),
         refused("members", "a removal is refused for voters that started before the request", |c| {
             c.call(add("http://d:2380", false));
@@ -201,28 +193,25 @@ fn strict_checks() -> Vec<Steps> {
             let id = member.id;
             c.publish(id);
             c.call(range("a"));
-            c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
+            c.refuse(remove(1), Status::MemberNotEnoughStarted);
         }),
         refused("members", "a removal is refused for voters that its member does not know yet", |c| {
             c.run = 1;
             c.call(range("a"));
             let applied = c.history.log.len() as u64;
             c.run = 0;
-            c.call(add("http://d:2380", false));
-            c.call(add("http://e:2380", false));
+            add_two_voters(c);
             c.run = 1;
             let op = c.answer(remove(1), Err(Status::MemberNotEnoughStarted));
             c.recorded(op).applied = applied;
         }),
-        valid("voters are disconnected", |c| {
-            c.answer(remove(1), Err(Status::Unhealthy));
-        }),
+        valid("voters are disconnected", |c| c.refuse(remove(1), Status::Unhealthy)),
         refused("members", "voters are disconnected, but the strict check is off", |c| {
             c.history.bounds.strict_reconfig = false;
-            c.answer(remove(1), Err(Status::Unhealthy));
+            c.refuse(remove(1), Status::Unhealthy);
         }),
         refused("members", "an update is refused for disconnected voters", |c| {
-            c.answer(update(2, URL), Err(Status::Unhealthy));
+            c.refuse(update(2, URL), Status::Unhealthy);
         }),
     ]
 }
@@ -231,32 +220,27 @@ fn refusals() -> Vec<Steps> {
     vec![
         valid("a peer URL is malformed", |c| {
             for url in ["two:2380", "http://two", "http://two:2380/x", "http://a:b:c"] {
-                c.answer(update(2, url), Err(Status::MemberBadUrls));
+                c.refuse(update(2, url), Status::MemberBadUrls);
             }
-            c.answer(
-                Request::MemberUpdate { id: MemberId(2), peer_urls: vec![] },
-                Err(Status::MemberBadUrls),
-            );
+            c.refuse(Request::MemberUpdate { id: MemberId(2), peer_urls: vec![] }, Status::MemberBadUrls);
         }),
         refused("members", "a right peer URL is refused", |c| {
-            c.answer(update(2, URL), Err(Status::MemberBadUrls));
+            c.refuse(update(2, URL), Status::MemberBadUrls);
         }),
         refused("members", "a malformed peer URL is refused for disconnected voters", |c| {
-            c.answer(add("http://two", false), Err(Status::Unhealthy));
+            c.refuse(add("http://two", false), Status::Unhealthy);
         }),
         refused(
             "members",
             "a member that does not exist is not found, but the log does not have the request",
             |c| {
-                c.answer(remove(99), Err(Status::MemberNotFound));
+                c.refuse(remove(99), Status::MemberNotFound);
             },
         ),
         refused("members", "a removal is refused because a learner is not ready", |c| {
-            c.answer(remove(3), Err(Status::LearnerNotReady));
+            c.refuse(remove(3), Status::LearnerNotReady);
         }),
-        refused("members", "a change is refused for missing space", |c| {
-            c.answer(remove(3), Err(Status::NoSpace));
-        }),
+        refused("members", "a change is refused for missing space", |c| c.refuse(remove(3), Status::NoSpace)),
     ]
 }
 
@@ -268,8 +252,7 @@ fn transfers() -> Vec<Steps> {
     vec![
         valid("leadership is transferred", |c| {
             let op = c.send(transfer(2));
-            c.term = 2;
-            c.elect(1);
+            c.elect_next(1);
             c.respond(op);
         }),
         refused("handover", "no other member became leader", |c| {
@@ -277,21 +260,17 @@ fn transfers() -> Vec<Steps> {
         }),
         refused("handover", "another member became leader", |c| {
             let op = c.send(transfer(2));
-            c.term = 2;
-            c.elect(2);
+            c.elect_next(2);
             c.respond(op);
         }),
         refused("handover", "the target led only in an earlier term", |c| {
-            c.term = 2;
-            c.elect(1);
-            c.term = 3;
-            c.elect(0);
+            c.elect_next(1);
+            c.elect_next(0);
             c.call(transfer(2));
         }),
         refused("handover", "the target became leader after the response", |c| {
             c.call(transfer(2));
-            c.term = 2;
-            c.elect(1);
+            c.elect_next(1);
         }),
         valid("the target leads already", |c| {
             c.call(transfer(1));
@@ -299,37 +278,34 @@ fn transfers() -> Vec<Steps> {
         valid("the target becomes leader in the turn of its own response", |c| {
             c.run = 1;
             let op = c.call(transfer(2));
-            c.term = 2;
-            c.elect(1);
+            c.elect_next(1);
             let turn = c.history.ops[op].response.as_ref().map_or(0, |response| response.at.turn);
             c.history.leaderships.last_mut().expect("just elected").at.turn = turn;
         }),
         refused("handover", "the target becomes leader in a later turn than the response", |c| {
             c.run = 1;
             c.call(transfer(2));
-            c.term = 2;
-            c.elect(1);
+            c.elect_next(1);
         }),
         refused("handover", "the target becomes leader in a turn of its own, after the response", |c| {
             let op = c.call(transfer(2));
-            c.term = 2;
-            c.elect(1);
+            c.elect_next(1);
             let turn = c.history.ops[op].response.as_ref().map_or(0, |response| response.at.turn);
             c.history.leaderships.last_mut().expect("just elected").at.turn = turn;
         }),
         valid("the target is a learner", |c| {
             let id = learner(c);
-            c.answer(Request::MoveLeader { target: id }, Err(Status::BadLeaderTransferee));
+            c.refuse(Request::MoveLeader { target: id }, Status::BadLeaderTransferee);
         }),
         refused("handover", "a voter is refused as the target", |c| {
-            c.answer(transfer(2), Err(Status::BadLeaderTransferee));
+            c.refuse(transfer(2), Status::BadLeaderTransferee);
         }),
         refused("handover", "a transfer is refused for no reason", |c| {
-            c.answer(transfer(2), Err(Status::KeyNotFound));
+            c.refuse(transfer(2), Status::KeyNotFound);
         }),
         valid("a transfer is refused by a member without a leader", |c| {
-            c.answer(transfer(2), Err(Status::Unhealthy));
-            c.answer(transfer(2), Err(Status::NoLeader));
+            c.refuse(transfer(2), Status::Unhealthy);
+            c.refuse(transfer(2), Status::NoLeader);
         }),
     ]
 }

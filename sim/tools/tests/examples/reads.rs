@@ -31,32 +31,27 @@ fn real_time() -> Vec<Steps> {
             c.respond_from(op, early);
         }),
         refused("real_time", "a write without a response precedes one that was acknowledged earlier", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
+            let op = c.send_and_commit(put("a", "1"));
             c.call(put("b", "1"));
             c.history.ops[op].call = c.moment();
         }),
         refused("read", "a read misses an acknowledged write", |c| {
-            let op = c.call(range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(range("a"));
             c.call(put("a", "1"));
             c.answer(range("a"), before);
         })
         .for_clients(Some("blackbox_real_time")),
         refused("read", "a read misses what a watch has delivered", |c| {
             c.call(put("a", "1"));
-            let op = c.call(range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(range("a"));
             let stream = c.watch(watch("a", ALL));
-            let op = c.send(put("a", "2"));
-            c.commit(op);
+            c.send_and_commit(put("a", "2"));
             c.deliver_events(stream, 0, 3..=3);
             c.answer(range("a"), before);
         })
         .for_clients(Some("blackbox_real_time")),
         valid("after a timeout, a write may be missing in later reads", |c| {
-            let op = c.call(range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(range("a"));
             let write = c.send(put("a", "1"));
             c.respond_with(write, Err(Status::Timeout));
             c.answer(range("a"), before);
@@ -70,8 +65,7 @@ fn stale_members() -> Vec<Steps> {
     vec![
         valid("a lagging member returns an old state to a serializable read", |c| {
             c.run = 1;
-            let op = c.call(local_range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(local_range("a"));
             c.run = 0;
             c.call(put("a", "1"));
             c.run = 1;
@@ -80,22 +74,19 @@ fn stale_members() -> Vec<Steps> {
         .for_clients(None),
         refused("read", "a member returns an older state to a serializable read than before", |c| {
             c.run = 1;
-            let op = c.call(local_range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(local_range("a"));
             c.call(put("a", "1"));
             c.answer(local_range("a"), before);
         })
         .for_clients(Some("blackbox_local")),
         refused("read", "a member forgets a lease that it granted", |c| {
-            let op = c.call(Request::LeaseLeases);
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(Request::LeaseLeases);
             c.call(grant(5, 10));
             c.answer(Request::LeaseLeases, before);
         }),
         refused("read", "a lagging member returns an old state to a transaction", |c| {
             c.run = 1;
-            let op = c.call(read_txn(false));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(read_txn(false));
             c.run = 0;
             c.call(put("a", "1"));
             c.run = 1;
@@ -103,8 +94,7 @@ fn stale_members() -> Vec<Steps> {
         }),
         valid("a lagging member returns an old state to a serializable transaction", |c| {
             c.run = 1;
-            let op = c.call(read_txn(true));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(read_txn(true));
             c.run = 0;
             c.call(put("a", "1"));
             c.run = 1;
@@ -112,8 +102,7 @@ fn stale_members() -> Vec<Steps> {
         }),
         valid("a lagging member forwards the leader's response about a lease", |c| {
             c.run = 1;
-            let op = c.call(local_range("a"));
-            let before = c.recorded(op).result.clone();
+            let before = c.result_of(local_range("a"));
             c.run = 0;
             c.call(put("a", "1"));
             c.call(grant(5, 10));
@@ -135,56 +124,50 @@ fn stale_members() -> Vec<Steps> {
 /// Requests that must be refused by their form.
 fn malformed() -> Vec<Steps> {
     vec![
-        valid("a put without a key is refused", |c| {
-            c.answer(put("", "1"), Err(Status::EmptyKey));
-        }),
+        valid("a put without a key is refused", |c| c.refuse(put("", "1"), Status::EmptyKey)),
         refused("refusal", "a put without a key is refused for another reason", |c| {
-            c.answer(put("", "1"), Err(Status::KeyNotFound));
+            c.refuse(put("", "1"), Status::KeyNotFound);
         })
         .for_clients(Some("blackbox_form")),
         refused("refusal", "a put without a key is refused for missing permission", |c| {
-            c.answer(put("", "1"), Err(Status::PermissionDenied));
+            c.refuse(put("", "1"), Status::PermissionDenied);
         }),
         refused("refusal", "a put without a key is refused for missing space, but there is no quota", |c| {
-            c.answer(put("", "1"), Err(Status::NoSpace));
+            c.refuse(put("", "1"), Status::NoSpace);
         }),
         valid("a put without a key is refused for missing space", |c| {
             c.history.bounds.has_quota = true;
-            c.answer(put("", "1"), Err(Status::NoSpace));
+            c.refuse(put("", "1"), Status::NoSpace);
         }),
         refused("refusal", "a TTL that is too large is refused for another reason", |c| {
             let request = Request::LeaseGrant(LeaseGrantRequest { ttl: 1 << 40, ..Default::default() });
-            c.answer(request, Err(Status::KeyNotFound));
+            c.refuse(request, Status::KeyNotFound);
         }),
         refused("permission", "a TTL that is too large is refused for missing permission", |c| {
             let request = Request::LeaseGrant(LeaseGrantRequest { ttl: 1 << 40, ..Default::default() });
-            c.answer(request, Err(Status::UserEmpty));
+            c.refuse(request, Status::UserEmpty);
         }),
     ]
 }
 
 fn refusals() -> Vec<Steps> {
     vec![
-        valid("an overloaded member refuses a read", |c| {
-            c.answer(range("a"), Err(Status::TooManyRequests));
-        }),
-        refused("read", "a read is refused for no reason", |c| {
-            c.answer(range("a"), Err(Status::KeyNotFound));
-        }),
+        valid("an overloaded member refuses a read", |c| c.refuse(range("a"), Status::TooManyRequests)),
+        refused("read", "a read is refused for no reason", |c| c.refuse(range("a"), Status::KeyNotFound)),
         refused("read", "a compacted revision is refused as a later one", |c| {
-            compacted(c);
-            c.answer(range_at("a", 2), Err(Status::FutureRev));
+            c.put_and_compact(3);
+            c.refuse(range_at("a", 2), Status::FutureRev);
         }),
         refused("read", "a read is refused for missing space", |c| {
             c.history.bounds.has_quota = true;
-            c.answer(range("a"), Err(Status::NoSpace));
+            c.refuse(range("a"), Status::NoSpace);
         }),
         refused("read", "a put is refused for missing space, but there is no quota", |c| {
-            c.answer(put("a", "1"), Err(Status::NoSpace));
+            c.refuse(put("a", "1"), Status::NoSpace);
         })
         .for_clients(Some("blackbox_form")),
         refused("permission", "a read is refused for missing permission without users", |c| {
-            c.answer(range("a"), Err(Status::PermissionDenied));
+            c.refuse(range("a"), Status::PermissionDenied);
         }),
     ]
 }
@@ -232,59 +215,49 @@ fn responses() -> Vec<Steps> {
             c.call(grant(5, 10));
             changed!(c, Request::LeaseLeases, Response::LeaseLeases { ids, .. } => ids.clear());
         }),
-        refused("read", "a defragmentation fails", |c| {
-            c.answer(Request::Defragment, Err(Status::KeyNotFound));
-        }),
+        refused("read", "a defragmentation fails", |c| c.refuse(Request::Defragment, Status::KeyNotFound)),
     ]
-}
-
-/// Compacts at revision 3, of 4.
-fn compacted(c: &mut ModelCluster) {
-    for value in ["1", "2", "3"] {
-        c.call(put("a", value));
-    }
-    c.call(compact(3));
 }
 
 fn hashes() -> Vec<Steps> {
     vec![
         valid("hashes can be computed from the compact revision on", |c| {
-            compacted(c);
+            c.put_and_compact(3);
             c.call(Request::HashKv { revision: 0 });
             c.call(Request::HashKv { revision: 3 });
-            c.answer(Request::HashKv { revision: 2 }, Err(Status::Compacted));
-            c.answer(Request::HashKv { revision: 5 }, Err(Status::FutureRev));
+            c.refuse(Request::HashKv { revision: 2 }, Status::Compacted);
+            c.refuse(Request::HashKv { revision: 5 }, Status::FutureRev);
         }),
         refused("read", "the hash of a later revision is refused as compacted", |c| {
-            c.answer(Request::HashKv { revision: 5 }, Err(Status::Compacted));
+            c.refuse(Request::HashKv { revision: 5 }, Status::Compacted);
         }),
         refused("read", "the hash of a revision that exists is refused as a later one", |c| {
-            compacted(c);
-            c.answer(Request::HashKv { revision: 3 }, Err(Status::FutureRev));
+            c.put_and_compact(3);
+            c.refuse(Request::HashKv { revision: 3 }, Status::FutureRev);
         }),
         refused("read", "the hash of a revision that is not compacted is refused", |c| {
-            compacted(c);
-            c.answer(Request::HashKv { revision: 3 }, Err(Status::Compacted));
+            c.put_and_compact(3);
+            c.refuse(Request::HashKv { revision: 3 }, Status::Compacted);
         }),
         refused("read", "a member returns the hash of a compacted revision", |c| {
-            compacted(c);
+            c.put_and_compact(3);
             c.call(Request::HashKv { revision: 2 });
         }),
         refused("read", "a hash is from another term", |c| {
             c.in_later_term(Request::HashKv { revision: 0 });
         }),
         refused("read", "a hash is of another revision", |c| {
-            compacted(c);
+            c.put_and_compact(3);
             changed!(c, Request::HashKv { revision: 0 },
                 Response::HashKv { hash_revision, .. } => *hash_revision -= 1);
         }),
         refused("read", "a hash is of another requested revision", |c| {
-            compacted(c);
+            c.put_and_compact(3);
             changed!(c, Request::HashKv { revision: 3 },
                 Response::HashKv { hash_revision, .. } => *hash_revision += 1);
         }),
         refused("read", "a hash names a compaction that never happened", |c| {
-            compacted(c);
+            c.put_and_compact(3);
             changed!(c, Request::HashKv { revision: 0 },
                 Response::HashKv { compact_revision, .. } => *compact_revision -= 1);
         }),

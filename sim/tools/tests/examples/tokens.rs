@@ -40,7 +40,7 @@ fn used_alone() -> Vec<Steps> {
         valid("a token is refused after its TTL", |c| {
             log_in(c);
             c.wait(LONG_S);
-            c.answer(range("a"), Err(Status::InvalidAuthToken));
+            c.refuse(range("a"), Status::InvalidAuthToken);
         }),
         valid("a request that needs no permission has an old token", |c| {
             log_in(c);
@@ -129,7 +129,7 @@ fn refuse_after(c: &mut ModelCluster, steps: fn(&mut ModelCluster)) {
     skip_entries(c);
     log_in(c);
     steps(c);
-    c.answer(range("a"), Err(Status::InvalidAuthToken));
+    c.refuse(range("a"), Status::InvalidAuthToken);
 }
 
 fn refusals() -> Vec<Steps> {

@@ -53,35 +53,30 @@ fn reads() -> Vec<Steps> {
             c.call(range("a"));
         }),
         refused("read", "a user reads a key without permission", |c| {
-            let op = c.call(range("z"));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(range("z"));
             c.credentials = certificate("ann");
             c.answer(range("z"), result);
         }),
         refused("read", "a client without credentials reads a key", |c| {
-            let op = c.call(range("a"));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(range("a"));
             c.credentials = Credentials::None;
             c.answer(range("a"), result);
         }),
         refused("read", "a member accepts a token that has become invalid", |c| {
-            let op = c.call(range("a"));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(range("a"));
             c.credentials = void_token(c);
             c.answer(range("a"), result);
         }),
         refused("read", "a member accepts an invalid token for a request that needs no permission", |c| {
             let token = void_token(c);
-            let op = c.call(auth(AuthRequest::Status));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(auth(AuthRequest::Status));
             c.credentials = token;
             c.answer(auth(AuthRequest::Status), result);
         }),
         refused("read", "a client receives a key of a lease that it may not read", |c| {
             c.call(grant(5, 10));
             c.call(put_with("z", 5));
-            let op = c.call(time_to_live(5));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(time_to_live(5));
             c.credentials = certificate("ann");
             c.answer(time_to_live(5), result);
         }),
@@ -91,8 +86,7 @@ fn reads() -> Vec<Steps> {
             |c| {
                 c.call(grant(5, 10));
                 c.call(put_with("z", 5));
-                let by_root = c.call(time_to_live(5));
-                let result = c.recorded(by_root).result.clone();
+                let result = c.result_of(time_to_live(5));
                 c.credentials = certificate("ann");
                 let op = c.send(time_to_live(5));
                 c.credentials = certificate("root");
@@ -108,16 +102,14 @@ fn renewals() -> Vec<Steps> {
     vec![
         refused("read", "a client without credentials renews a lease", |c| {
             c.call(grant(5, 10));
-            let op = c.call(keep_alive(5));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(keep_alive(5));
             c.credentials = Credentials::None;
             c.answer(keep_alive(5), result);
         }),
         refused("read", "a user renews a lease with a key that she may not write", |c| {
             c.call(grant(5, 10));
             c.call(put_with("z", 5));
-            let op = c.call(keep_alive(5));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(keep_alive(5));
             c.credentials = certificate("ann");
             c.answer(keep_alive(5), result);
         }),
@@ -127,21 +119,21 @@ fn renewals() -> Vec<Steps> {
 fn refusals() -> Vec<Steps> {
     vec![
         refused("permission", "a user with permission is refused", |c| {
-            c.answer(range("a"), Err(Status::PermissionDenied));
+            c.refuse(range("a"), Status::PermissionDenied);
         }),
         refused("permission", "a user with a certificate is refused for an empty name", |c| {
-            c.answer(range("a"), Err(Status::UserEmpty));
+            c.refuse(range("a"), Status::UserEmpty);
         }),
         refused("permission", "a user with a certificate is refused for an invalid token", |c| {
-            c.answer(range("a"), Err(Status::InvalidAuthToken));
+            c.refuse(range("a"), Status::InvalidAuthToken);
         }),
         valid("a member that restarted does not know a token", |c| {
             c.credentials = token(c);
-            c.answer(range("a"), Err(Status::InvalidAuthToken));
+            c.refuse(range("a"), Status::InvalidAuthToken);
         }),
         valid("a compaction is refused before it is proposed", |c| {
             c.credentials = certificate("ann");
-            c.answer(compact(1), Err(Status::PermissionDenied));
+            c.refuse(compact(1), Status::PermissionDenied);
         }),
         valid("roles change while a range is read", |c| {
             let op = c.send(range("a"));
@@ -149,7 +141,7 @@ fn refusals() -> Vec<Steps> {
             c.respond_with(op, Err(Status::AuthOldRevision));
         }),
         refused("permission", "a range is refused for a change of roles that did not happen", |c| {
-            c.answer(range("a"), Err(Status::AuthOldRevision));
+            c.refuse(range("a"), Status::AuthOldRevision);
         }),
         refused("permission", "a short request is refused for a change of roles", |c| {
             let op = c.send(keep_alive(5));
@@ -174,11 +166,11 @@ fn queries() -> Vec<Steps> {
             c.call(auth(AuthRequest::UserGet { name: "ann".to_owned() }));
         }),
         refused("permission", "an administrator may not list users", |c| {
-            c.answer(auth(AuthRequest::UserList), Err(Status::PermissionDenied));
+            c.refuse(auth(AuthRequest::UserList), Status::PermissionDenied);
         }),
         refused("permission", "a user may not list users, but is refused for another reason", |c| {
             c.credentials = certificate("ann");
-            c.answer(auth(AuthRequest::UserList), Err(Status::UserNotFound));
+            c.refuse(auth(AuthRequest::UserList), Status::UserNotFound);
         }),
         refused("read", "the list of users is from another term", |c| {
             c.in_later_term(auth(AuthRequest::UserList));
@@ -193,18 +185,16 @@ fn queries() -> Vec<Steps> {
         }),
         valid("an invalid token is refused before a user is added", |c| {
             c.credentials = void_token(c);
-            c.answer(add_user("bob"), Err(Status::InvalidAuthToken));
+            c.refuse(add_user("bob"), Status::InvalidAuthToken);
         }),
     ]
 }
 
 fn logins() -> Vec<Steps> {
     vec![
-        valid("a wrong password is refused", |c| {
-            c.answer(login("ann", "wrong"), Err(Status::AuthFailed));
-        }),
+        valid("a wrong password is refused", |c| c.refuse(login("ann", "wrong"), Status::AuthFailed)),
         refused("permission", "a right password is refused", |c| {
-            c.answer(login("ann", "ann"), Err(Status::AuthFailed));
+            c.refuse(login("ann", "ann"), Status::AuthFailed);
         }),
         refused("identity", "a wrong password is accepted", |c| {
             let op = c.call(login("ann", "ann"));
@@ -216,15 +206,14 @@ fn logins() -> Vec<Steps> {
             c.respond_with(op, Err(Status::AuthOldRevision));
         }),
         valid("a login without a response had a wrong password", |c| {
-            let op = c.send(login("ann", "wrong"));
-            c.commit(op);
+            c.send_and_commit(login("ann", "wrong"));
         }),
         valid("a user without a password is refused when the entry of the login is applied", |c| {
             let name = "bob".to_owned();
             let password = Secret::default();
             c.call(auth(AuthRequest::UserAdd { name, password, no_password: true }));
-            c.answer(login("bob", "bob"), Err(Status::NoPasswordUser));
-            c.answer(login("bob", "bob"), Err(Status::AuthFailed));
+            c.refuse(login("bob", "bob"), Status::NoPasswordUser);
+            c.refuse(login("bob", "bob"), Status::AuthFailed);
         }),
     ]
 }
@@ -303,14 +292,14 @@ fn without_users() -> Vec<Steps> {
     vec![
         refused("permission", "a token is refused although auth is off", |c| {
             c.credentials = Credentials::Token(Secret::new("old"));
-            c.answer(range("a"), Err(Status::InvalidAuthToken));
+            c.refuse(range("a"), Status::InvalidAuthToken);
         }),
         refused("permission", "a list of roles is refused for an invalid token although auth is off", |c| {
             c.credentials = Credentials::Token(Secret::new("old"));
-            c.answer(auth(AuthRequest::RoleList), Err(Status::InvalidAuthToken));
+            c.refuse(auth(AuthRequest::RoleList), Status::InvalidAuthToken);
         }),
         refused("permission", "a client without a name is refused although auth is off", |c| {
-            c.answer(range("a"), Err(Status::UserEmpty));
+            c.refuse(range("a"), Status::UserEmpty);
         }),
         refused("identity", "an entry names an unknown user although auth is off", |c| {
             c.credentials = certificate("ann");
@@ -324,8 +313,7 @@ fn without_users() -> Vec<Steps> {
             |c| {
                 c.add_users();
                 c.call(put("a", "1"));
-                let op = c.call(range("a"));
-                let result = c.recorded(op).result.clone();
+                let result = c.result_of(range("a"));
                 (c.run, c.credentials) = (1, Credentials::None);
                 c.answer(range("a"), result);
             },
@@ -339,8 +327,7 @@ fn lagging_members() -> Vec<Steps> {
             c.add_users();
             c.run = 1;
             c.credentials = certificate("ann");
-            let op = c.call(range("z"));
-            let denied = c.recorded(op).result.clone();
+            let denied = c.result_of(range("z"));
             c.run = 0;
             c.credentials = certificate("root");
             c.call(permit("keys", "z", ""));
@@ -351,11 +338,11 @@ fn lagging_members() -> Vec<Steps> {
         refused("permission", "a member refuses the login of a user that was acknowledged", |c| {
             c.add_users();
             c.run = 1;
-            c.answer(login("bob", "bob"), Err(Status::AuthFailed));
+            c.refuse(login("bob", "bob"), Status::AuthFailed);
             c.run = 0;
             c.call(add_user("bob"));
             c.run = 1;
-            c.answer(login("bob", "bob"), Err(Status::AuthFailed));
+            c.refuse(login("bob", "bob"), Status::AuthFailed);
         }),
         refused("permission", "a lagging member refuses a read for a change that it has not applied", |c| {
             c.add_users();

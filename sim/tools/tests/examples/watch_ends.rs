@@ -6,7 +6,7 @@ use holdfast_sim::history::Lull;
 
 use super::cluster::ModelCluster;
 use super::requests::*;
-use super::watches::{COMPACTED, change_events, replace, watched_puts};
+use super::watches::{COMPACTED, change_events, compacted, replace, watch_replaced, watched_puts};
 use super::{Checker, Example, Steps, play, refused, valid};
 
 pub fn examples() -> Vec<Example> {
@@ -20,10 +20,10 @@ pub fn examples() -> Vec<Example> {
 fn compactions() -> Vec<Steps> {
     vec![
         valid("a watch ends because its revision is compacted", |c| {
-            compacted(c);
+            compacted(c, 1);
         }),
         refused("watch", "a watch ends because of a compaction that did not happen", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.last_message(stream).compact_revision = 4;
         }),
         refused("watch", "a watch ends although its revision is not compacted", |c| {
@@ -31,32 +31,31 @@ fn compactions() -> Vec<Steps> {
             c.call(put("a", "1"));
             c.call(put("a", "2"));
             c.call(compact(3));
-            let response = WatchResponse { canceled: true, compact_revision: 3, revision: 0, ..c.message(0) };
-            c.deliver(stream, response);
+            c.deliver_compaction(stream, 0, 3);
         }),
         refused("watch", "a watch ends twice because of a compaction", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             let again = c.last_message(stream).clone();
             c.deliver(stream, again);
         }),
         refused("watch", "a compacted watch receives an event", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.deliver_events(stream, 0, 2..=4);
         }),
         refused("watch", "the end of a compacted watch has a revision", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.last_message(stream).revision = 3;
         }),
         refused("watch", "a compacted watch is not canceled", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.last_message(stream).canceled = false;
         }),
         refused("watch", "the end of a compacted watch has a reason", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.last_message(stream).cancel_reason = COMPACTED;
         }),
         valid("a client cancels a compacted watch, with or without a response", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.stream_op(stream, StreamOp::Cancel { watch_id: WatchId(0) });
             c.create(stream, watch("a", ALL), 1);
         }),
@@ -67,28 +66,17 @@ fn replaced_changes() -> Vec<Steps> {
     vec![
         valid("a compaction removes a deletion within a revision", |c| {
             c.call(put("a", "1"));
-            c.call(replace());
-            c.call(compact(3));
-            let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
-            c.deliver_events(stream, 0, 3..=3);
-            change_events(c, stream, |events| drop(events.remove(0)));
+            watch_replaced(c, Some(3), |events| drop(events.remove(0)));
         })
         .for_clients(None),
         refused("watch", "a deletion within a revision is missing without a compaction", |c| {
             c.call(put("a", "1"));
-            c.call(replace());
-            let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
-            c.deliver_events(stream, 0, 3..=3);
-            change_events(c, stream, |events| drop(events.remove(0)));
+            watch_replaced(c, None, |events| drop(events.remove(0)));
         })
         .for_clients(Some("blackbox_watch")),
         refused("watch", "a compaction removes the last change of a key", |c| {
             c.call(put("a", "1"));
-            c.call(replace());
-            c.call(compact(3));
-            let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
-            c.deliver_events(stream, 0, 3..=3);
-            change_events(c, stream, |events| drop(events.pop()));
+            watch_replaced(c, Some(3), |events| drop(events.pop()));
         })
         .for_clients(Some("blackbox_watch")),
         refused("watch", "a compaction removes the deletion of another key", |c| {
@@ -101,18 +89,6 @@ fn replaced_changes() -> Vec<Steps> {
             change_events(c, stream, |events| drop(events.remove(1)));
         }),
     ]
-}
-
-/// A watch from revision 1 on ends because of a compaction at revision 3.
-fn compacted(c: &mut ModelCluster) -> usize {
-    for value in ["1", "2", "3"] {
-        c.call(put("a", value));
-    }
-    c.call(compact(3));
-    let stream = c.watch(WatchCreate { start_revision: 1, ..watch("a", ALL) });
-    let response = WatchResponse { canceled: true, compact_revision: 3, revision: 0, ..c.message(0) };
-    c.deliver(stream, response);
-    stream
 }
 
 fn progress() -> Vec<Steps> {
@@ -156,18 +132,14 @@ fn progress() -> Vec<Steps> {
         })
         .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a compacted watch reports progress", |c| {
-            for value in ["1", "2", "3"] {
-                c.call(put("a", value));
-            }
-            c.call(compact(3));
+            c.put_and_compact(3);
             let create = WatchCreate { start_revision: 1, progress_notify: true, ..watch("a", ALL) };
             let stream = c.watch(create);
-            let response = WatchResponse { canceled: true, compact_revision: 3, revision: 0, ..c.message(0) };
-            c.deliver(stream, response);
+            c.deliver_compaction(stream, 0, 3);
             c.deliver(stream, c.message(0));
         }),
         valid("the progress of a stream does not concern a compacted watch", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.stream_op(stream, StreamOp::Progress);
             c.deliver(stream, c.message(-1));
         }),
@@ -244,13 +216,9 @@ fn excused_silence() -> Vec<Steps> {
             c.wait(20.0);
         }),
         valid("a compacted watch does not report its progress", |c| {
-            c.call(put("a", "1"));
-            c.call(put("a", "2"));
-            c.call(put("a", "3"));
-            c.call(compact(3));
+            c.put_and_compact(3);
             let stream = c.watch(reporting(1));
-            let response = WatchResponse { canceled: true, compact_revision: 3, revision: 0, ..c.message(0) };
-            c.deliver(stream, response);
+            c.deliver_compaction(stream, 0, 3);
             c.recover();
             c.wait(20.0);
         }),
@@ -289,7 +257,7 @@ fn ends() -> Vec<Steps> {
             c.history.streams[stream].stays_open = true;
         }),
         valid("a compacted watch on an open stream receives nothing", |c| {
-            let stream = compacted(c);
+            let stream = compacted(c, 1);
             c.history.streams[stream].stays_open = true;
         }),
     ]

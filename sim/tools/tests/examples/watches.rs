@@ -39,6 +39,20 @@ pub(super) fn change_events(c: &mut ModelCluster, stream: usize, change: impl Fn
     response.events = Arc::new(events);
 }
 
+/// A watch receives the first of three puts, with a change.
+fn change_first_event(c: &mut ModelCluster, change: fn(&mut Event)) {
+    let stream = watched_puts(c);
+    c.deliver_events(stream, 0, 2..=2);
+    change_events(c, stream, |events| change(&mut events[0]));
+}
+
+/// A watch receives three puts in one message. Returns that, for an example that changes it.
+fn message_of_puts(c: &mut ModelCluster) -> &mut WatchResponse {
+    let stream = watched_puts(c);
+    c.deliver_events(stream, 0, 2..=4);
+    c.last_message(stream)
+}
+
 fn events() -> Vec<Steps> {
     vec![
         valid("a watch receives all events, in several messages", |c| {
@@ -64,14 +78,10 @@ fn events() -> Vec<Steps> {
             change_events(c, stream, |events| events.swap(0, 1));
         }),
         refused("watch", "a put is delivered as a deletion", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=2);
-            change_events(c, stream, |events| events[0].kind = EventKind::Delete);
+            change_first_event(c, |event| event.kind = EventKind::Delete);
         }),
         refused("watch", "an event has another value", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=2);
-            change_events(c, stream, |events| events[0].kv.value = bytes("9"));
+            change_first_event(c, |event| event.kv.value = bytes("9"));
         })
         .for_clients(Some("blackbox_watch")),
         valid("a watch receives only its range, without puts or without deletions", |c| {
@@ -96,14 +106,10 @@ fn events() -> Vec<Steps> {
 fn contents() -> Vec<Steps> {
     vec![
         refused("watch", "an event has another revision", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=2);
-            change_events(c, stream, |events| events[0].kv.mod_revision += 1);
+            change_first_event(c, |event| event.kv.mod_revision += 1);
         }),
         refused("watch", "an event has another key", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=2);
-            change_events(c, stream, |events| events[0].kv.key = Arc::from(&b"b"[..]));
+            change_first_event(c, |event| event.kv.key = Arc::from(&b"b"[..]));
         }),
         refused("watch", "a message lacks the last event of its revision", |c| {
             let stream = c.watch(watch("a", ALL));
@@ -122,76 +128,61 @@ fn contents() -> Vec<Steps> {
 fn messages() -> Vec<Steps> {
     vec![
         refused("watch", "a message has an earlier revision than its events", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).revision = 3;
+            message_of_puts(c).revision = 3;
         })
         .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a message may be in fragments although the client does not accept them", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).fragment = true;
+            message_of_puts(c).fragment = true;
         }),
         refused("watch", "a message is for a watch that does not exist", |c| {
             let stream = watched_puts(c);
             c.deliver_events(stream, 1, 2..=4);
         }),
         refused("watch", "a message has a later revision than its member", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).revision = 5;
+            message_of_puts(c).revision = 5;
         }),
         refused("watch", "a message is from a later term", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).raft_term = 2;
+            message_of_puts(c).raft_term = 2;
         }),
         refused("watch", "a message has a reason, but does not cancel its watch", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).cancel_reason = COMPACTED;
+            message_of_puts(c).cancel_reason = COMPACTED;
         })
         .for_clients(Some("blackbox_watch_order")),
         refused("watch", "a message has a compact revision, but does not cancel its watch", |c| {
-            let stream = watched_puts(c);
-            c.deliver_events(stream, 0, 2..=4);
-            c.last_message(stream).compact_revision = 1;
+            message_of_puts(c).compact_revision = 1;
         })
         .for_clients(Some("blackbox_watch_order")),
     ]
 }
 
+/// A watch receives two puts of a key, both without previous values.
+fn watch_two_puts(c: &mut ModelCluster, prev_kv: bool) -> usize {
+    let stream = c.watch(WatchCreate { prev_kv, ..watch("a", ALL) });
+    c.call(put("a", "1"));
+    c.call(put("a", "2"));
+    c.deliver_events(stream, 0, 2..=3);
+    stream
+}
+
 fn previous_values() -> Vec<Steps> {
     vec![
         valid("an event has the previous value of its key", |c| {
-            let stream = c.watch(WatchCreate { prev_kv: true, ..watch("a", ALL) });
-            c.call(put("a", "1"));
-            c.call(put("a", "2"));
-            c.deliver_events(stream, 0, 2..=3);
+            let stream = watch_two_puts(c, true);
             let before = c.model.store.get(b"a", 2).cloned();
             change_events(c, stream, |events| events[1].prev_kv = before);
         }),
         refused("watch", "an event lacks the previous value of its key", |c| {
-            let stream = c.watch(WatchCreate { prev_kv: true, ..watch("a", ALL) });
-            c.call(put("a", "1"));
-            c.call(put("a", "2"));
-            c.deliver_events(stream, 0, 2..=3);
+            watch_two_puts(c, true);
         })
         .for_clients(Some("blackbox_watch")),
         refused("watch", "a previous value has another version", |c| {
-            let stream = c.watch(WatchCreate { prev_kv: true, ..watch("a", ALL) });
-            c.call(put("a", "1"));
-            c.call(put("a", "2"));
-            c.deliver_events(stream, 0, 2..=3);
+            let stream = watch_two_puts(c, true);
             let mut before = c.model.store.get(b"a", 2).expect("the key was written").clone();
             before.version += 1;
             change_events(c, stream, |events| events[1].prev_kv = Some(before));
         }),
         refused("watch", "an event has a previous value that was not requested", |c| {
-            let stream = c.watch(watch("a", ALL));
-            c.call(put("a", "1"));
-            c.call(put("a", "2"));
-            c.deliver_events(stream, 0, 2..=3);
+            let stream = watch_two_puts(c, false);
             let before = c.model.store.get(b"a", 2).cloned();
             change_events(c, stream, |events| events[1].prev_kv = before);
         }),
@@ -219,6 +210,30 @@ fn previous_values() -> Vec<Steps> {
 pub(super) fn replace() -> holdfast_core::request::Request {
     let all = DeleteRangeRequest { key: bytes("a"), range_end: bytes(ALL), prev_kv: false };
     txn(vec![RequestOp::DeleteRange(all), RequestOp::Put(put_op("a", "2"))])
+}
+
+/// Replaces all keys at revision 3, and compacts at another one. A watch receives the changes of revision 3, except for
+/// one.
+pub(super) fn watch_replaced(
+    c: &mut ModelCluster,
+    compact_revision: Option<i64>,
+    remove: fn(&mut Vec<Event>),
+) {
+    c.call(replace());
+    if let Some(revision) = compact_revision {
+        c.call(compact(revision));
+    }
+    let stream = c.watch(WatchCreate { start_revision: 3, ..watch("a", ALL) });
+    c.deliver_events(stream, 0, 3..=3);
+    change_events(c, stream, remove);
+}
+
+/// A watch from `start_revision` on ends because of a compaction at revision 3.
+pub(super) fn compacted(c: &mut ModelCluster, start_revision: i64) -> usize {
+    c.put_and_compact(3);
+    let stream = c.watch(WatchCreate { start_revision, ..watch("a", ALL) });
+    c.deliver_compaction(stream, 0, 3);
+    stream
 }
 
 fn created() -> Vec<Steps> {
@@ -310,6 +325,14 @@ fn with_id(id: i64) -> WatchCreate {
     WatchCreate { watch_id: WatchId(id), ..watch("a", ALL) }
 }
 
+/// The member refuses a watch with the id 1, because that is in use.
+fn refuse_duplicate(c: &mut ModelCluster, stream: usize) {
+    c.create(stream, with_id(1), -1);
+    let response = c.last_message(stream);
+    response.canceled = true;
+    response.cancel_reason = DUPLICATE_ID;
+}
+
 fn ids() -> Vec<Steps> {
     vec![
         valid("a member chooses ids that are not in use", |c| {
@@ -340,15 +363,11 @@ fn ids() -> Vec<Steps> {
         valid("a requested id is refused because it is in use", |c| {
             let stream = c.open();
             c.create(stream, with_id(1), 1);
-            c.create(stream, with_id(1), -1);
-            let response = c.last_message(stream);
-            (response.canceled, response.cancel_reason) = (true, DUPLICATE_ID);
+            refuse_duplicate(c, stream);
         }),
         refused("watch", "a requested id is refused although it is free", |c| {
             let stream = c.open();
-            c.create(stream, with_id(1), -1);
-            let response = c.last_message(stream);
-            (response.canceled, response.cancel_reason) = (true, DUPLICATE_ID);
+            refuse_duplicate(c, stream);
         }),
         refused("watch", "a requested id belongs to two watches", |c| {
             let stream = c.open();
@@ -356,18 +375,12 @@ fn ids() -> Vec<Steps> {
             c.create(stream, with_id(1), 1);
         }),
         valid("the id of a compacted watch is used again", |c| {
-            for value in ["1", "2", "3"] {
-                c.call(put("a", value));
-            }
-            c.call(compact(3));
+            c.put_and_compact(3);
             let stream = c.open();
             c.create(stream, WatchCreate { start_revision: 1, ..with_id(1) }, 1);
-            let response = WatchResponse { canceled: true, compact_revision: 3, revision: 0, ..c.message(1) };
-            c.deliver(stream, response);
+            c.deliver_compaction(stream, 1, 3);
             // The member may also refuse it.
-            c.create(stream, with_id(1), -1);
-            let response = c.last_message(stream);
-            (response.canceled, response.cancel_reason) = (true, DUPLICATE_ID);
+            refuse_duplicate(c, stream);
             c.create(stream, with_id(1), 1);
         }),
     ]
@@ -376,8 +389,7 @@ fn ids() -> Vec<Steps> {
 /// A client cancels a watch, and the member responds.
 fn cancel(c: &mut ModelCluster, stream: usize, id: i64) {
     c.stream_op(stream, StreamOp::Cancel { watch_id: WatchId(id) });
-    let response = WatchResponse { canceled: true, ..c.message(id) };
-    c.deliver(stream, response);
+    c.deliver_cancel(stream, id);
 }
 
 fn canceled() -> Vec<Steps> {
@@ -390,8 +402,7 @@ fn canceled() -> Vec<Steps> {
         .for_clients(None),
         refused("watch", "a watch is canceled without a request", |c| {
             let stream = c.watch(watch("a", ALL));
-            let response = WatchResponse { canceled: true, ..c.message(0) };
-            c.deliver(stream, response);
+            c.deliver_cancel(stream, 0);
         }),
         refused("watch", "another watch is canceled than requested", |c| {
             let stream = c.watch(watch("a", ALL));

@@ -52,8 +52,7 @@ fn entries() -> Vec<Steps> {
             c.entry(entry(put_with("a", 5)));
         }),
         refused("write", "two acknowledged writes have one entry", |c| {
-            let op = c.call(put("a", "1"));
-            let result = c.recorded(op).result.clone();
+            let result = c.result_of(put("a", "1"));
             c.answer(put("a", "1"), result);
         }),
         refused("write", "a write is refused although its entry took effect", |c| {
@@ -61,12 +60,10 @@ fn entries() -> Vec<Steps> {
             c.recorded(op).result = Err(Status::LeaseNotFound);
         }),
         refused("write", "a put is refused for missing permission, but has no entry", |c| {
-            c.answer(put("a", "1"), Err(Status::PermissionDenied));
+            c.refuse(put("a", "1"), Status::PermissionDenied);
         }),
         refused("write", "a malformed write is refused, but has an entry", |c| {
-            let op = c.send(put("", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::EmptyKey));
+            c.commit_and_refuse(put("", "1"), Status::EmptyKey);
         }),
         valid("a write has an entry that was refused", |c| {
             c.call(put_with("a", 5));
@@ -113,9 +110,7 @@ fn ids() -> Vec<Steps> {
             c.respond_with(one, c.predicted(second));
         }),
         refused("write", "a write is refused for overload, but has an entry", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::TooManyRequests));
+            c.commit_and_refuse(put("a", "1"), Status::TooManyRequests);
         }),
     ]
 }
@@ -123,12 +118,10 @@ fn ids() -> Vec<Steps> {
 fn unanswered() -> Vec<Steps> {
     vec![
         valid("a write without a response took effect", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
+            c.send_and_commit(put("a", "1"));
         }),
         valid("the entry of a write without a response was refused", |c| {
-            let op = c.send(put_with("a", 5));
-            c.commit(op);
+            c.send_and_commit(put_with("a", 5));
         }),
         refused("write", "the entry of a write without a response precedes it", |c| {
             let early = c.entry(entry(put("a", "1")));
@@ -141,8 +134,7 @@ fn unanswered() -> Vec<Steps> {
             c.assign(op, other);
         }),
         refused("write", "a write without a response took effect twice", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
+            let op = c.send_and_commit(put("a", "1"));
             c.commit(op);
         }),
         valid("a grant that names its id gets the entry with this id", |c| {
@@ -152,16 +144,12 @@ fn unanswered() -> Vec<Steps> {
             c.commit(chosen);
         }),
         valid("after a timeout, a write may have taken effect or not", |c| {
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::Timeout));
-            c.answer(put("b", "1"), Err(Status::Timeout));
+            c.commit_and_refuse(put("a", "1"), Status::Timeout);
+            c.refuse(put("b", "1"), Status::Timeout);
         }),
         refused("write", "a write took effect although it was refused for missing space", |c| {
             c.history.bounds.has_quota = true;
-            let op = c.send(put("a", "1"));
-            c.commit(op);
-            c.respond_with(op, Err(Status::NoSpace));
+            c.commit_and_refuse(put("a", "1"), Status::NoSpace);
         }),
         valid("the entry of a write is refused for missing space", |c| {
             c.history.bounds.has_quota = true;
@@ -201,8 +189,7 @@ fn repeats() -> Vec<Steps> {
             let id = c.history.log.last().and_then(|entry| entry.id);
             let again = c.entry(ModelCommand::Nothing);
             (c.history.log[again].id, c.history.log[again].command) = (id, entry(put("a", "1")));
-            let op = c.send(put("a", "1"));
-            c.commit(op);
+            c.send_and_commit(put("a", "1"));
         }),
         refused("write", "a repeated entry is acknowledged as another write", |c| {
             let first = c.send(put("a", "1"));

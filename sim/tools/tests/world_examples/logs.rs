@@ -8,7 +8,7 @@ use holdfast_core::state::STATE_VERSION;
 use holdfast_core::wal::{Entry, EntryKind, Frame, FrameKind, FrameWriter, HardState};
 use holdfast_sim::world::World;
 
-use super::{WorldExample, last_index, pair, refused, valid};
+use super::{WorldExample, follower, last_index, leader, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [entries(), states(), restarts(), versions()].concat()
@@ -32,60 +32,55 @@ fn append_entry(world: &mut World, m: usize, number: u64, index: u64, data: Byte
     append(world, m, number, Frame { entries: vec![entry], ..ready() });
 }
 
+/// A follower records that a snapshot has replaced its log.
+fn append_snapshot(w: &mut World, index: u64, term: u64) {
+    append(w, follower(w), NUMBER, Frame { snapshot: Some((LogIndex(index), Term(term))), ..ready() });
+}
+
 const NUMBER: u64 = 1 << 20;
 
 fn entries() -> Vec<WorldExample> {
     vec![
         valid("a follower overwrites an entry that is not committed", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             let next = last_index(w) + 1;
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("raft", "a leader overwrites its own entry", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             let next = last_index(w) + 1;
             append_entry(w, m, NUMBER, next, Bytes::from_static(b"one"));
             append_entry(w, m, NUMBER + 1, next, Bytes::from_static(b"two"));
         }),
         refused("append", "a log has a gap", |w| {
-            let (_, m) = pair(w);
-            let last = last_index(w);
-            append_entry(w, m, NUMBER, last + 2, Bytes::new());
+            append_entry(w, follower(w), NUMBER, last_index(w) + 2, Bytes::new());
         }),
         refused("append", "a committed entry is overwritten", |w| {
-            let (_, m) = pair(w);
-            let last = last_index(w);
-            append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
+            append_entry(w, follower(w), NUMBER, last_index(w), Bytes::from_static(b"two"));
         }),
         valid("a leader of an earlier term overwrites an entry that was committed later", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             let last = last_index(w);
             w.env.history.log[last as usize - 1].committed_in += 1;
             append_entry(w, m, NUMBER, last, Bytes::from_static(b"two"));
         }),
         valid("a snapshot replaces a log", |w| {
-            let (_, m) = pair(w);
-            let last = last_index(w);
-            let term = Term(w.env.history.log[last as usize - 1].term);
-            append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), term)), ..ready() });
+            let term = w.env.history.log.last().expect("it has entries").term;
+            append_snapshot(w, last_index(w), term);
         }),
         refused("append", "a snapshot is of another term than the entry", |w| {
-            let (_, m) = pair(w);
-            let last = last_index(w);
-            append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last), Term(99))), ..ready() });
+            append_snapshot(w, last_index(w), 99);
         }),
         refused("append", "a snapshot is of an entry that is not committed", |w| {
-            let (_, m) = pair(w);
-            let last = last_index(w);
-            append(w, m, NUMBER, Frame { snapshot: Some((LogIndex(last + 1), Term(1))), ..ready() });
+            append_snapshot(w, last_index(w) + 1, 1);
         }),
     ]
 }
 
 /// A follower appends its term, vote and commit index with a change.
 fn append_hard(w: &mut World, change: fn(&mut HardState)) {
-    let (_, m) = pair(w);
+    let m = follower(w);
     let mut hard = w.checks.logs[m].newest;
     if hard.vote == MemberId(0) {
         hard.vote = MemberId(5);
@@ -115,7 +110,7 @@ fn states() -> Vec<WorldExample> {
 
 /// A follower restarts after a change in what the world knows of its log.
 fn restart(w: &mut World, change: fn(&mut World, usize)) {
-    let (_, m) = pair(w);
+    let m = follower(w);
     w.end_run(m, false, "in an example");
     change(w, m);
     w.start(m);
@@ -171,33 +166,29 @@ fn raise(w: &mut World, m: usize, version: u32) {
 fn versions() -> Vec<WorldExample> {
     vec![
         valid("a leader raises the state version to one that all members support", |w| {
-            let (m, _) = pair(w);
-            raise(w, m, STATE_VERSION);
+            raise(w, leader(w), STATE_VERSION);
         }),
         refused("version", "a leader raises the state version to one that a member does not support", |w| {
-            let (m, _) = pair(w);
-            raise(w, m, STATE_VERSION + 1);
+            raise(w, leader(w), STATE_VERSION + 1);
         }),
         valid("a follower receives an entry that was checked at its leader", |w| {
-            let (_, m) = pair(w);
-            raise(w, m, STATE_VERSION + 1);
+            raise(w, follower(w), STATE_VERSION + 1);
         }),
         refused("version", "a member stops for a later state version that does not exist", |w| {
-            let (_, m) = pair(w);
-            w.on_newer_state(m, "");
+            w.on_newer_state(follower(w), "");
         }),
         refused("version", "a member stops before an entry with its own state version", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             raise(w, m, STATE_VERSION);
             w.on_newer_state(m, "");
         }),
         valid("a member stops for a later state version", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             w.checks.versions.state_version = STATE_VERSION + 1;
             w.on_newer_state(m, "");
         }),
         valid("a member stops before an entry that raises the state version", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             raise(w, m, STATE_VERSION + 1);
             w.on_newer_state(m, "");
         }),

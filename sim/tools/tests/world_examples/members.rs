@@ -2,6 +2,7 @@
 
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Note;
+use holdfast_core::command::RequestId;
 use holdfast_core::request::{PutRequest, Request, Response, StatusResponse};
 use holdfast_core::state::STATE_IS_NEWER;
 use holdfast_core::status::Status;
@@ -147,6 +148,15 @@ fn lose_disk(w: &mut World, required_index: u64) {
     w.checks.runs[0].required_index = required_index;
 }
 
+/// The first member has lost its disk, and applies an entry of a later run of the member `m`.
+fn apply_later_run(w: &mut World, m: usize) {
+    lose_disk(w, 1);
+    w.checks.statuses[0].applied_before -= 1;
+    let last = w.env.history.log.last_mut().expect("it has entries");
+    last.id = Some(RequestId { member: w.machines[m].id, epoch: u64::MAX, counter: 1 });
+    w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
+}
+
 fn losses() -> Vec<WorldExample> {
     vec![
         valid("no message shows that a member has lost entries", |w| {
@@ -164,21 +174,9 @@ fn losses() -> Vec<WorldExample> {
             w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
         }),
         refused("wiped", "a member continues after an entry of a later run of its own", |w| {
-            lose_disk(w, 1);
-            let id = w.machines[0].id;
-            w.checks.statuses[0].applied_before -= 1;
-            let last = w.env.history.log.last_mut().expect("it has entries");
-            last.id = Some(holdfast_core::command::RequestId { member: id, epoch: u64::MAX, counter: 1 });
-            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
+            apply_later_run(w, 0);
         }),
-        valid("a member continues after an entry of a later run of another one", |w| {
-            lose_disk(w, 1);
-            let id = w.machines[1].id;
-            w.checks.statuses[0].applied_before -= 1;
-            let last = w.env.history.log.last_mut().expect("it has entries");
-            last.id = Some(holdfast_core::command::RequestId { member: id, epoch: u64::MAX, counter: 1 });
-            w.checks.check_wiped_member(&mut w.env, &w.machines, 0);
-        }),
+        valid("a member continues after an entry of a later run of another one", |w| apply_later_run(w, 1)),
     ]
 }
 

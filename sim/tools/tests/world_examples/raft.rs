@@ -9,7 +9,7 @@ use holdfast_sim::history::{Digest, Moment};
 use holdfast_sim::world::World;
 use raft::eraftpb::{Message, MessageType};
 
-use super::{WorldExample, last_index, pair, refused, valid};
+use super::{WorldExample, follower, last_index, leader, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [statuses(), commits(), applied(), messages(), votes(), leaders(), hashes()].concat()
@@ -41,7 +41,7 @@ fn statuses() -> Vec<WorldExample> {
 
 /// The leader commits its last entry in this turn.
 fn commit(w: &mut World, change: fn(&mut World, usize)) {
-    let (m, _) = pair(w);
+    let m = leader(w);
     w.checks.statuses[m].committed -= 1;
     observe(w, m, change);
 }
@@ -166,41 +166,37 @@ fn send(w: &mut World, m: usize, kind: MessageType, change: impl FnOnce(&mut Mes
 fn messages() -> Vec<WorldExample> {
     vec![
         valid("a leader sends heartbeats, and a follower acknowledges its last entry", |w| {
-            let (leader, follower) = pair(w);
-            send(w, leader, MessageType::MsgHeartbeat, |_| {});
-            send(w, follower, MessageType::MsgAppendResponse, |_| {});
-            send(w, follower, MessageType::MsgRequestPreVote, |message| message.term += 1);
+            send(w, leader(w), MessageType::MsgHeartbeat, |_| {});
+            send(w, follower(w), MessageType::MsgAppendResponse, |_| {});
+            send(w, follower(w), MessageType::MsgRequestPreVote, |message| message.term += 1);
         }),
         refused("durability", "a member sends a message before its boot record is on disk", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             w.checks.logs[m].boot = None;
             send(w, m, MessageType::MsgHeartbeat, |_| {});
         }),
         refused("raft", "a message has another sender", |w| {
-            let (m, _) = pair(w);
-            send(w, m, MessageType::MsgHeartbeat, |message| message.from = 5);
+            send(w, leader(w), MessageType::MsgHeartbeat, |message| message.from = 5);
         }),
         refused("durability", "a member sends a message of a term that is not on its disk", |w| {
-            let (m, _) = pair(w);
-            send(w, m, MessageType::MsgHeartbeat, |message| message.term += 1);
+            send(w, leader(w), MessageType::MsgHeartbeat, |message| message.term += 1);
         }),
         refused("durability", "a member acknowledges an entry that it does not have", |w| {
-            let (_, m) = pair(w);
-            send(w, m, MessageType::MsgAppendResponse, |message| message.index += 1);
+            send(w, follower(w), MessageType::MsgAppendResponse, |message| message.index += 1);
         }),
         valid("a member refuses an entry that it does not have", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             send(w, m, MessageType::MsgAppendResponse, |message| {
                 (message.index, message.reject) = (message.index + 1, true);
             });
         }),
         valid("an acknowledgement of an earlier term arrives late", |w| {
-            let (_, m) = pair(w);
+            let m = follower(w);
             w.checks.logs[m].newest.term.0 += 1;
             send(w, m, MessageType::MsgAppendResponse, |message| message.index += 1);
         }),
         refused("durability", "a leader reports a membership change whose commit is not on its disk", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             let last = last_index(w);
             let mut config = w.checks.configs.list[0].clone();
             config.from = last + 1;
@@ -217,13 +213,13 @@ fn messages() -> Vec<WorldExample> {
 fn votes() -> Vec<WorldExample> {
     vec![
         refused("election", "a member votes for two candidates", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             let term = w.checks.logs[m].term_on_disk();
             w.checks.elections.votes.insert((term, m), 5);
             send(w, m, MessageType::MsgRequestVoteResponse, |_| {});
         }),
         valid("a member refuses a second candidate", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             let term = w.checks.logs[m].term_on_disk();
             w.checks.elections.votes.insert((term, m), 5);
             send(w, m, MessageType::MsgRequestVoteResponse, |message| message.reject = true);
@@ -249,8 +245,8 @@ fn votes() -> Vec<WorldExample> {
 fn leaders() -> Vec<WorldExample> {
     vec![
         refused("election", "two members lead in one term", |w| {
-            let (leader, other) = pair(w);
-            let term = w.checks.statuses[leader].term;
+            let term = w.checks.statuses[leader(w)].term;
+            let other = follower(w);
             w.checks.observe_leader(&mut w.env, other, term);
         }),
         refused("election", "a leader has only its own vote", |w| {

@@ -15,7 +15,7 @@ use holdfast_sim::checks::history::AppliedLog;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 
-use super::{WorldExample, pair, refused, valid};
+use super::{WorldExample, follower, leader, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [load(), commands(), limits(), compactions(), past_revisions(), streams(), stalls()].concat()
@@ -45,7 +45,7 @@ fn load() -> Vec<WorldExample> {
             }
         }),
         refused("memory", "a member keeps too much of its log in memory", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             let limits = &mut w.env.plan.members[m].limits;
             (limits.log_tail_bytes_max, limits.log_lag_bytes_max) = (0, 0);
             let holds_log = |w: &World| {
@@ -64,6 +64,15 @@ fn forward(w: &mut World, text: &'static str) {
     w.checks.count_send(&mut w.env, &w.machines, 0, &PeerMessage::Forward { commands });
 }
 
+/// A command of this member is committed twice in the term of the leader.
+fn commit_twice(w: &mut World, m: usize) {
+    let term = w.checks.statuses[leader(w)].term;
+    let id = RequestId { member: w.machines[m].id, epoch: 9, counter: 1 };
+    for _ in 0..2 {
+        w.checks.check_proposal(&mut w.env, &w.machines, term, id);
+    }
+}
+
 fn commands() -> Vec<WorldExample> {
     vec![
         valid("a member forwards a command again in another turn", |w| {
@@ -76,32 +85,8 @@ fn commands() -> Vec<WorldExample> {
             forward(w, "one");
             forward(w, "one");
         }),
-        valid("the log has a command of a follower twice", |w| {
-            let (leader, other) = pair(w);
-            let term = w.checks.statuses[leader].term;
-            let member = w.machines[other].id;
-            for _ in 0..2 {
-                w.checks.check_proposal(
-                    &mut w.env,
-                    &w.machines,
-                    term,
-                    RequestId { member, epoch: 9, counter: 1 },
-                );
-            }
-        }),
-        refused("busy", "the log has a command of the leader twice", |w| {
-            let (leader, _) = pair(w);
-            let term = w.checks.statuses[leader].term;
-            let member = w.machines[leader].id;
-            for _ in 0..2 {
-                w.checks.check_proposal(
-                    &mut w.env,
-                    &w.machines,
-                    term,
-                    RequestId { member, epoch: 9, counter: 1 },
-                );
-            }
-        }),
+        valid("the log has a command of a follower twice", |w| commit_twice(w, follower(w))),
+        refused("busy", "the log has a command of the leader twice", |w| commit_twice(w, leader(w))),
     ]
 }
 
@@ -144,7 +129,7 @@ fn compact(w: &mut World, m: usize, age: i64) {
 /// clock. `reached`: the revision that the cluster really had then.
 fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
     w.env.plan.settings.auto_compaction = Some(AutoCompaction::Periodic { retention_ns });
-    let (m, _) = pair(w);
+    let m = leader(w);
     let process = w.machines[m].process.as_ref().expect("it is running");
     let revision = process.node.state().kv.revision();
     w.checks.runs[m].revisions = vec![(i64::MIN, revision)];
@@ -154,13 +139,13 @@ fn compact_after(w: &mut World, retention_ns: u64, reached: fn(i64) -> i64) {
 
 fn compactions() -> Vec<WorldExample> {
     vec![
-        valid("a leader compacts an old revision", |w| compact(w, pair(w).0, 5)),
+        valid("a leader compacts an old revision", |w| compact(w, leader(w), 5)),
         refused("auto_compaction", "a leader compacts a revision that it must keep", |w| {
-            compact(w, pair(w).0, 4);
+            compact(w, leader(w), 4);
         }),
-        refused("auto_compaction", "a follower compacts", |w| compact(w, pair(w).1, 5)),
+        refused("auto_compaction", "a follower compacts", |w| compact(w, follower(w), 5)),
         valid("a leader that lost its leadership in this turn compacts", |w| {
-            let (m, _) = pair(w);
+            let m = leader(w);
             (w.checks.statuses[m].leads, w.checks.statuses[m].led) = (false, true);
             compact(w, m, 5);
         }),
@@ -259,8 +244,8 @@ fn past_revisions() -> Vec<WorldExample> {
 
 fn stalls() -> Vec<WorldExample> {
     vec![
-        refused("stalled_leader", "a leader waits for its disk for ever", |w| stall(w, pair(w).0, 1000)),
-        valid("a leader waits for its disk for a moment", |w| stall(w, pair(w).0, 1)),
-        valid("a follower waits for its disk", |w| stall(w, pair(w).1, 1000)),
+        refused("stalled_leader", "a leader waits for its disk for ever", |w| stall(w, leader(w), 1000)),
+        valid("a leader waits for its disk for a moment", |w| stall(w, leader(w), 1)),
+        valid("a follower waits for its disk", |w| stall(w, follower(w), 1000)),
     ]
 }

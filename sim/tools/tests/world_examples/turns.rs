@@ -9,7 +9,7 @@ use holdfast_sim::checks::cluster::liveness::check_first_election;
 use holdfast_sim::plan::SECOND;
 use holdfast_sim::world::World;
 
-use super::{WorldExample, pair, refused, valid};
+use super::{WorldExample, leader, refused, valid};
 
 pub fn examples() -> Vec<WorldExample> {
     [leftovers(), timeouts(), deadlines(), wake_ups()].concat()
@@ -98,7 +98,7 @@ fn leftovers() -> Vec<WorldExample> {
 fn time_out(w: &mut World, after_ns: u64, has_faults: bool) {
     silence_clients(w);
     w.env.is_good = !has_faults;
-    let (m, _) = pair(w);
+    let m = leader(w);
     arrive(w, m, Request::Range(RangeRequest::default()));
     run_for(w, after_ns);
 
@@ -125,7 +125,7 @@ fn timeouts() -> Vec<WorldExample> {
 /// Grants the lease, and lets a second pass. Returns the leader.
 fn grant(w: &mut World) -> usize {
     silence_clients(w);
-    let (m, _) = pair(w);
+    let m = leader(w);
     let client = w.clients.add_scripted_client();
     let request = Request::LeaseGrant(LeaseGrantRequest { id: LEASE, ttl: 8 });
     w.clients.send_request(&mut w.env, &mut w.machines, client, m, (request, Credentials::None));
