@@ -12,7 +12,7 @@ use super::{Mvcc, RecordRef};
 use crate::footprint::{block_bytes, entry_bytes};
 use crate::quotas::{GroupUse, Match, QuotaRules};
 
-/// Further names share the quota of their rule.
+/// The groups of one rule. Its further names share one quota.
 const GROUPS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -30,6 +30,8 @@ pub(crate) struct GroupSizes {
     by_rule: Vec<GroupSize>,
     /// The groups of the rules with a star, each with its rule. None is empty.
     by_name: BTreeMap<Box<[u8]>, (usize, GroupSize)>,
+    /// For each rule, its entries in `by_name`.
+    name_counts: Vec<usize>,
     name_bytes: u64,
 }
 
@@ -115,7 +117,8 @@ impl Groups {
 impl GroupSizes {
     fn new(rules: Arc<QuotaRules>) -> GroupSizes {
         let by_rule = vec![GroupSize::default(); rules.rules.len()];
-        GroupSizes { rules, next: None, by_rule, by_name: BTreeMap::new(), name_bytes: 0 }
+        let name_counts = vec![0; rules.rules.len()];
+        GroupSizes { rules, next: None, by_rule, by_name: BTreeMap::new(), name_counts, name_bytes: 0 }
     }
 
     fn has_passed(&self, record: &RecordRef) -> bool {
@@ -123,7 +126,9 @@ impl GroupSizes {
     }
 
     fn accepts_names(&self, rule: usize) -> bool {
-        self.rules.rules[rule].has_star && self.by_rule[rule].bytes == 0 && self.by_name.len() < GROUPS_MAX
+        self.rules.rules[rule].has_star
+            && self.by_rule[rule].bytes == 0
+            && self.name_counts[rule] < GROUPS_MAX
     }
 
     fn change(&mut self, key: &[u8], change: impl FnOnce(&mut GroupSize)) {
@@ -133,6 +138,7 @@ impl GroupSizes {
         let group = match self.by_name.get_mut(name) {
             Some((_, group)) => group,
             None if accepts_names => {
+                self.name_counts[rule] += 1;
                 self.name_bytes += name_bytes;
                 &mut self.by_name.entry(name.into()).or_insert((rule, GroupSize::default())).1
             }
@@ -141,7 +147,8 @@ impl GroupSizes {
 
         change(group);
         if group.bytes == 0 {
-            self.by_name.remove(name);
+            let (rule, _) = self.by_name.remove(name).expect("it has just been changed");
+            self.name_counts[rule] -= 1;
             self.name_bytes -= name_bytes;
         }
     }
@@ -199,6 +206,25 @@ impl Mvcc {
 mod tests {
     use super::*;
     use crate::base::{KeyRange, LeaseId};
+
+    #[test]
+    fn names_that_one_rule_leaks_take_no_group_from_another() {
+        let rules = Arc::new("/jobs/*/ 1MB\n/teams/*/ 1MB".parse().expect("it is valid"));
+        let mut store = Mvcc::new();
+        store.begin();
+        for number in 0..GROUPS_MAX + 10 {
+            store.put(format!("/jobs/{number}/k").as_bytes(), b"v", LeaseId(0));
+        }
+        store.put(b"/teams/shop/k", b"v", LeaseId(0));
+        store.put(b"/teams/web/k", b"v", LeaseId(0));
+        store.end();
+
+        store.count_groups(&rules, &mut u32::MAX.clone());
+        let groups = store.group_sizes().expect("they are counted").uses(None);
+        let teams: Vec<String> =
+            groups.filter(|group| group.rule == 2).map(|group| group.to_string()).collect();
+        assert_eq!(teams, ["/teams/shop/", "/teams/web/"]);
+    }
 
     #[test]
     fn names_beyond_the_limit_share_a_group_until_it_is_empty() {
