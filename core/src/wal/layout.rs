@@ -23,8 +23,8 @@ const BEGIN_FRAME_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct LayoutConfig {
     /// Length of the first segment. It is short, because the member has to fill it with zeros before it serves clients.
-    /// Each further one is twice as long as the one before it, up to `segment_bytes`: a file of zeros costs as much as
-    /// its log, and a small cluster never fills a long one.
+    /// Each further one is a quarter longer than the one before it, up to `segment_bytes`: a file of zeros costs as
+    /// much as its log, and a small cluster never fills a long one.
     pub first_segment_bytes: u64,
     /// Length of the longest segments.
     pub segment_bytes: u64,
@@ -298,7 +298,7 @@ impl Layout {
         if is_half_free || has_spare || self.config.spares_max == 0 {
             return None;
         }
-        let len = (2 * last.len).min(self.config.segment_bytes);
+        let len = round_up(last.len + last.len / 4).min(self.config.segment_bytes);
         self.spare_counter += 1;
         let number = self.spare_counter;
         self.preparing = Some((number, len));

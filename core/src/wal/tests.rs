@@ -238,7 +238,7 @@ fn reclaimed_segments_are_removed() {
 }
 
 #[test]
-fn each_new_segment_is_twice_as_long_up_to_the_limit() {
+fn each_new_segment_is_a_quarter_longer_up_to_the_limit() {
     let mut log = Log::new();
     log.layout = Layout::new(IDENTITY, LayoutConfig { segment_bytes: 64 << 10, ..CONFIG }, Resume::default());
     let mut lens = Vec::new();
@@ -251,7 +251,7 @@ fn each_new_segment_is_twice_as_long_up_to_the_limit() {
             log.layout.prepared(true);
         }
     }
-    assert_eq!(lens, [32, 64, 64, 64, 64]);
+    assert_eq!(lens, [20, 28, 36, 48, 60, 64, 64]);
 }
 
 #[test]
