@@ -38,9 +38,6 @@ const CLOCK_DIFFERENCE_MS_MAX: u64 = 60_000;
 /// Size of sled's cache. sled counts the pages as they are on the disk; in memory they take several times as much.
 const CACHE_BYTES: u64 = 256 << 10;
 
-/// Interval between flushes: a crash can lose this much of the newest history.
-const FLUSH_MS: u64 = 1000;
-
 /// The open database.
 pub struct Store {
     path: PathBuf,
@@ -187,7 +184,8 @@ impl Store {
 pub(super) fn open_database(path: &Path) -> sled::Result<sled::Db> {
     // sled cannot be told the mode of its files.
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_MS)).open()
+    // sled's own timer would flush the disk each second, also without a change.
+    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None).open()
 }
 
 /// Why the revision at a time is unknown.

@@ -11,6 +11,7 @@ use holdfast_api::proto::holdfast::v1::TimelineResponse;
 use holdfast_core::past::Clocks;
 use holdfast_net::journal::{Journal, JournalOwner, JournalRequest, Moment};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::clocks::MachineClocks;
@@ -27,6 +28,9 @@ const WORK_PER_SIZE_CHECK: u64 = 1000;
 
 /// Pause before a retry after an error that is no damage.
 const PAUSE_SECONDS: u32 = 10;
+
+/// An event is flushed after this time, together with those that follow. A crash can lose as much.
+const FLUSH_DELAY: Duration = Duration::from_secs(1);
 
 /// The database is not opened with less free space, because sled damages it if its first writes fail.
 const FREE_BYTES_MIN: u64 = 1 << 20;
@@ -143,7 +147,7 @@ async fn pause(Queues { entry_queue, requests, .. }: &mut Queues) {
             while requests.recv().await.is_some() {}
             std::future::pending::<()>().await;
         };
-        tokio::time::timeout(Duration::from_secs(1), refuse).await.ok();
+        timeout(Duration::from_secs(1), refuse).await.ok();
     }
 }
 
@@ -158,11 +162,28 @@ async fn serve(
         return Ok(Some(store.db));
     }
 
+    // Opening the store may have created its trees.
+    let mut flush_at = Some(Instant::now());
     for count in 1_u64.. {
         if count.is_multiple_of(WORK_PER_SIZE_CHECK) && is_outgrown() {
             break;
         }
-        let Some(work) = queues.next().await else { return Ok(None) };
+        if flush_at.take_if(|at| *at <= Instant::now()).is_some() {
+            catch_errors(|| store.db.flush())?;
+        }
+
+        let next = match flush_at {
+            Some(at) => timeout(at.saturating_duration_since(Instant::now()), queues.next()).await,
+            None => Ok(queues.next().await),
+        };
+        let Ok(work) = next else { continue };
+        let Some(work) = work else { return Ok(None) };
+        if matches!(
+            work,
+            Work::Entry(JournalEntry::Event(..) | JournalEntry::Gap { .. } | JournalEntry::Timeline { .. })
+        ) {
+            flush_at.get_or_insert_with(|| Instant::now() + FLUSH_DELAY);
+        }
 
         if let Work::Entry(JournalEntry::Moment { moment, begins }) = work {
             queues.unstored_moment = Some(JournalEntry::Moment { moment, begins });
