@@ -210,6 +210,11 @@ async fn member_joins_with_the_printed_variables_and_catches_up_under_load() {
     cluster.leader().await;
     let list = cluster.ctl_text(&["member", "list"]);
     assert_eq!(list.lines().filter(|line| line.contains(", started, ")).count(), 3, "{list}");
+
+    let port = cluster.members[cluster.leader().await].client_port;
+    let has_forgotten =
+        async || http_get(port, "/metrics").is_some_and(|text| !text.contains(&format!("{id:x}")));
+    until("the metrics of the removed member are gone", has_forgotten).await;
 }
 
 /// The first lists that the new member receives do not contain it, like those of a follower that lags.

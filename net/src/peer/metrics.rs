@@ -20,3 +20,18 @@ pub struct PeerMetrics {
     /// `To`; seconds.
     pub round_trip: HistogramVec,
 }
+
+impl PeerMetrics {
+    /// Removes all series about another member. A connection that still exists would add some again.
+    #[doc(hidden)]
+    pub fn forget(&self, local: &str, remote: &str) {
+        // An error means that there has never been such a series.
+        self.active.remove_label_values(&[local, remote]).ok();
+        self.disconnected.remove_label_values(&[local, remote]).ok();
+        self.round_trip.remove_label_values(&[remote]).ok();
+        for counters in [&self.sent_bytes, &self.sent_failures, &self.received_bytes, &self.received_failures]
+        {
+            counters.remove_label_values(&[remote]).ok();
+        }
+    }
+}

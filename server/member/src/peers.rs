@@ -43,6 +43,8 @@ pub struct Peers {
     roster: watch::Sender<Roster>,
     dials: mpsc::UnboundedSender<Dial>,
     links: BTreeMap<MemberId, Link>,
+    /// The outboxes of removed members, for as long as a connection has them.
+    closing: BTreeMap<MemberId, Outboxes>,
     /// The one that the node knows.
     round_trip_ns: u64,
     metrics: Metrics,
@@ -57,7 +59,8 @@ impl Peers {
         known: &[Member],
         metrics: Metrics,
     ) -> Peers {
-        let mut peers = Peers { shared, roster, dials, links: BTreeMap::new(), round_trip_ns: 0, metrics };
+        let (links, closing) = Default::default();
+        let mut peers = Peers { shared, roster, dials, links, closing, round_trip_ns: 0, metrics };
         let local = peers.shared.identity.member_id;
         for member in known.iter().filter(|member| member.id != local) {
             peers.link(member.id, member.peer_urls.clone(), false);
@@ -102,7 +105,7 @@ impl Peers {
     pub fn disconnect(&mut self, member: MemberId) {
         if let Some(link) = self.links.remove(&member) {
             link.close();
-            self.set_known(member, false);
+            self.closing.insert(member, link.outboxes);
         }
     }
 
@@ -156,19 +159,28 @@ impl Peers {
             self.dials.send(Dial { shared, member, urls, outbox, kind }).ok();
         }
         self.links.insert(member, Link { urls, outboxes, is_in_state });
-        self.set_known(member, true);
+        self.closing.remove(&member);
+
+        let local = format!("{:x}", self.shared.identity.member_id);
+        self.metrics.known_peers.with_label_values(&[local, format!("{member:x}")]).set(1);
     }
 
-    /// Sets the metric `etcd_network_known_peers` for a member.
-    fn set_known(&self, member: MemberId, is_known: bool) {
-        let local = format!("{:x}", self.shared.identity.member_id);
-        let labels: [&str; 2] = [&local, &format!("{member:x}")];
-        self.metrics.known_peers.with_label_values(&labels).set(i64::from(is_known));
+    /// Removes the metrics of removed members whose last connection has ended.
+    fn forget_closed(&mut self) {
+        let has_ended = |_: &MemberId, outboxes: &mut Outboxes| {
+            [&outboxes.messages, &outboxes.snapshots].into_iter().all(|it| Arc::strong_count(it) == 1)
+        };
+        for (member, _) in self.closing.extract_if(.., has_ended) {
+            let [local, remote] = [self.shared.identity.member_id, member].map(|id| format!("{id:x}"));
+            self.metrics.peers.forget(&local, &remote);
+            self.metrics.known_peers.remove_label_values(&[local, remote]).expect("its link has set it");
+        }
     }
 
     /// Tells the connections what the state says about the other members.
     pub fn update_members(&mut self, node: &Node) {
         self.update_roster(node);
+        self.forget_closed();
         #[cfg(not(madsim))]
         if let Some(etcd) = &self.shared.etcd {
             etcd.observe(node);
