@@ -15,6 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::base::{LogIndex, Lsn, MemberId, Term};
 use crate::disk::round_up;
+use crate::footprint::list_bytes;
 use crate::wal::{EntryFrame, Frame, FrameKind, FrameWriter, seal};
 
 /// The log frames of this run, and the messages that wait for them.
@@ -245,6 +246,7 @@ impl DurabilityTracker {
         while self.frames.front().is_some_and(|frame| frame.lsn < needed) {
             self.frames.pop_front();
         }
+        self.frames.shrink_to(2 * self.frames.len());
         Lsn(needed.0.saturating_sub(1))
     }
 
@@ -252,6 +254,11 @@ impl DurabilityTracker {
     pub fn abandon(&mut self, through: Lsn) {
         assert!(through < self.hard_at, "a later frame has the hard state");
         self.frames.retain(|frame| frame.lsn > through);
+    }
+
+    /// The memory of the list of frames, which grows with the log on disk.
+    pub fn allocated_bytes(&self) -> u64 {
+        list_bytes::<EntryFrame>(self.frames.capacity())
     }
 
     /// The last frame that is known to be on disk.

@@ -100,9 +100,9 @@ impl Consensus {
         self.durability.held_messages()
     }
 
-    /// The memory of all entries.
+    /// The memory of all entries, and of the list of their frames.
     pub fn allocated_bytes(&self) -> u64 {
-        self.raw.store().allocated_bytes()
+        self.raw.store().allocated_bytes() + self.durability.allocated_bytes()
     }
 
     /// Whether `take_installed` would return a snapshot.
