@@ -29,7 +29,7 @@ const CORE: Floors = &[
     &["conf", "peer", "permit", "txn", "verdict"],
     &["entry_report", "etcd_peer", "snapshot"],
     &["backup", "boundary"],
-    &["apply", "options", "past", "read"],
+    &["apply", "clients", "options", "past", "read"],
     &["admit", "recover", "watch"],
     &["trust"],
     &["node"],

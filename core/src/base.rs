@@ -120,7 +120,9 @@ impl WaiterId {
         WaiterId(u64::from(client) << WaiterId::NUMBER_BITS | number)
     }
 
-    pub(crate) fn client(self) -> u16 {
+    /// The client that `of_client` was given.
+    #[doc(hidden)]
+    pub fn client(self) -> u16 {
         (self.0 >> WaiterId::NUMBER_BITS) as u16
     }
 }

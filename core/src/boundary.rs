@@ -229,8 +229,8 @@ pub enum FurtherOutput {
     /// This reply has been held for [`UNREAD_NS`], and other requests wait for memory. Unless its client is still
     /// receiving it, the program should drop it. It is reported on each tick.
     UnreadResponse(WaiterId),
-    /// This stream has returned no credit for [`UNREAD_NS`], and other streams wait for memory. Unless its client is
-    /// still receiving events, the program should close it. It is reported on each tick.
+    /// This stream has returned no credit for [`UNREAD_NS`], and other streams or reads wait for memory. Unless its
+    /// client is still receiving events, the program should close it. It is reported on each tick.
     UnreadStream(StreamId),
     /// Read a part of a checkpoint file, and pass [`FurtherInput::CheckpointRead`] before the next turn.
     ReadCheckpoint {

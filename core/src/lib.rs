@@ -105,6 +105,8 @@ pub mod backup;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod check;
 #[cfg_attr(not(internals), doc(hidden))]
+pub mod clients;
+#[cfg_attr(not(internals), doc(hidden))]
 pub mod codec;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod command;

@@ -44,6 +44,21 @@ impl Shares {
     }
 }
 
+/// What clients may have, for the account in `clients`.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientShare {
+    pub bytes_max: u64,
+    /// What modest clients may take beyond that.
+    pub overdraft_bytes: u64,
+    /// What clients hold in the node: watchers, large responses and events.
+    pub node_bytes: u64,
+}
+
+impl ClientShare {
+    pub const UNLIMITED: ClientShare = ClientShare { bytes_max: u64::MAX, overdraft_bytes: 0, node_bytes: 0 };
+}
+
 /// What the responses or the events of clients may have in a turn.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
@@ -53,6 +68,11 @@ pub(crate) struct Room {
 
 impl Room {
     pub const UNLIMITED: Room = Room { bytes: u64::MAX, largest_client_bytes: 0 };
+
+    /// What is left for responses if events have taken so much, or the reverse. There is always some for small ones.
+    pub fn left_by(&self, taken_bytes: u64) -> u64 {
+        self.bytes.saturating_sub(taken_bytes).max(self.bytes / 16)
+    }
 
     /// The memory to ask of the largest client, for something that has reached this size and does not fit. `None`: no
     /// client is clearly larger.
@@ -101,7 +121,7 @@ pub struct ProgramMemory {
     pub buffer_bytes: u64,
     /// What the process has had for some seconds beyond all other parts of the account.
     pub other_bytes: u64,
-    /// All that the largest client holds, or 0 if the program cannot disconnect clients.
+    /// The most that the program would free by disconnecting one client, or 0 if it cannot disconnect clients.
     pub largest_client_bytes: u64,
 }
 
@@ -155,6 +175,16 @@ impl MemoryAccount {
         let shares = Shares::of(limit_bytes);
         let own_bytes = self.used_bytes() + self.reserve_bytes - self.client_bytes();
         limit_bytes.saturating_sub(shares.reserve_bytes + own_bytes).max(shares.client_bytes_min)
+    }
+
+    /// The same with its overdraft, which is at least `floor_bytes`.
+    #[doc(hidden)]
+    pub fn client_share(&self, limit_bytes: u64, floor_bytes: u64) -> ClientShare {
+        ClientShare {
+            bytes_max: self.client_bytes_max(limit_bytes),
+            overdraft_bytes: Shares::of(limit_bytes).overdraft_bytes().max(floor_bytes),
+            node_bytes: self.watcher_bytes + self.response_bytes,
+        }
     }
 
     /// The memory that connections and their streams may have under this limit.

@@ -12,6 +12,7 @@ mod jobs;
 mod listing;
 mod memory;
 mod questions;
+mod turns;
 
 pub use auth::AuthQuery;
 pub(crate) use auth::{check as check_permission, may_renew};

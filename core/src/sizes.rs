@@ -72,6 +72,10 @@ sizes! {
     floor_write_bytes = 4 << 10,
     /// The program encodes about this much of a response at a time.
     floor_encoded_bytes = 512 << 10,
+    /// A client may have large responses of this size waiting to be sent, however many they are.
+    floor_unsent_bytes = 1 << 20,
+    /// Long reads get a tenth of the work of a turn, so that other requests soon have the next one. But they get this.
+    floor_long_work = 1_000,
     /// A batch of events of this size never waits for spare memory. The stream itself costs about as much.
     floor_batch_bytes = 4 << 10,
     /// A stream whose watchers take no more than this is not refused for the memory of others.

@@ -1,10 +1,8 @@
-//! The memory of clients' connections, of their calls and streams, and of the responses that wait to be sent.
+//! Connects the ports to the account of clients (`holdfast_core::clients`): asks it, and does what it answers.
 //!
-//! Nobody is refused while the clients' share has room. Beyond it, the largest client is refused, and the others draw
-//! on an overdraft. When that is used up too, the largest client is disconnected. Without a limit, only connections and
-//! streams are counted, which saves each call two allocations.
+//! All threads that serve connections share the account under one lock. A call takes it about eight times.
 
-mod census;
+mod client;
 mod connection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +12,19 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 #[doc(hidden)]
-pub use census::{Client, Traffic};
-pub(crate) use connection::Charge;
+pub use client::{Client, Traffic};
 #[doc(hidden)]
 pub use connection::Connection;
+pub(crate) use connection::OpenSocket;
+#[cfg(not(madsim))]
+pub(crate) use connection::unsent_bytes;
+use holdfast_core::base::Instant;
 use holdfast_core::boundary::UNREAD_NS;
-use holdfast_core::memory::MODEST_BYTES;
+use holdfast_core::clients::{Account, Answer, ConnectionId, Decision, Grant, InNode, Need, Shortage};
+use holdfast_core::memory::{ClientShare, MODEST_BYTES};
 use holdfast_core::request::Credentials;
+use tokio::sync::oneshot;
+use tonic::Status;
 
 use crate::core_handle::Origin;
 
@@ -32,39 +36,25 @@ const MEASUREMENTS_PER_OVERDRAFT: u64 = 16;
 /// The users that are found at a time. Each may have a signed token to verify.
 const IDENTIFIED_MAX: usize = 64;
 
+/// Receives the answer to a call that waits for its turn.
+type Waiter = oneshot::Sender<Result<Charge, Status>>;
+
 /// The connections of a member's clients. Clones share the account.
 #[derive(Clone, Debug, Default)]
-pub struct ConnectionMemory(Arc<Account>);
+pub struct ConnectionMemory(Arc<Shared>);
 
 #[derive(Debug, Default)]
-struct Account {
-    is_limited: AtomicBool,
-    /// The clients' share, and the overdraft beyond it.
-    bytes_max: AtomicU64,
-    overdraft_bytes: AtomicU64,
-    /// The use at which connections are closed next.
-    closing_bytes: AtomicU64,
-    /// Connections and streams.
-    lasting_bytes: AtomicU64,
-    /// Unary calls and unsent responses.
-    buffer_bytes: AtomicU64,
-    /// What clients hold elsewhere in the member.
-    other_bytes: AtomicU64,
-    largest_client_bytes: AtomicU64,
-    /// What was received or queued since the process was last measured.
+struct Shared {
+    account: Mutex<Account<Waiter>>,
+    open: Mutex<Open>,
+    /// Whether calls are counted. Ports for members and metrics have an account of their own, which nobody reads.
+    is_used: AtomicBool,
+    process: OnceLock<ProcessLimit>,
+    /// What was received or queued since the process was last measured, and at how much it is measured again.
     unmeasured_bytes: AtomicU64,
-    /// The calls that the node is working on.
-    running_count: AtomicU64,
-    /// What the small writes among them will take on their way to the disk and the store.
-    writing_bytes: AtomicU64,
-    /// What the largest of the disconnected clients may still hold. It fades with each round.
-    leaving_bytes: AtomicU64,
-    /// Rises with each call of `share`. It is the clock by which connections are idle.
-    round: AtomicU64,
+    measuring_bytes: AtomicU64,
     refused_count: AtomicU64,
     closed_count: AtomicU64,
-    open: Mutex<Open>,
-    process: OnceLock<ProcessLimit>,
 }
 
 #[derive(Debug)]
@@ -73,13 +63,18 @@ struct ProcessLimit {
     exceeds: fn(u64) -> bool,
 }
 
-/// The connections, by their numbers.
 #[derive(Debug, Default)]
 struct Open {
-    last_number: u64,
-    all: BTreeMap<u64, Connection>,
+    all: BTreeMap<ConnectionId, Connection>,
     /// Those with new credentials.
-    unidentified: BTreeSet<u64>,
+    unidentified: BTreeSet<ConnectionId>,
+}
+
+/// What the account has granted. It counts until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    memory: ConnectionMemory,
+    grant: Option<Grant>,
 }
 
 impl ConnectionMemory {
@@ -87,22 +82,22 @@ impl ConnectionMemory {
     /// other leaves.
     pub fn limit(&self, connection_bytes_max: u64, buffer_bytes_max: u64) {
         let overdraft_bytes = buffer_bytes_max / 2;
-        self.share(connection_bytes_max.saturating_add(overdraft_bytes), overdraft_bytes, 0);
+        let bytes_max = connection_bytes_max.saturating_add(overdraft_bytes);
+        self.set_share(ClientShare { bytes_max, overdraft_bytes, node_bytes: 0 });
     }
 
-    /// Sets the clients' share, of which they hold `other_bytes` outside of this account.
     #[doc(hidden)]
-    pub fn share(&self, bytes_max: u64, overdraft_bytes: u64, other_bytes: u64) {
-        let account = &self.0;
-        account.bytes_max.store(bytes_max, Relaxed);
-        account.overdraft_bytes.store(overdraft_bytes, Relaxed);
-        account.closing_bytes.store(bytes_max.saturating_add(overdraft_bytes), Relaxed);
-        account.other_bytes.store(other_bytes, Relaxed);
-        account.largest_client_bytes.fetch_min(account.used_bytes(), Relaxed);
+    pub fn set_share(&self, share: ClientShare) {
+        self.0.is_used.store(true, Relaxed);
+        let measuring_bytes = share.overdraft_bytes.max(MODEST_BYTES) / MEASUREMENTS_PER_OVERDRAFT;
+        self.0.measuring_bytes.store(measuring_bytes, Relaxed);
+        self.with(|account| account.set_share(share));
+    }
 
-        account.leaving_bytes.store(account.leaving_bytes.load(Relaxed) / 4 * 3, Relaxed);
-        account.round.fetch_add(1, Relaxed);
-        account.is_limited.store(true, Relaxed);
+    /// See `Account::tick`.
+    #[doc(hidden)]
+    pub fn tick(&self, now: Instant, patience_ns: u64) {
+        self.with(|account| account.tick(now, patience_ns));
     }
 
     /// While the process has more than `bytes_max`, disconnects the clients that hold or have sent most. This
@@ -112,26 +107,18 @@ impl ConnectionMemory {
     }
 
     pub fn connection_bytes(&self) -> u64 {
-        self.0.lasting_bytes.load(Relaxed)
+        self.with(|account| account.total().connection_bytes())
     }
 
     pub fn buffer_bytes(&self) -> u64 {
-        self.0.buffer_bytes.load(Relaxed)
+        self.with(|account| account.total().buffer_bytes())
     }
 
     /// If the memory is used up, closes the connections that hold most, such as those whose clients do not read.
     /// Returns how many were closed since the last call.
     pub fn close_unread(&self) -> u64 {
-        self.0.relieve();
+        self.with(Account::review);
         self.0.closed_count.swap(0, Relaxed)
-    }
-
-    /// Closes the connections that have stopped in the middle of large requests.
-    #[doc(hidden)]
-    pub fn close_stalled(&self) {
-        for connection in self.connections().iter().filter(|connection| connection.is_stalled()) {
-            self.0.closed_count.fetch_add(connection.close().into(), Relaxed);
-        }
     }
 
     /// How many calls were refused since the last call.
@@ -143,14 +130,37 @@ impl ConnectionMemory {
     /// The connections that are not being closed.
     #[doc(hidden)]
     pub fn connections(&self) -> Vec<Connection> {
-        self.0.connections()
+        lock(&self.0.open).all.values().filter(|connection| !connection.is_closed()).cloned().collect()
+    }
+
+    /// The clients, beginning with the one that holds most.
+    #[doc(hidden)]
+    pub fn clients(&self) -> Vec<Client> {
+        let clients = self.with(Account::clients);
+        let open = lock(&self.0.open);
+        clients.into_iter().filter_map(|client| Client::find(client, &open.all)).collect()
+    }
+
+    /// Reports what each connection holds in the node. Returns `Account::reclaimable_bytes`.
+    #[doc(hidden)]
+    pub fn set_in_node(&self, in_node: &BTreeMap<ConnectionId, InNode>) -> u64 {
+        self.with(|account| {
+            account.set_in_node(in_node);
+            account.reclaimable_bytes()
+        })
+    }
+
+    /// See `Account::make_room`.
+    #[doc(hidden)]
+    pub fn make_room(&self, wanted_bytes: u64) {
+        self.with(|account| account.make_room(wanted_bytes));
     }
 
     /// Finds the users of connections with new credentials.
     pub(crate) fn identify(&self, user_of: impl Fn(Credentials) -> String) {
         let take_next = || {
             let mut open = lock(&self.0.open);
-            open.unidentified.pop_first().map(|number| open.all[&number].clone())
+            open.unidentified.pop_first().map(|id| open.all[&id].clone())
         };
         std::iter::from_fn(take_next)
             .take(IDENTIFIED_MAX)
@@ -158,67 +168,152 @@ impl ConnectionMemory {
     }
 
     /// Counts a connection that has been accepted.
-    pub(crate) fn open(&self, origin: Origin, has_tls: bool) -> Charge {
-        self.0.relieve();
-
-        let mut open = lock(&self.0.open);
-        open.last_number += 1;
-        let number = open.last_number;
-        let socket = Connection::open(Arc::clone(&self.0), number, origin, has_tls);
-        open.all.insert(number, socket.connection.clone());
+    pub(crate) fn open(&self, origin: Origin, has_tls: bool) -> OpenSocket {
+        let socket = Connection::open(self.clone(), origin, has_tls);
+        lock(&self.0.open).all.insert(socket.connection.id(), socket.connection.clone());
         socket
+    }
+
+    pub(crate) fn is_same(&self, other: &ConnectionMemory) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Asks for anything but a turn. Errors: the answer for the client.
+    pub(crate) fn ask(&self, id: ConnectionId, need: Need) -> Result<Charge, Status> {
+        self.charge(self.with(|account| account.ask(id, need)))
+    }
+
+    fn charge(&self, answer: Answer) -> Result<Charge, Status> {
+        match answer {
+            Answer::Admit(grant) => Ok(Charge { memory: self.clone(), grant: Some(grant) }),
+            Answer::Refuse(shortage) => Err(self.refusal(shortage)),
+            Answer::Disconnect => Err(closed()),
+            Answer::Wait => unreachable!("only turns wait, and `Connection::take_turn` handles that"),
+        }
+    }
+
+    fn refusal(&self, shortage: Shortage) -> Status {
+        self.0.refused_count.fetch_add(1, Relaxed);
+        let excess = match shortage {
+            Shortage::Streams => "streams",
+            Shortage::Calls => "calls",
+            Shortage::LargeRequests => {
+                return Status::resource_exhausted(
+                    "holdfast: the member has no memory for this request (--client-memory-bytes); send fewer large \
+                     requests at once, or try again later",
+                );
+            }
+        };
+        Status::resource_exhausted(format!(
+            "holdfast: the member has no memory for more {excess} (--memory-limit-bytes), and this connection holds \
+             most; end some, or use another member"
+        ))
+    }
+
+    /// Calls the account, and then does what it has decided meanwhile.
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Account<Waiter>) -> T) -> T {
+        let mut account = lock(&self.0.account);
+        let result = call(&mut account);
+        let mut decisions = account.take_decisions();
+        drop(account);
+
+        while !decisions.is_empty() {
+            let unwanted: Vec<Grant> = decisions.into_iter().filter_map(|it| self.perform(it)).collect();
+            if unwanted.is_empty() {
+                break;
+            }
+
+            let mut account = lock(&self.0.account);
+            unwanted.into_iter().for_each(|grant| account.release(grant));
+            decisions = account.take_decisions();
+        }
+        result
+    }
+
+    /// Returns the grant of a caller that has left. If its `Charge` released it, thousands of such callers would
+    /// overflow the stack.
+    fn perform(&self, decision: Decision<Waiter>) -> Option<Grant> {
+        match decision {
+            Decision::Admit(waiter, grant) => {
+                let charge = Charge { memory: self.clone(), grant: Some(grant) };
+                return waiter.send(Ok(charge)).err()?.ok()?.grant.take();
+            }
+            Decision::Refuse(waiter, shortage) => drop(waiter.send(Err(self.refusal(shortage)))),
+            Decision::Disconnect { connections, held_bytes } => self.disconnect(&connections, held_bytes),
+            Decision::Renew(id) => self.find(&[id]).iter().for_each(Connection::renew),
+        }
+        None
+    }
+
+    fn disconnect(&self, ids: &[ConnectionId], held_bytes: u64) {
+        let connections = self.find(ids);
+        let closed_count = connections.iter().filter(|connection| connection.shut()).count();
+        self.0.closed_count.fetch_add(closed_count as u64, Relaxed);
+
+        if closed_count > 0 {
+            let client = client::name_of(&connections);
+            tracing::warn!(
+                client,
+                "held-bytes" = held_bytes,
+                "disconnecting the client that holds most, because others need its memory"
+            );
+        }
+    }
+
+    fn find(&self, ids: &[ConnectionId]) -> Vec<Connection> {
+        let open = lock(&self.0.open);
+        ids.iter().filter_map(|id| open.all.get(id).cloned()).collect()
+    }
+
+    /// Measures the process whenever buffers may have grown by much, and reports if it is at its limit.
+    fn on_growth(&self, id: ConnectionId, bytes: u64) {
+        let Shared { process, unmeasured_bytes, measuring_bytes, .. } = &*self.0;
+        let Some(process) = process.get() else { return };
+        let step_bytes = measuring_bytes.load(Relaxed);
+        if unmeasured_bytes.fetch_add(bytes, Relaxed) + bytes < step_bytes {
+            return;
+        }
+
+        unmeasured_bytes.store(0, Relaxed);
+        if !(process.exceeds)(process.bytes_max) {
+            return;
+        }
+
+        // Closed connections free their memory when their tasks next run, and many others may read first.
+        let is_overrun = (process.exceeds)(process.bytes_max + step_bytes * MEASUREMENTS_PER_OVERDRAFT / 4);
+        if is_overrun {
+            unmeasured_bytes.store(step_bytes, Relaxed);
+        }
+        self.with(|account| account.on_process_full(is_overrun.then_some(id)));
     }
 }
 
-impl Account {
-    fn used_bytes(&self) -> u64 {
-        self.lasting_bytes.load(Relaxed) + self.buffer_bytes.load(Relaxed) + self.other_bytes.load(Relaxed)
-    }
-
-    fn free_bytes(&self) -> u64 {
-        self.bytes_max.load(Relaxed).saturating_sub(self.used_bytes())
-    }
-
-    fn connections(&self) -> Vec<Connection> {
-        lock(&self.open).all.values().filter(|connection| !connection.is_closed()).cloned().collect()
-    }
-
-    /// Measures the process whenever buffers may have grown by much. At its limit, the largest clients give way.
-    /// Returns whether it has kept growing beyond that.
-    fn on_growth(&self, bytes: u64) -> bool {
-        let Some(process) = self.process.get() else { return false };
-        let overdraft_bytes = self.overdraft_bytes.load(Relaxed).max(MODEST_BYTES);
-        let step_bytes = overdraft_bytes / MEASUREMENTS_PER_OVERDRAFT;
-        if self.unmeasured_bytes.fetch_add(bytes, Relaxed) + bytes < step_bytes {
-            return false;
-        }
-
-        self.unmeasured_bytes.store(0, Relaxed);
-        if !(process.exceeds)(process.bytes_max) {
-            return false;
-        }
-
-        // A small client does not pay for the memory that a large one is about to free.
-        let spared_bytes = MODEST_BYTES.max(self.leaving_bytes.load(Relaxed) / 4);
-        self.disconnect(self.clients(), overdraft_bytes, spared_bytes);
-
-        let is_overrun = (process.exceeds)(process.bytes_max + overdraft_bytes / 4);
-        if is_overrun {
-            // So the next growth is measured too.
-            self.unmeasured_bytes.store(step_bytes, Relaxed);
-        }
-        is_overrun
-    }
-
-    /// Disconnects the largest clients if the overdraft is used up.
-    fn relieve(&self) {
-        let used_bytes = self.used_bytes();
-        if self.is_limited.load(Relaxed) && used_bytes > self.closing_bytes.load(Relaxed) {
-            // Their memory is not freed at once.
-            self.closing_bytes.store(used_bytes + self.overdraft_bytes.load(Relaxed) / 2, Relaxed);
-            self.make_room(0);
+impl Charge {
+    /// Ends the turn of a call that has succeeded after this time.
+    pub fn on_served(mut self, took: Duration) {
+        if let Some(grant) = self.grant.take() {
+            self.memory.with(|account| account.release_served(grant, took.as_nanos() as u64));
         }
     }
+
+    /// Makes one charge of two parts of a request.
+    pub fn join(&mut self, mut part: Charge) {
+        if let (Some(grant), Some(part)) = (&mut self.grant, part.grant.take()) {
+            grant.join(part);
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        if let Some(grant) = self.grant.take() {
+            self.memory.with(|account| account.release(grant));
+        }
+    }
+}
+
+fn closed() -> Status {
+    Status::unavailable("holdfast: the connection was closed")
 }
 
 /// Each change under these locks is complete or not made, so a panic elsewhere does not matter.

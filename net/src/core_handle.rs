@@ -75,9 +75,10 @@ pub enum Origin {
 
 impl Origin {
     /// The client that shares the node's work with others: a connection, by a hash of its address.
-    fn client(self) -> u16 {
+    #[doc(hidden)]
+    pub fn client(self) -> u16 {
         let Origin::Tcp(address) = self else { return u16::from(self == Origin::Unix) };
-        BuildHasherDefault::<DefaultHasher>::new().hash_one(address) as u16
+        WaiterId::of_client(BuildHasherDefault::<DefaultHasher>::new().hash_one(address) as u16, 0).client()
     }
 }
 
@@ -146,6 +147,7 @@ impl CoreHandle {
         let changed = Notify::new();
         let next_id = AtomicU64::new(1);
         let request_memory = RequestMemory::default();
+        let connection_memory = request_memory.0.clone();
         let shared = Shared {
             inbound,
             next_id,
@@ -154,7 +156,7 @@ impl CoreHandle {
             identity,
             signed_tokens,
             request_memory,
-            connection_memory: ConnectionMemory::default(),
+            connection_memory,
             readers: Readers::default(),
             memory_shortage: Mutex::default(),
             status_reports: StatusReports::default(),

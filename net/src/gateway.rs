@@ -256,7 +256,7 @@ where
     ) -> Result<http::Response<Body>, Status> {
         let caller = Caller::of(&request)?;
         let accepts_trailers = trailers::are_accepted(request.headers());
-        let frame = self.read_request(method, request.into_body()).await?;
+        let frame = self.read_request(method, &caller, request.into_body()).await?;
         let replies = call::call(self.services.clone(), method, caller, whole_body(frame)).await;
         let texts = LongTexts::default();
         let mut response = match replies.into_body(&texts).await {
@@ -276,7 +276,7 @@ where
         let (frames, request_error) = if method.is_client_streaming {
             stream::requests(method.clone(), request.into_body(), self.bytes_max())
         } else {
-            let frame = self.read_request(method, request.into_body()).await?;
+            let frame = self.read_request(method, &caller, request.into_body()).await?;
             (whole_body(frame), stream::no_request_error())
         };
         let replies = call::call(self.services.clone(), method, caller, frames).await;
@@ -300,10 +300,11 @@ where
     }
 
     /// Reads the only request of a call, and converts it to a gRPC frame.
-    async fn read_request(&self, method: &Method, body: Body) -> Result<Bytes, Status> {
+    async fn read_request(&self, method: &Method, caller: &Caller, body: Body) -> Result<Bytes, Status> {
         let bytes_max = self.bytes_max();
         let announced_bytes = body.size_hint().lower();
-        let held = self.settings.core_handle.request_memory().begin();
+        let held = self.settings.core_handle.request_memory().begin(caller.connection());
+        held.announce(announced_bytes);
         let mut json = BytesMut::new();
         let mut length = 0;
         let mut parts = body.into_data_stream();

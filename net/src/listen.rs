@@ -21,6 +21,7 @@ mod small_call;
 mod socket;
 mod stand_in;
 mod status_text;
+mod turns;
 
 pub use connection_limit::ConnectionLimit;
 #[doc(hidden)]

@@ -61,20 +61,28 @@ impl Readers {
     /// the transport still has its memory, and so its connection is closed.
     pub fn end_if_unread(&self, holder: Holder) -> bool {
         let Some(reader) = self.get(holder) else { return false };
-        let mut reading = lock(&reader.reading);
         // A watcher can resume, so it is not spared for what else its connection receives.
         let is_response = matches!(holder, Holder::Response(_));
         let is_queued = is_response && reader.connection.as_ref().is_some_and(Connection::is_busy);
-        if is_queued || reading.taken_at.is_none_or(|at| at.elapsed() < UNREAD) {
-            return false;
+        let is_unread = lock(&reader.reading).is_unread();
+        is_unread && !is_queued && self.end(holder)
+    }
+
+    /// Ends the call of a holder, even if its client is reading. Returns whether it has. The connection is closed only
+    /// if the transport keeps the rest, because the client has stopped.
+    #[doc(hidden)]
+    pub fn end(&self, holder: Holder) -> bool {
+        let Some(reader) = self.get(holder) else { return false };
+        let mut reading = lock(&reader.reading);
+        if reading.lost.is_none() {
+            reader.lose(&mut reading, holder);
+            return true;
         }
-        if reading.lost.replace(holder).is_some() {
+
+        if reading.is_unread() {
             reader.connection.as_ref().map(Connection::close);
-            return false;
         }
-        reading.drop_body();
-        reader.connection.as_ref().filter(|_| reader.is_only_call).map(Connection::close);
-        true
+        false
     }
 
     #[doc(hidden)]
@@ -104,6 +112,12 @@ impl Reader {
         Reader { connection, is_only_call, reading: Arc::new(Mutex::new(reading)) }
     }
 
+    fn lose(&self, reading: &mut Reading, holder: Holder) {
+        reading.lost = Some(holder);
+        reading.drop_body();
+        self.connection.as_ref().filter(|_| self.is_only_call).map(Connection::close);
+    }
+
     /// Takes the body of the response, and returns the one for the transport.
     pub fn share(self, body: Body) -> Body {
         let mut reading = lock(&self.reading);
@@ -115,6 +129,10 @@ impl Reader {
 }
 
 impl Reading {
+    fn is_unread(&self) -> bool {
+        self.taken_at.is_some_and(|at| at.elapsed() >= UNREAD)
+    }
+
     fn drop_body(&mut self) {
         self.body = Body::empty();
         self.rest = Bytes::new();

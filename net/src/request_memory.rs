@@ -1,86 +1,93 @@
-//! The budget for the memory of large requests, from their first byte until their response.
-//!
-//! Bytes count when they arrive, so a client cannot reserve memory by announcing a length. A request beyond the budget
-//! is refused at once. If it waited, its unread bytes would fill the window of its connection, and stop the others
-//! there.
+//! Counts large requests in the account of clients, from their first byte until their response.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::Mutex;
 
+use holdfast_core::clients::{Kind, Need};
 use tonic::Status;
+
+use crate::connection_memory::{Charge, Connection, ConnectionMemory, OpenSocket, lock};
+use crate::core_handle::Origin;
 
 /// Requests up to this size are not counted, and never refused.
 pub(crate) const SMALL_BYTES_MAX: u64 = 16 << 10;
 
-/// The large requests of all connections of a member. Clones share the budget.
-#[derive(Clone, Debug)]
-pub struct RequestMemory(Arc<Budget>);
-
-#[derive(Debug)]
-struct Budget {
-    bytes_max: AtomicU64,
-    held_bytes: AtomicU64,
-}
+/// The large requests of all connections of a member. Clones share the budget. By default, it has no limit.
+#[derive(Clone, Debug, Default)]
+pub struct RequestMemory(pub(crate) ConnectionMemory);
 
 /// The memory of one request. It is freed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldRequest {
-    memory: RequestMemory,
-    bytes: AtomicU64,
+    connection: Connection,
+    arrived: Mutex<Arrived>,
+    /// Stands for the connection, if its port has another account.
+    _stand_in: Option<OpenSocket>,
 }
 
-impl Default for RequestMemory {
-    /// Without a limit.
-    fn default() -> RequestMemory {
-        RequestMemory(Arc::new(Budget { bytes_max: u64::MAX.into(), held_bytes: 0.into() }))
-    }
+#[derive(Debug, Default)]
+struct Arrived {
+    bytes: u64,
+    announced_bytes: u64,
+    charge: Option<Charge>,
 }
 
 impl RequestMemory {
     pub fn limit(&self, budget_bytes: u64) {
-        self.0.bytes_max.store(budget_bytes, Relaxed);
+        self.0.with(|account| account.limit_requests(budget_bytes));
     }
 
     pub fn held_bytes(&self) -> u64 {
-        self.0.held_bytes.load(Relaxed)
+        self.0.with(|account| account.total().request_bytes)
     }
 
     /// Begins to count a request.
     #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport does not encode requests"))]
-    pub(crate) fn begin(&self) -> HeldRequest {
-        HeldRequest { memory: self.clone(), bytes: 0.into() }
+    pub(crate) fn begin(&self, connection: Option<&Connection>) -> HeldRequest {
+        let arrived = Mutex::default();
+        match connection.filter(|connection| connection.memory().is_same(&self.0)) {
+            Some(connection) => HeldRequest { connection: connection.clone(), arrived, _stand_in: None },
+            None => {
+                let socket = self.0.open(Origin::Member, false);
+                HeldRequest { connection: socket.connection.clone(), arrived, _stand_in: Some(socket) }
+            }
+        }
     }
 }
 
 #[cfg_attr(madsim, expect(dead_code, reason = "the simulated transport does not encode requests"))]
 impl HeldRequest {
-    /// Counts more bytes. Errors: they exceed the budget. A request that is alone may do so, so no budget is too small.
+    /// Records the length that the client has stated, so that a request which will not fit is refused at its start.
+    pub fn announce(&self, bytes: u64) {
+        lock(&self.arrived).announced_bytes = bytes;
+    }
+
+    pub fn is_empty(&self) -> bool {
+        lock(&self.arrived).bytes == 0
+    }
+
+    /// Counts more bytes. Errors: the account refuses them.
     pub fn grow(&self, bytes: usize) -> Result<(), Status> {
-        let before = self.bytes.fetch_add(bytes as u64, Relaxed);
-        let own_bytes = counted(before + bytes as u64);
-        let added = own_bytes - counted(before);
-        if added == 0 {
+        let mut arrived = lock(&self.arrived);
+        let earlier_bytes = counted(arrived.bytes);
+        arrived.bytes += bytes as u64;
+        let bytes = counted(arrived.bytes) - earlier_bytes;
+        if bytes == 0 {
             return Ok(());
         }
-        let Budget { bytes_max, held_bytes } = &*self.memory.0;
-        if held_bytes.fetch_add(added, Relaxed) + added <= own_bytes.max(bytes_max.load(Relaxed)) {
-            return Ok(());
+
+        let kind = Kind::Request { earlier_bytes, announced_bytes: arrived.announced_bytes };
+        let part = self.connection.memory().ask(self.connection.id(), Need { kind, bytes })?;
+        match &mut arrived.charge {
+            Some(charge) => charge.join(part),
+            None => arrived.charge = Some(part),
         }
-        Err(Status::resource_exhausted(
-            "holdfast: the member has no memory for this request (--client-memory-bytes); send fewer large requests at \
-             once, or try again later",
-        ))
+        Ok(())
     }
 
     /// Counts a request that has turned out to have this size, for instance when it was decompressed.
     pub fn grow_to(&self, bytes: usize) -> Result<(), Status> {
-        self.grow(bytes.saturating_sub(self.bytes.load(Relaxed) as usize))
-    }
-}
-
-impl Drop for HeldRequest {
-    fn drop(&mut self) {
-        self.memory.0.held_bytes.fetch_sub(counted(*self.bytes.get_mut()), Relaxed);
+        let arrived_bytes = lock(&self.arrived).bytes;
+        self.grow(bytes.saturating_sub(arrived_bytes as usize))
     }
 }
 
@@ -96,11 +103,9 @@ mod tests {
     fn large_request_is_refused_beyond_the_budget_unless_it_is_alone() {
         let memory = RequestMemory::default();
         memory.limit(100_000);
-        let first = memory.begin();
-        let second = memory.begin();
-        let small = memory.begin();
-        assert!(first.grow(60_000).is_ok() && second.grow(10_000).is_ok() && second.grow_to(40_000).is_ok());
-        assert_eq!(memory.held_bytes(), 100_000);
+        let [first, second, small] = [(); 3].map(|()| memory.begin(None));
+        assert!(first.grow(40_000).is_ok() && second.grow(10_000).is_ok() && second.grow_to(35_000).is_ok());
+        assert_eq!(memory.held_bytes(), 75_000);
         assert!(small.grow(SMALL_BYTES_MAX as usize).is_ok());
         assert!(second.grow(1).is_err());
         drop(second);

@@ -41,7 +41,6 @@ use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb::ResponseHeader;
 pub use holdfast_api::server_info::VERSION_KEY;
 use holdfast_core::request as core;
-use holdfast_core::txn::quota_cost_bytes;
 pub use journal::JournalService;
 pub use kv::KvService;
 pub use lease::LeaseService;
@@ -54,7 +53,7 @@ pub(crate) use refusal::with_grpc_go_text;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 #[cfg(not(madsim))]
-pub(crate) use usage::UsageService;
+pub(crate) use usage::{TurnsService, UsageService};
 pub use watch::WatchService;
 
 use crate::batcher::Received;
@@ -96,17 +95,22 @@ async fn call_core_holding(
     };
     let refusal = refusal::for_request(&request);
     let call = async {
-        let _running = match extensions.get::<Connection>().filter(|connection| connection.is_limited()) {
-            Some(connection) => Some(connection.begin_call(quota_cost_bytes(&request)).await),
+        let turn = match extensions.get::<Connection>().filter(|connection| connection.is_counted()) {
+            Some(connection) => Some((connection.take_turn(&request).await?, std::time::Instant::now())),
             None => None,
         };
-        core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request).await
+        let received =
+            core_handle.call_holding(origin(extensions), credentials(metadata, extensions), request).await;
+        if let Some((turn, began)) = turn.filter(|_| received.result.is_ok()) {
+            turn.on_served(began.elapsed());
+        }
+        Ok::<_, Status>(received)
     };
     let received = match options.deadline {
-        None => call.await,
+        None => call.await?,
         Some(deadline) => tokio::time::timeout(deadline, call)
             .await
-            .unwrap_or(Received::of(Err(holdfast_core::status::Status::ContextDeadlineExceeded))),
+            .unwrap_or(Ok(Received::of(Err(holdfast_core::status::Status::ContextDeadlineExceeded))))?,
     };
     let (response, held) = received.convert(refusal)?;
     if let Some(held) = &held {

@@ -1,6 +1,7 @@
 //! Members with a real memory limit are filled in each way, and brought back by the steps of the manual.
 
 mod churn;
+mod floods;
 mod leaks;
 
 use futures_util::{StreamExt, TryStreamExt, stream};

@@ -8,10 +8,11 @@ use super::promises::{AWAITS_HASH, Promise, Promises};
 use crate::admit::Admitted;
 use crate::base::{Instant, KeyRange, StreamId, WaiterId};
 use crate::boundary::FurtherOutput;
+use crate::clients::InNode;
 use crate::command::{Action, RequestId};
 use crate::footprint::block_bytes;
 use crate::lease::{DEADLINE_BYTES, LEASE_BYTES, LEASE_RESERVE_BYTES};
-use crate::memory::{MemoryAccount, ProgramMemory, Room, Shares};
+use crate::memory::{ClientShare, MemoryAccount, ProgramMemory, Room, Shares};
 use crate::mvcc::{self, Mvcc};
 use crate::quotas::GroupUse;
 use crate::request::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
@@ -68,9 +69,9 @@ impl Node {
         kv.allocated_bytes() + 2 * kv.retired_bytes() + lease_bytes + self.watch.watcher_bytes()
     }
 
-    /// Each watch stream with the number of its watchers, and the memory of these and of its unread events.
+    /// What each watch stream holds.
     #[doc(hidden)]
-    pub fn stream_memory(&self) -> impl Iterator<Item = (StreamId, u64, u64)> {
+    pub fn stream_memory(&self) -> impl Iterator<Item = (StreamId, InNode)> {
         self.watch.stream_memory()
     }
 
@@ -78,6 +79,24 @@ impl Node {
     #[doc(hidden)]
     pub fn held_responses(&self) -> impl Iterator<Item = (WaiterId, u64)> {
         self.requests.reads.jobs.held_responses()
+    }
+
+    /// How long a request may wait while none before it is served.
+    #[doc(hidden)]
+    pub fn request_timeout_ns(&self) -> u64 {
+        self.config.request_timeout_ns()
+    }
+
+    /// The reads that wait for their turn or for memory.
+    #[doc(hidden)]
+    pub fn waiting_reads(&self) -> impl Iterator<Item = WaiterId> {
+        self.requests.reads.jobs.waiters()
+    }
+
+    /// The stream of each watcher that waits for memory.
+    #[doc(hidden)]
+    pub fn waiting_streams(&self) -> impl Iterator<Item = StreamId> {
+        self.watch.waiting_streams()
     }
 
     /// Tells each part how much memory the others leave it in this turn.
@@ -91,18 +110,17 @@ impl Node {
         self.requests.authentication.tokens.limit(shares.queue_bytes.max(floor_bytes));
 
         let ProgramMemory { connection_bytes, buffer_bytes, largest_client_bytes, .. } = account.program;
-        let left_bytes = account.client_bytes_max(limit_bytes).saturating_sub(connection_bytes);
+        let ClientShare { bytes_max, overdraft_bytes, .. } = account.client_share(limit_bytes, 0);
+        let left_bytes = bytes_max.saturating_sub(connection_bytes);
 
         // Buffers come and go, so they take room only from the watchers of the largest client.
         let passing_bytes = buffer_bytes.min(left_bytes);
-        self.watch.limit_watchers(left_bytes - passing_bytes, passing_bytes + 2 * shares.overdraft_bytes());
+        self.watch.limit_watchers(left_bytes - passing_bytes, passing_bytes + 2 * overdraft_bytes);
 
-        let spare_bytes =
-            left_bytes.saturating_sub(buffer_bytes + account.watcher_bytes) + shares.overdraft_bytes();
+        let spare_bytes = left_bytes.saturating_sub(buffer_bytes + account.watcher_bytes) + overdraft_bytes;
         let room = Room { bytes: spare_bytes.max(floor_bytes), largest_client_bytes };
         let jobs = &mut self.requests.reads.jobs;
-        let response_bytes = room.bytes.saturating_sub(self.watch.event_bytes()).max(room.bytes / 2);
-        jobs.set_room(Room { bytes: response_bytes, ..room });
+        jobs.set_room(room, self.watch.event_bytes());
         self.watch.set_room(room, jobs.allocated_bytes());
     }
 
@@ -138,7 +156,8 @@ impl Node {
     pub(super) fn report_holders(&mut self, now: Instant) {
         let state = &self.machine.state;
         let jobs = &mut self.requests.reads.jobs;
-        self.outputs.extend(self.watch.unread_streams(now).into_iter().map(FurtherOutput::UnreadStream));
+        let unread_streams = self.watch.unread_streams(now, jobs.lacks_room());
+        self.outputs.extend(unread_streams.into_iter().map(FurtherOutput::UnreadStream));
         self.outputs.extend(jobs.unread_responses(now).map(FurtherOutput::UnreadResponse));
         self.outputs.extend(jobs.take_claim().max(self.watch.take_claim()).map(FurtherOutput::MemoryWanted));
 

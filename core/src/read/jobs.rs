@@ -1,12 +1,13 @@
 //! Shares the work of a turn, and the memory for responses, among the reads that are ready.
 //!
 //! Renewals, new reads and long reads each have their own queue and their own work in a turn, so that short requests do
-//! not wait behind scans. Within each queue, clients take turns. A read that finds no memory drops its keys, waits
-//! without any, and then starts again.
+//! not wait behind scans. Within each queue, clients take turns. A read that finds no memory, or whose client has
+//! other large responses (`turns`), drops its keys, waits without any, and then starts again.
 
 use super::fair_queue::FairQueue;
 use super::job::{Job, Progress};
 use super::memory::{Hold, Memory, MemoryUse, READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
+use super::turns::Turns;
 use super::{Query, Read, ReadContext, ReadReply, ReadResult};
 use crate::base::{Instant, Revision, WaiterId};
 use crate::boundary::UNREAD_NS;
@@ -36,6 +37,7 @@ pub(crate) struct Jobs {
     short_since: Option<Instant>,
     /// What such a read asks of the largest client.
     claim_bytes: Option<u64>,
+    turns: Turns,
     /// Reads that wait for memory.
     waiting: FairQueue<Waiting>,
     /// How long a read waits for memory while no other one receives any.
@@ -49,6 +51,17 @@ enum Class {
     Renewal,
     New,
     Long,
+}
+
+/// Whether a job may keep what it has read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holding {
+    /// It has nothing that counts.
+    Nothing,
+    Response,
+    AfterOwnResponses,
+    AfterOtherResponses,
+    Never,
 }
 
 struct Waiting {
@@ -87,12 +100,16 @@ impl Jobs {
     }
 
     pub fn count(&self) -> usize {
-        self.queues.iter().map(FairQueue::len).sum::<usize>() + self.waiting.len()
+        self.queues.iter().map(FairQueue::len).sum::<usize>()
+            + self.waiting.len()
+            + self.turns.postponed_count()
     }
 
     pub fn has_work(&self) -> bool {
         let may_resume = !self.lacks_room && self.memory.as_ref().is_some_and(|memory| !memory.has_exempt());
-        self.queues.iter().any(|queue| !queue.is_empty()) || (may_resume && !self.waiting.is_empty())
+        self.queues.iter().any(|queue| !queue.is_empty())
+            || self.turns.has_changed()
+            || (may_resume && !self.waiting.is_empty())
     }
 
     pub fn pinned_revision(&self) -> Option<Revision> {
@@ -133,8 +150,22 @@ impl Jobs {
             .map(|(waiter, hold)| (waiter, hold.own_bytes() + hold.retired_bytes))
     }
 
-    pub fn set_room(&mut self, room: Room) {
-        self.memory.iter_mut().for_each(|memory| memory.room = room);
+    /// The reads that wait for memory, or for their turn.
+    pub fn waiters(&self) -> impl Iterator<Item = WaiterId> {
+        self.waiting.iter().map(|waiting| waiting.waiter).chain(self.turns.postponed())
+    }
+
+    /// `event_bytes`: what watch events have taken of the room.
+    pub fn set_room(&mut self, room: Room, event_bytes: u64) {
+        if let Some(memory) = &mut self.memory {
+            memory.room = room;
+            memory.usable_bytes = room.left_by(event_bytes);
+        }
+    }
+
+    /// Whether a read has waited for room since the last tick.
+    pub fn lacks_room(&self) -> bool {
+        self.lacks_room
     }
 
     pub fn take_claim(&mut self) -> Option<u64> {
@@ -157,6 +188,7 @@ impl Jobs {
     /// Frees the memory of a response.
     pub fn release(&mut self, waiter: WaiterId) {
         self.memory.as_mut().and_then(|memory| memory.release(waiter));
+        self.turns.end(waiter);
     }
 
     pub fn on_state_replaced(&mut self) {
@@ -167,6 +199,7 @@ impl Jobs {
     /// Drops the reads of callers that no longer wait.
     pub fn abandon(&mut self, is_gone: impl Fn(WaiterId) -> bool) {
         self.waiting.retain(|waiting| !is_gone(waiting.waiter));
+        self.turns.abandon(&is_gone);
         for queue in &mut self.queues {
             queue.retain(|job| match job.caller() {
                 Caller::Local(waiter) if is_gone(waiter) => {
@@ -182,6 +215,7 @@ impl Jobs {
     /// have waited too long.
     pub fn on_tick(&mut self, now: Instant, results: &mut Vec<ReadReply>) {
         let Some(memory) = &self.memory else { return };
+        self.turns.end_old(now);
         self.lacks_room = false;
         self.short_since.take_if(|_| self.waiting.is_empty() && !memory.has_exempt());
         if let Some(waiting) = self.waiting.pop_where(|waiting| memory.fits(&waiting.reached, 2)) {
@@ -206,11 +240,16 @@ impl Jobs {
         mut on_end: impl FnMut(Job, Progress),
     ) {
         self.resume_waiting(ctx.now);
-        let Sizes { first_slice_work_max: first_max, slice_work_max: later_max, .. } = self.sizes;
         self.work_done = 0;
-        for (class, slice_max) in
-            [(Class::Renewal, first_max), (Class::New, first_max), (Class::Long, later_max)]
-        {
+
+        let Sizes { first_slice_work_max: first_max, slice_work_max: later_max, floor_long_work, .. } =
+            self.sizes;
+        let long_work_max = (work_max / 10).max(floor_long_work).min(work_max);
+        for (class, work_max, slice_max) in [
+            (Class::Renewal, work_max, first_max),
+            (Class::New, work_max, first_max),
+            (Class::Long, long_work_max, later_max),
+        ] {
             let mut work = work_max;
             while work > 0
                 && let Some(mut job) = self.queues[class as usize].pop()
@@ -237,45 +276,35 @@ impl Jobs {
         progress: Progress,
         ctx: &ReadContext<'_>,
     ) -> Option<(Job, Progress)> {
-        if let (Some(memory), Caller::Local(waiter)) = (&mut self.memory, job.caller()) {
-            let (bytes, largest_bytes) = job.held_bytes();
+        if let Caller::Local(waiter) = job.caller() {
             let is_returned = matches!(progress, Progress::Done(Ok(_)));
-            let allocated_bytes = job.allocated_bytes();
-            let store_bytes = ctx.state.kv.allocated_bytes();
-            let encoded_bytes = bytes.min(self.sizes.floor_encoded_bytes.into());
-            let hold = Hold {
-                bytes,
-                is_returned,
-                since: ctx.now,
-                allocated_bytes,
-                encoded_bytes,
-                store_bytes,
-                retired_bytes: 0,
-            };
+            let hold = self.hold_of(&job, is_returned, ctx);
+            let has_response = is_returned || matches!(progress, Progress::More);
+            let verdict = if has_response { self.try_hold(waiter, &job, hold) } else { Holding::Nothing };
+            if verdict != Holding::Response {
+                self.release(waiter);
+            }
 
-            let lacks_room = memory.exceeds_room(waiter, allocated_bytes);
-            let claim_bytes =
-                memory.room.claim(allocated_bytes).filter(|_| allocated_bytes > memory.room.bytes);
-            let may_get_room = claim_bytes.is_some() || allocated_bytes <= memory.room.bytes;
-            let is_hopeless = lacks_room
-                && (!may_get_room
-                    || self.short_since.is_some_and(|since| ctx.now.since_ns(since) >= self.patience_ns));
-            if !is_returned && !matches!(progress, Progress::More) {
-                memory.release(waiter);
-            } else if is_hopeless || memory.is_too_large(bytes - largest_bytes) {
-                memory.release(waiter);
-                let status = status_without_memory(&job);
-                return Some((job, Progress::Done(Err(status))));
-            } else if lacks_room || !memory.try_hold(waiter, hold) {
-                memory.release(waiter);
-                self.lacks_room |= lacks_room;
-                self.short_since = self.short_since.or(lacks_room.then_some(ctx.now));
-                self.claim_bytes = self.claim_bytes.max(claim_bytes);
-                job.restart();
-                self.waiting.push(waiter.client(), Waiting { job, waiter, since: ctx.now, reached: hold });
-                return None;
+            match verdict {
+                Holding::Response | Holding::Nothing => {}
+                Holding::Never => {
+                    let status = status_without_memory(&job);
+                    return Some((job, Progress::Done(Err(status))));
+                }
+                Holding::AfterOwnResponses => {
+                    job.restart();
+                    self.turns.postpone(waiter, job);
+                    return None;
+                }
+                Holding::AfterOtherResponses => {
+                    job.restart();
+                    self.waiting
+                        .push(waiter.client(), Waiting { job, waiter, since: ctx.now, reached: hold });
+                    return None;
+                }
             }
         }
+
         if !matches!(progress, Progress::More) {
             return Some((job, progress));
         }
@@ -283,8 +312,61 @@ impl Jobs {
         None
     }
 
-    /// Exempts the next waiting read from the budget, if no other response is exempt.
+    fn hold_of(&self, job: &Job, is_returned: bool, ctx: &ReadContext<'_>) -> Hold {
+        let (bytes, _) = job.held_bytes();
+        Hold {
+            bytes,
+            is_returned,
+            since: ctx.now,
+            allocated_bytes: job.allocated_bytes(),
+            encoded_bytes: bytes.min(self.sizes.floor_encoded_bytes.into()),
+            store_bytes: ctx.state.kv.allocated_bytes(),
+            retired_bytes: 0,
+        }
+    }
+
+    fn try_hold(&mut self, waiter: WaiterId, job: &Job, hold: Hold) -> Holding {
+        let Some(memory) = &mut self.memory else { return Holding::Nothing };
+        let Hold { bytes, allocated_bytes, since: now, .. } = hold;
+
+        // The ranges of a write do not wait for a turn, since they would keep its history from being compacted.
+        let needs_turn = matches!(job, Job::Query(_)) && !memory.is_small(bytes) && !memory.is_holder(waiter);
+        if needs_turn && !self.turns.try_begin(waiter, now, self.sizes.floor_unsent_bytes.into()) {
+            return Holding::AfterOwnResponses;
+        }
+
+        let lacks_room = memory.exceeds_room(waiter, allocated_bytes);
+        let claim_bytes = memory.room.claim(allocated_bytes).filter(|_| allocated_bytes > memory.room.bytes);
+        let may_get_room = claim_bytes.is_some() || allocated_bytes <= memory.room.bytes;
+        let has_lasted = self.short_since.is_some_and(|since| now.since_ns(since) >= self.patience_ns);
+        let (_, largest_bytes) = job.held_bytes();
+        if (lacks_room && (!may_get_room || has_lasted)) || memory.is_too_large(bytes - largest_bytes) {
+            return Holding::Never;
+        }
+
+        if lacks_room || !memory.try_hold(waiter, hold) {
+            self.lacks_room |= lacks_room;
+            self.short_since = self.short_since.or(lacks_room.then_some(now));
+            self.claim_bytes = self.claim_bytes.max(claim_bytes);
+            return Holding::AfterOtherResponses;
+        }
+
+        if hold.is_returned && !memory.is_holder(waiter) {
+            return Holding::Nothing;
+        }
+        if hold.is_returned {
+            self.turns.on_returned(waiter, bytes);
+        }
+        Holding::Response
+    }
+
+    /// Continues the reads whose turn has come. Exempts the next one that waits for memory from the budget, if no other
+    /// response is exempt.
     fn resume_waiting(&mut self, now: Instant) {
+        while let Some(job) = self.turns.take_next(now, self.sizes.floor_unsent_bytes.into()) {
+            self.push(Class::Long, job);
+        }
+
         if let Some(memory) = &mut self.memory
             && !memory.has_exempt()
             && !self.lacks_room
@@ -297,6 +379,7 @@ impl Jobs {
     }
 
     pub fn assert_invariants(&self) {
+        self.turns.assert_invariants();
         if let Some(memory) = &self.memory {
             memory.assert_invariants();
             let running_count = self.count() - self.waiting.len();
@@ -310,6 +393,7 @@ impl Jobs {
         let Jobs {
             queues,
             memory,
+            turns,
             waiting,
             lacks_room,
             short_since,
@@ -320,6 +404,7 @@ impl Jobs {
             advanced_at: _,
         } = self;
         held.count("queues of running reads", queues.iter().filter(|queue| !queue.is_empty()).count());
+        held.count("clients with large responses", turns.client_count());
         held.flag("queue of reads that wait for memory", !waiting.is_empty());
         held.flag(
             "shortage of room for reads",

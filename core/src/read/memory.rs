@@ -51,6 +51,8 @@ pub(super) struct Memory {
     own_bytes: u64,
     exempt: Option<(WaiterId, Hold)>,
     pub room: Room,
+    /// The part of the room that watch events leave.
+    pub usable_bytes: u64,
     /// The sum of `Hold::retired_bytes`, and how much of it may be different blocks.
     retired_bytes: u64,
     kept_bytes: u64,
@@ -87,9 +89,14 @@ impl Memory {
             own_bytes: 0,
             exempt: None,
             room: Room::UNLIMITED,
+            usable_bytes: u64::MAX,
             retired_bytes: 0,
             kept_bytes: 0,
         }
+    }
+
+    pub fn is_small(&self, bytes: u64) -> bool {
+        bytes <= SMALL_BYTES_MAX.min(self.budget_bytes / SMALL_PER_BUDGET)
     }
 
     /// Whether a txn with ranges of this size, besides its largest one, can never be served.
@@ -100,7 +107,7 @@ impl Memory {
     /// Whether a new response would be within the budget and the room, even at `factor` times its size.
     pub fn fits(&self, hold: &Hold, factor: u64) -> bool {
         factor * hold.bytes <= (self.budget_bytes - self.held_bytes) / 2
-            && factor * hold.own_bytes() <= self.room.bytes.saturating_sub(self.allocated_bytes()) / 2
+            && factor * hold.own_bytes() <= self.usable_bytes.saturating_sub(self.allocated_bytes()) / 2
     }
 
     /// Sets the memory of a response. Returns false if there is not enough; the waiter then holds nothing.
@@ -108,7 +115,7 @@ impl Memory {
         // A response that has waited for the exemption keeps it while it grows.
         let stays_exempt = self.is_exempt(waiter) && !hold.is_returned;
         hold.retired_bytes = self.release(waiter).map_or(0, |earlier| earlier.retired_bytes);
-        if !stays_exempt && hold.bytes <= SMALL_BYTES_MAX.min(self.budget_bytes / SMALL_PER_BUDGET) {
+        if !stays_exempt && self.is_small(hold.bytes) {
             return true;
         }
 
@@ -143,7 +150,7 @@ impl Memory {
 
     /// Like a response, the replaced blocks may take half of what the others have left.
     pub fn delays_compaction(&self) -> bool {
-        self.kept_bytes() > self.room.bytes.saturating_sub(self.allocated_bytes())
+        self.kept_bytes() > self.usable_bytes.saturating_sub(self.allocated_bytes())
     }
 
     pub fn has_exempt(&self) -> bool {
@@ -194,7 +201,7 @@ impl Memory {
     pub fn exceeds_room(&self, waiter: WaiterId, allocated_bytes: u64) -> bool {
         let other_bytes =
             self.own_bytes - self.holds.get(&waiter).map_or(0, Hold::own_bytes) + self.kept_bytes();
-        allocated_bytes > self.room.bytes.saturating_sub(other_bytes).max(SMALL_BYTES_MAX)
+        allocated_bytes > self.usable_bytes.saturating_sub(other_bytes).max(SMALL_BYTES_MAX)
     }
 
     pub fn usage(&self, waiting_count: u64) -> MemoryUse {
@@ -235,6 +242,7 @@ impl Memory {
             exempt,
             budget_bytes: _,
             room: _,
+            usable_bytes: _,
             kept_bytes: _,
         } = self;
         held.count("large responses", holds.len());

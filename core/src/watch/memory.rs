@@ -11,6 +11,7 @@ use super::groups::{Delivery, Evicted};
 use super::{Stream, WatchHub};
 use crate::base::{Instant, StreamId, Term};
 use crate::boundary::UNREAD_NS;
+use crate::clients::InNode;
 use crate::footprint::block_bytes;
 use crate::holdings::Holdings;
 use crate::memory::Room;
@@ -76,10 +77,9 @@ impl EventMemory {
         self.budgeted_bytes().min(self.budget_bytes) + self.exempt.map_or(0, |_| self.exempt_bytes)
     }
 
-    /// The memory for new batches, beside `collected_bytes` of others. There is always some for small revisions.
+    /// The memory for new batches, beside `collected_bytes` of others.
     pub fn collectable_bytes(&self, collected_bytes: u64) -> u64 {
-        let taken_bytes = self.allocated_bytes() + self.response_bytes + collected_bytes;
-        self.room.bytes.saturating_sub(taken_bytes).max(self.room.bytes / 16)
+        self.room.left_by(self.allocated_bytes() + self.response_bytes + collected_bytes)
     }
 
     pub fn is_short(&self) -> bool {
@@ -176,10 +176,18 @@ impl WatchHub {
         self.watcher_bytes + bytes <= self.watcher_bytes_max + overdraft_bytes
     }
 
-    pub(crate) fn stream_memory(&self) -> impl Iterator<Item = (StreamId, u64, u64)> {
-        self.streams
-            .iter()
-            .map(|(id, stream)| (*id, stream.ids.len() as u64, stream.watcher_bytes + stream.unread_bytes))
+    pub(crate) fn stream_memory(&self) -> impl Iterator<Item = (StreamId, InNode)> {
+        let in_node = |stream: &Stream| InNode {
+            watcher_count: stream.ids.len() as u64,
+            watcher_bytes: stream.watcher_bytes,
+            response_bytes: stream.unread_bytes,
+            waiting_count: 0,
+        };
+        self.streams.iter().map(move |(id, stream)| (*id, in_node(stream)))
+    }
+
+    pub(crate) fn waiting_streams(&self) -> impl Iterator<Item = StreamId> {
+        self.memory.waiting.iter().filter_map(|(id, _)| Some(self.watchers.get(id)?.stream))
     }
 
     pub(crate) fn watcher_bytes(&self) -> u64 {
@@ -208,9 +216,9 @@ impl WatchHub {
     }
 
     /// On each tick, before `resume_waiting`: the streams that keep others waiting, because they are not read.
-    pub(crate) fn unread_streams(&mut self, now: Instant) -> Vec<StreamId> {
+    pub(crate) fn unread_streams(&mut self, now: Instant, do_reads_wait: bool) -> Vec<StreamId> {
         let mut unread = Vec::new();
-        if self.memory.waiting.is_empty() && !self.memory.is_short() {
+        if !do_reads_wait && self.memory.waiting.is_empty() && !self.memory.is_short() {
             return unread;
         }
         for (id, stream) in &mut self.streams {
@@ -218,8 +226,7 @@ impl WatchHub {
                 unread.push(*id);
             }
         }
-        let mut waiting = self.memory.waiting.iter().filter_map(|(id, _)| self.watchers.get(id));
-        if waiting.any(|watcher| unread.binary_search(&watcher.stream).is_err()) {
+        if do_reads_wait || self.waiting_streams().any(|stream| unread.binary_search(&stream).is_err()) {
             unread
         } else {
             Vec::new()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
 use holdfast_api::proto::holdfast::v1::{DisconnectRequest, DisconnectResponse};
 use holdfast_client::Client;
 
@@ -70,9 +71,9 @@ async fn send(parsed: &ParsedArgs, request: DisconnectRequest) -> CommandResult 
     let client = Client::connect(globals::config(parsed).await?).await.map_err(bad_connection)?;
     let overview = Observer::new(client.clone(), timeouts).locate().await?;
 
-    let members = ask_members(&client, &overview, timeouts.call, |mut service| {
+    let members = ask_members(&client, &overview, timeouts.call, |channel| {
         let request = client.request(request.clone());
-        async move { service.disconnect(request).await }
+        async move { UsageClient::new(channel).disconnect(request).await }
     })
     .await;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_api::go::duration;
-use holdfast_api::proto::holdfast::v1::{ClientUsage, DisconnectResponse, GroupUsage};
+use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, DisconnectResponse, GroupUsage};
 use holdfast_incident::words::printable;
 
 use super::screen::{Columns, plain};
@@ -17,6 +17,7 @@ use crate::go::json::{Object, bytes, list, string};
 const GROUP_HEADER: &[&str] = &["GROUP", "SIZE", "HISTORY", "QUOTA", "USED"];
 const CONNECTION_HEADER: &[&str] =
     &["CONNECTION", "MEMBER", "REQUESTS/S", "IN/S", "OUT/S", "STREAMS", "WATCHERS", "LEASES", "MEMORY"];
+const TURNS_HEADER: &[&str] = &["TAKING TURNS", "MEMBER", "RUNNING", "WAITING", "WORK", "DELAYED"];
 
 impl Live {
     pub(crate) fn tables(&self) -> impl Iterator<Item = Columns> {
@@ -30,7 +31,13 @@ impl Live {
             rows: self.clients.iter().map(connection_row).collect(),
             text_count: 2,
         };
-        [groups, connections].into_iter().filter(|table| !table.rows.is_empty())
+        let turns =
+            Columns { header: TURNS_HEADER, rows: self.all_turns().map(turns_row).collect(), text_count: 2 };
+        [groups, connections, turns].into_iter().filter(|table| !table.rows.is_empty())
+    }
+
+    fn all_turns(&self) -> impl Iterator<Item = (&str, &ClientTurns)> {
+        self.turns.iter().flat_map(|(member, clients)| clients.iter().map(|client| (member.as_str(), client)))
     }
 
     /// `is_known`: whether the reader learns elsewhere that a member is missing.
@@ -43,7 +50,13 @@ impl Live {
             )
         });
         let missing = self.missing.iter().filter(|(member, _)| !is_known(member));
-        blocks
+        let causes = self.turns.iter().map(|(member, clients)| {
+            let busiest = &clients[0];
+            let name = name_of(&busiest.address, &busiest.user, busiest.connections);
+            format!("Requests wait at {member}, where {name} causes {} % of the work.", busiest.work_percent)
+        });
+        causes
+            .chain(blocks)
             .chain(
                 missing
                     .map(|(member, why)| format!("Connections of {member} are missing: {}.", printable(why))),
@@ -63,6 +76,7 @@ impl Live {
             .raw("connections", list(self.clients.iter().map(connection_json)))
             .raw("connections_missing", list(missing))
             .raw("blocks", list(blocks))
+            .raw("turns", list(self.all_turns().map(turns_json)))
     }
 }
 
@@ -91,15 +105,30 @@ fn group_row(group: &GroupUsage) -> Vec<String> {
     ]
 }
 
-fn connection_row((member, client): &(String, ClientUsage)) -> Vec<String> {
-    let user = if client.user.is_empty() { String::new() } else { format!(" ({})", client.user) };
-    let count = match client.connections {
+fn name_of(address: &str, user: &str, connection_count: u64) -> String {
+    let user = if user.is_empty() { String::new() } else { format!(" ({user})") };
+    let count = match connection_count {
         0 => ", closed".to_owned(),
         1 => String::new(),
         count => format!(", {count} alike"),
     };
+    plain(format!("{address}{user}{count}").as_bytes())
+}
+
+fn turns_row((member, client): (&str, &ClientTurns)) -> Vec<String> {
     vec![
-        plain(format!("{}{user}{count}", client.address).as_bytes()),
+        name_of(&client.address, &client.user, client.connections),
+        member.to_owned(),
+        client.running.to_string(),
+        client.waiting.to_string(),
+        format!("{}%", client.work_percent),
+        format!("{}%", client.delayed_percent),
+    ]
+}
+
+fn connection_row((member, client): &(String, ClientUsage)) -> Vec<String> {
+    vec![
+        name_of(&client.address, &client.user, client.connections),
         member.clone(),
         client.requests_per_second.to_string(),
         humanize::bytes(client.received_bytes_per_second),
@@ -132,6 +161,17 @@ fn connection_json((member, client): &(String, ClientUsage)) -> Object {
         .raw("watchers", client.watchers)
         .raw("leases", client.leases)
         .raw("memory_bytes", client.memory_bytes)
+}
+
+fn turns_json((member, client): (&str, &ClientTurns)) -> Object {
+    of_member(member)
+        .raw("address", string(&client.address))
+        .raw("user", string(&client.user))
+        .raw("count", client.connections)
+        .raw("running", client.running)
+        .raw("waiting", client.waiting)
+        .raw("work_percent", client.work_percent)
+        .raw("delayed_percent", client.delayed_percent)
 }
 
 fn of_member(name: &str) -> Object {

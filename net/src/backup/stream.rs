@@ -39,7 +39,7 @@ const MESSAGE_BYTES: usize = 32 * 1024;
 /// `SNAPSHOTS_MAX`.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Limit of the messages that wait for a client, and of the chunks of history that wait for the disk.
+/// Limit of the messages that wait for a client.
 const QUEUED_MAX: usize = 4;
 
 /// Creates snapshots. Clones share the limit of `SNAPSHOTS_MAX`.
@@ -121,7 +121,8 @@ impl Snapshots {
             Response::Status(status) => status.cluster_version,
             other => mismatched("Snapshot", &other),
         };
-        let (to_disk, chunks) = mpsc::channel(QUEUED_MAX);
+        // A chunk has megabytes, so only one waits for the disk.
+        let (to_disk, chunks) = mpsc::channel(1);
         let directory = self.shared.directory.clone();
         let mut request = HistoryRequest::first(&backup);
         let work = move || write_file(directory, &backup, version, chunks);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_api::proto::holdfast::v1::{DisconnectRequest, DisconnectResponse, UsageResponse};
+use holdfast_api::proto::holdfast::v1::{ClientTurns, DisconnectRequest, DisconnectResponse, UsageResponse};
 use holdfast_core::Node;
 use tokio::sync::oneshot;
 
@@ -15,6 +15,10 @@ pub enum UsageRequest {
     Read {
         earlier: TrafficSample,
         reply: oneshot::Sender<UsageResponse>,
+    },
+    Turns {
+        earlier: TrafficSample,
+        reply: oneshot::Sender<Vec<ClientTurns>>,
     },
     Disconnect {
         request: DisconnectRequest,

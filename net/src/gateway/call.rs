@@ -38,6 +38,10 @@ impl Caller {
         let needs_lengths = request.version() == http::Version::HTTP_11;
         Ok(Caller { metadata: metadata(request.headers())?, extensions, needs_lengths })
     }
+
+    pub fn connection(&self) -> Option<&Connection> {
+        self.extensions.get()
+    }
 }
 
 /// The extensions that the services receive. The user of a certificate is not among them.

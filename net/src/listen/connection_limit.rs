@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::warn;
 
-use crate::connection_memory::{Charge, ConnectionMemory};
+use crate::connection_memory::{ConnectionMemory, OpenSocket};
 
 /// A limit of connections; clones share it.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub(super) type ConnectionPermit = OwnedSemaphorePermit;
 /// What a socket holds until it is closed.
 pub(super) struct Admission {
     pub _permit: ConnectionPermit,
-    pub memory: Charge,
+    pub memory: OpenSocket,
 }
 
 impl ConnectionLimit {

@@ -4,6 +4,8 @@
 //! response to a get takes one and a half system calls on average. A corked stream buffers small writes while its
 //! connection is being polled, and then writes them together.
 //!
+//! It also lets each poll read only a little, so that other connections get their turn (`turns`).
+//!
 //! This module also ends a connection whose client has stopped reading. The pings of HTTP/2 cannot detect that, since
 //! they are sent only after the data before them.
 
@@ -21,8 +23,10 @@ use super::connection_limit::Admission;
 
 /// Size of the buffer. A write that does not fit is passed on directly, after the buffered bytes.
 const BUFFERED_BYTES_MAX: usize = 16 << 10;
-/// A write of this length shows that the client reads responses, and not only answers to its pings.
-const LONG_WRITE_BYTES: usize = 4 << 10;
+/// What one poll of the connection reads at most. It is about twenty small calls, which h2 decodes without a pause.
+const READ_BYTES_MAX: usize = 8 << 10;
+/// What one read returns at most. HTTP/1 would otherwise enlarge its buffer to a megabyte, and keep that.
+const READ_BUFFER_BYTES_MAX: usize = 32 << 10;
 
 /// The stream that the connection reads and writes.
 pub struct Corked<S>(Arc<Mutex<BufferedStream<S>>>);
@@ -41,6 +45,8 @@ struct BufferedStream<S> {
     buffered: BytesMut,
     /// Whether the connection is being polled, so that more writes may follow.
     is_corked: bool,
+    /// What it has read in this poll.
+    read_bytes: usize,
     /// The connection ends if the client reads nothing for this long.
     write_timeout: Duration,
     /// The timeout that runs while a write is blocked.
@@ -54,8 +60,15 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
     /// `write_timeout`: the connection ends if the client reads nothing for this long.
     pub fn new(socket: S, write_timeout: Duration, admission: Option<Admission>) -> (Cork<S>, Corked<S>) {
         let buffered = BytesMut::new();
-        let stream =
-            BufferedStream { socket, buffered, is_corked: false, write_timeout, blocked: None, admission };
+        let stream = BufferedStream {
+            socket,
+            buffered,
+            is_corked: false,
+            read_bytes: 0,
+            write_timeout,
+            blocked: None,
+            admission,
+        };
         let stream = Arc::new(Mutex::new(stream));
         (Cork(Arc::clone(&stream)), Corked(stream))
     }
@@ -70,6 +83,7 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
             }
             let mut stream = lock(&self.0);
             stream.is_corked = false;
+            stream.read_bytes = 0;
             match stream.poll_write_buffered(cx) {
                 Poll::Ready(Err(_)) => Poll::Ready(()),
                 Poll::Ready(Ok(())) if has_ended => Poll::Ready(()),
@@ -109,9 +123,6 @@ impl<S: AsyncWrite + Unpin> BufferedStream<S> {
         }
         if let (Poll::Ready(Ok(len)), Some(admission)) = (&written, &self.admission) {
             admission.memory.connection.on_written(*len);
-            if *len >= LONG_WRITE_BYTES {
-                admission.memory.connection.on_long_write();
-            }
         }
         self.unless_closed(cx, written)
     }
@@ -139,10 +150,26 @@ fn lock<T>(stream: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut stream = lock(&self.0);
+        if stream.is_corked && stream.read_bytes >= READ_BYTES_MAX {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
         let filled = buf.filled().len();
-        let read = Pin::new(&mut stream.socket).poll_read(cx, buf);
+        let read = if buf.remaining() <= READ_BUFFER_BYTES_MAX {
+            Pin::new(&mut stream.socket).poll_read(cx, buf)
+        } else {
+            let mut part = ReadBuf::new(buf.initialize_unfilled_to(READ_BUFFER_BYTES_MAX));
+            let read = Pin::new(&mut stream.socket).poll_read(cx, &mut part);
+            let len = part.filled().len();
+            buf.advance(len);
+            read
+        };
+
+        let len = buf.filled().len() - filled;
+        stream.read_bytes += len;
         if let (Poll::Ready(_), Some(admission)) = (&read, &stream.admission) {
-            admission.memory.connection.on_read(buf.filled().len() - filled)?;
+            admission.memory.connection.on_read(len)?;
         }
         stream.unless_closed(cx, read)
     }

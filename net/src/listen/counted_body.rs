@@ -9,17 +9,25 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::connection_memory::{Charge, Connection};
+use crate::connection_memory::{Charge, Connection, unsent_bytes};
+
+/// After parts of this size, a body waits until they have been sent.
+const AHEAD_BYTES_MAX: u64 = 32 << 10;
+
+/// An extension of a response whose memory the node counts.
+#[derive(Clone, Copy)]
+pub(super) struct CountedByNode;
 
 /// Keeps the memory of a call until its body has ended.
 pub(super) fn with_charge(body: Body, charge: Charge) -> Body {
     Body::new(CountedBody { body, count: Count::Call { _charge: charge } })
 }
 
-/// Counts each part of a body until the connection has sent it. While memory is short, the next part waits for that.
-/// Otherwise the transport would take 400 KB from each stream whose client does not read.
-pub(super) fn with_unsent_count(body: Body, connection: Connection) -> Body {
-    Body::new(CountedBody { body, count: Count::Parts { connection, last_sent: None } })
+/// Lets a body run only a little ahead of its connection. Otherwise the transport would take 400 KB from each stream
+/// whose client does not read, and a short response would wait behind all of that.
+/// `connection`: counts each part until it is sent. `None`: the node counts the whole response until then.
+pub(super) fn with_unsent_limit(body: Body, connection: Option<Connection>) -> Body {
+    Body::new(CountedBody { body, count: Count::Parts { connection, ahead_bytes: 0, last_sent: None } })
 }
 
 /// Bytes that keep `held` alive. The connection may have them long after it has dropped the body, if its client does
@@ -46,7 +54,8 @@ enum Count {
     },
     /// The last part holds the sender of `last_sent`.
     Parts {
-        connection: Connection,
+        connection: Option<Connection>,
+        ahead_bytes: u64,
         last_sent: Option<oneshot::Receiver<()>>,
     },
 }
@@ -57,18 +66,25 @@ impl HttpBody for CountedBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let CountedBody { body, count } = self.get_mut();
-        let Count::Parts { connection, last_sent } = count else { return Pin::new(body).poll_frame(cx) };
+        let Count::Parts { connection, ahead_bytes, last_sent } = count else {
+            return Pin::new(body).poll_frame(cx);
+        };
         if let Some(sent) = last_sent {
             ready!(Pin::new(sent).poll(cx)).ok();
             *last_sent = None;
+            *ahead_bytes = 0;
         }
-        let hold = |bytes: Bytes| {
-            let charge = connection.hold_unsent(bytes.len());
-            let (sender, receiver) = connection.are_buffers_short().then(oneshot::channel).unzip();
-            *last_sent = receiver;
-            holding(bytes, (charge, sender))
+
+        let frame = ready!(Pin::new(body).poll_frame(cx)?);
+        let Some(len) = frame.as_ref().and_then(Frame::data_ref).map(Bytes::len) else {
+            return Poll::Ready(frame.map(Ok));
         };
-        Pin::new(body).poll_frame(cx).map_ok(|frame| frame.map_data(hold))
+        let charge = connection.as_ref().map(|connection| connection.hold_unsent(len)).transpose()?;
+
+        *ahead_bytes += unsent_bytes(len);
+        let (sender, receiver) = (*ahead_bytes >= AHEAD_BYTES_MAX).then(oneshot::channel).unzip();
+        *last_sent = receiver;
+        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|bytes| holding(bytes, (charge, sender))))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use http::{HeaderValue, Method, StatusCode, Version, header};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -14,13 +15,13 @@ use super::counted_body::with_charge;
 use super::http1::discard_body;
 use super::services::{Call, CallLimits, GrpcServices};
 use crate::backup::Snapshots;
-use crate::connection_memory::{Charge, Connection};
+use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 use crate::journal::Journal;
 use crate::service::{
     AuthService, BackupService, ClientsService, ClusterService, ElectionService, HealthService,
     JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
-    UsageService, WatchService, refusal, timeout_of,
+    TurnsService, UsageService, WatchService, refusal, timeout_of,
 };
 use crate::spans::Tracer;
 
@@ -79,6 +80,7 @@ impl HttpRouter {
         services.add_journal(JournalService::new(core_handle.clone(), journal.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
         services.add_usage(UsageService(core_handle.clone()));
+        services.add_turns(TurnsService(core_handle.clone()));
         services.add_backup(BackupService(core_handle.clone()));
         let services = MemberServices { services, core_handle: core_handle.clone() };
         HttpRouter { services: Some(Arc::new(services)), plain, tracer: None }
@@ -107,21 +109,6 @@ impl HttpRouter {
     }
 }
 
-/// A call of a closed connection takes no further step. Hundreds may be due, and each would first copy its request.
-async fn run_charged(mut call: Call, charge: Charge) -> Result<http::Response<Body>, Infallible> {
-    let step = |cx: &mut Context<'_>| {
-        if charge.connection.is_closed() {
-            return Poll::Ready(Ok(
-                tonic::Status::unavailable("holdfast: the connection was closed").into_http()
-            ));
-        }
-        call.as_mut().poll(cx)
-    };
-
-    let response = std::future::poll_fn(step).await?;
-    Ok(response.map(|body| with_charge(body, charge)))
-}
-
 /// The gRPC services of a member.
 struct MemberServices {
     services: GrpcServices,
@@ -134,7 +121,9 @@ impl MemberServices {
         let connection = request.extensions().get::<Connection>();
         match connection.and_then(|connection| connection.admit(request.uri().path()).transpose()) {
             None => self.call(request),
-            Some(Ok(charge)) => Box::pin(run_charged(self.call(request), charge)),
+            Some(Ok(charge)) => {
+                Box::pin(self.call(request).map_ok(|response| response.map(|body| with_charge(body, charge))))
+            }
             Some(Err(refusal)) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
         }
     }

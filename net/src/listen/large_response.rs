@@ -26,7 +26,7 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use super::counted_body::holding;
+use super::counted_body::{CountedByNode, holding};
 use super::http_router;
 use crate::core_handle::HeldMemory;
 use crate::readers::Reader;
@@ -152,6 +152,7 @@ pub(super) fn with_large_body(mut response: http_router::Response) -> http_route
     let mut reader = response.extensions_mut().remove::<Reader>();
     if let Some(held) = response.extensions_mut().remove::<HeldMemory>() {
         reader = held.reader();
+        response.extensions_mut().insert(CountedByNode);
         let hold = move |frame: Frame<Bytes>| frame.map_data(|bytes| holding(bytes, held.clone()));
         response = response.map(|body| Body::new(body.map_frame(hold)));
     }

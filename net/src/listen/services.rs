@@ -224,9 +224,14 @@ async fn call_small(method: &dyn UnaryMethod, request: Request<Bytes>) -> http::
 
 /// Serves a unary call through tonic, which collects and decompresses the request.
 fn call_buffered(method: Arc<dyn UnaryMethod>, limits: CallLimits, request: http::Request<Body>) -> Call {
-    let held = Arc::new(method.memory().begin());
+    let held = Arc::new(method.memory().begin(request.extensions().get()));
     let method = BufferedMethod { method, held: Arc::clone(&held) };
-    let count = move |data: Bytes| ready(held.grow(data.len()).map(|()| Frame::data(data)));
+    let count = move |data: Bytes| {
+        if held.is_empty() {
+            held.announce(small_call::announced_bytes(&data).min(limits.message_bytes_max as u64));
+        }
+        ready(held.grow(data.len()).map(|()| Frame::data(data)))
+    };
     // Like `without_trailers`, this passes on only the data.
     let request = request.map(|body| Body::new(StreamBody::new(body.into_data_stream().and_then(count))));
     with_grpc_go_status(Box::pin(async move { limits.grpc(EncodedCodec).unary(method, request).await }))

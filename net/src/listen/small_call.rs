@@ -55,6 +55,11 @@ fn whole_message(data: &Bytes, bytes_max: usize) -> Option<Bytes> {
     is_whole.then(|| data.slice(PREFIX_BYTES..))
 }
 
+/// The length of the message that begins with `data`, or 0 if its prefix is incomplete.
+pub(super) fn announced_bytes(data: &[u8]) -> u64 {
+    data.first_chunk::<PREFIX_BYTES>().map_or(0, |[_, length @ ..]| u32::from_be_bytes(*length).into())
+}
+
 /// The body as it was before `frame` was read from it.
 fn put_back(frame: Option<Result<Frame<Bytes>, Status>>, rest: Body) -> Body {
     match frame {

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures_util::future::{BoxFuture, FutureExt, TryFutureExt};
 use holdfast_api::tls::{Acceptor, Remote, Socket, Stream};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -20,14 +21,17 @@ use tonic::codegen::Service;
 
 use super::authority::AuthorityReader;
 use super::connection_limit::{Admission, ConnectionLimit, ConnectionPermit};
-use super::cork::Cork;
-use super::counted_body::with_unsent_count;
+use super::cork::{Cork, Corked};
+use super::counted_body::{CountedByNode, with_unsent_limit};
 use super::delayed_end::{DelayedEnd, PendingCalls};
 use super::handshakes;
+use super::http_router::Response;
 use super::http1::{ResponseWriter, refuse_expectation};
 use super::listener::Listener;
 use super::services::Call;
 use super::status_text::with_plain_text;
+use super::turns::{Calls, Turns};
+use crate::connection_memory::Connection;
 use crate::service::{OverTls, origin_of};
 
 /// Receive window of one HTTP/2 stream.
@@ -161,6 +165,13 @@ struct OpenConnection {
 /// The services of a port. All ports have this type, so that the code that serves a connection is compiled once.
 type Router = Arc<dyn Fn(http::Request<Incoming>) -> Call + Send + Sync>;
 
+/// What the connections of a port share on one thread.
+struct Port {
+    router: Router,
+    options: Options,
+    turns: Turns,
+}
+
 /// Serves a port until `closed` completes. After that it accepts no connections or calls, waits for the calls in
 /// progress, and closes the remaining connections after `Options::grace`.
 pub async fn serve<S, B>(
@@ -202,9 +213,8 @@ async fn serve_router(
     options: Options,
     mut closed: BoxFuture<'_, ()>,
 ) {
-    let builder = Arc::new(builder(&options));
-    let (interval, ping_timeout) = options.keepalive();
-    let write_timeout = interval.saturating_add(ping_timeout);
+    let port = Arc::new(Port { router, options, turns: Turns::default() });
+    let options = &port.options;
     let draining = watch::Sender::new(false);
     let mut connections = JoinSet::new();
     loop {
@@ -224,9 +234,7 @@ async fn serve_router(
                     let admission = Admission { _permit: permit, memory };
                     // Without the box, the task would keep the memory of a handshake as long as the connection.
                     let opening = Box::pin(security.clone().open_unless_closed(socket, remote, admission));
-                    let router = router.clone();
-                    let builder = Arc::clone(&builder);
-                    let serving = serve_connection(opening, router, builder, write_timeout, draining.subscribe());
+                    let serving = serve_connection(opening, Arc::clone(&port), draining.subscribe());
                     connections.spawn(serving.map(move |()| remote));
                 }
                 Err(_) => sleep(ACCEPT_PAUSE).await,
@@ -250,9 +258,9 @@ async fn accept_with_permit(
     (listener.accept().await, permit)
 }
 
-fn builder(options: &Options) -> Builder<TokioExecutor> {
+fn builder(options: &Options, calls: Calls) -> Builder<Calls> {
     let keepalive = options.keepalive();
-    let mut builder = Builder::new(TokioExecutor::new());
+    let mut builder = Builder::new(calls);
     builder
         .http1()
         .timer(TokioTimer::new())
@@ -260,7 +268,8 @@ fn builder(options: &Options) -> Builder<TokioExecutor> {
         .max_buf_size(HTTP1_HEADER_BYTES_MAX)
         .max_headers(HTTP1_HEADERS_MAX)
         .title_case_headers(true);
-    let streams_max = if options.streams_max == 0 { u32::MAX } else { options.streams_max };
+    // Without a limit, h2 remembers at most 8,192 streams that it has reset. Otherwise, it remembers twice the limit.
+    let streams_max = Some(options.streams_max).filter(|count| (1..u32::MAX).contains(count));
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -279,9 +288,7 @@ fn builder(options: &Options) -> Builder<TokioExecutor> {
 
 async fn serve_connection(
     opening: impl Future<Output = Option<(OpenConnection, Admission)>>,
-    router: Router,
-    builder: Arc<Builder<TokioExecutor>>,
-    write_timeout: Duration,
+    port: Arc<Port>,
     mut draining: watch::Receiver<bool>,
 ) {
     let opened = tokio::select! {
@@ -291,46 +298,86 @@ async fn serve_connection(
     };
     let Some((OpenConnection { stream, remote, over_tls }, admission)) = opened else { return };
     let client = admission.memory.connection.clone();
-    let calls = PendingCalls::default();
-    let pending_calls = calls.clone();
-    let (cork, corked) = Cork::new(stream, write_timeout, Some(admission));
+    let (interval, ping_timeout) = port.options.keepalive();
+    let (cork, corked) = Cork::new(stream, interval.saturating_add(ping_timeout), Some(admission));
     let writer = ResponseWriter::new(corked.clone());
-    let service_writer = writer.clone();
-    let service = service_fn(move |mut request: http::Request<Incoming>| {
+    let pending_calls = PendingCalls::default();
+
+    let sender = Sender {
+        client: client.clone(),
+        remote,
+        over_tls,
+        writer: writer.clone(),
+        pending_calls: pending_calls.clone(),
+    };
+    let router = Arc::clone(&port.router);
+    let service = service_fn(move |request| sender.call(&router, request));
+    let requests = DelayedEnd::new(corked, pending_calls);
+    let requests = AuthorityReader::new(requests, HEADER_LIST_BYTES_MAX as usize);
+    let stream = TokioIo::new(tokio::io::join(requests, writer));
+
+    let calls = Calls::default();
+    let builder = builder(&port.options, calls.clone());
+    let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
+    let serving = pin!(async {
+        tokio::select! {
+            biased;
+            // An error at the end of a connection is not logged, because it concerns only the client.
+            () = cork.run(connection.as_mut()) => return,
+            _ = draining.wait_for(|draining| *draining) => {}
+            () = client.until_renewal() => {}
+        }
+        connection.as_mut().graceful_shutdown();
+        timeout(port.options.grace, cork.run(connection)).await.ok();
+    });
+    port.turns.serve(&client, serving, &calls).await;
+}
+
+/// What the requests of a connection have in common.
+struct Sender {
+    client: Connection,
+    remote: Remote,
+    over_tls: Option<OverTls>,
+    writer: ResponseWriter<Corked<Stream>>,
+    pending_calls: PendingCalls,
+}
+
+impl Sender {
+    fn call(
+        &self,
+        router: &Router,
+        mut request: http::Request<Incoming>,
+    ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
         let version = request.version();
-        let call = pending_calls.begin(version);
-        request.extensions_mut().insert(remote);
-        request.extensions_mut().insert(client.clone());
-        let counted = client.is_limited().then(|| client.clone());
-        if let Some(over_tls) = &over_tls {
+        let call = self.pending_calls.begin(version);
+        request.extensions_mut().insert(self.remote);
+        request.extensions_mut().insert(self.client.clone());
+        if let Some(over_tls) = &self.over_tls {
             request.extensions_mut().insert(over_tls.clone());
         }
-        let http1_writer = (version < http::Version::HTTP_2).then(|| service_writer.clone());
+
+        let http1_writer = (version < http::Version::HTTP_2).then(|| self.writer.clone());
+        if http1_writer.is_some() {
+            let header_lens = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+            let target_len = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+            self.client.on_http1_headers(target_len + header_lens.sum::<usize>());
+        }
         let response: Call = match http1_writer.as_ref().and_then(|_| refuse_expectation(&request)) {
             Some(refusal) => Box::pin(std::future::ready(Ok(refusal))),
             None => router(request),
         };
+
+        let counted = self.client.is_counted().then(|| self.client.clone());
         response.map_ok(move |mut response| {
             drop(call);
             if let Some(client) = counted {
-                response = response.map(|body| with_unsent_count(body, client));
+                let client = response.extensions().get::<CountedByNode>().is_none().then_some(client);
+                response = response.map(|body| with_unsent_limit(body, client));
             }
             match http1_writer {
                 Some(writer) => writer.prepare(response, version),
                 None => response,
             }
         })
-    });
-    let requests = DelayedEnd::new(corked, calls);
-    let requests = AuthorityReader::new(requests, HEADER_LIST_BYTES_MAX as usize);
-    let stream = tokio::io::join(requests, writer);
-    let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-    tokio::pin!(connection);
-    tokio::select! {
-        biased;
-        _ = draining.wait_for(|draining| *draining) => connection.as_mut().graceful_shutdown(),
-        // An error at the end of a connection is not logged, because it concerns only the client.
-        () = cork.run(connection.as_mut()) => return,
     }
-    cork.run(connection).await;
 }

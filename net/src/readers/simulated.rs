@@ -21,6 +21,10 @@ impl Readers {
         false
     }
 
+    pub fn end(&self, _: Holder) -> bool {
+        false
+    }
+
     pub fn connection(&self, _: Holder) -> Option<Connection> {
         None
     }

@@ -12,6 +12,7 @@ use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::{VERSION, call_core, mismatched, origin, refusal};
 use crate::backup::{SnapshotStream, Snapshots};
+use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 
 /// Implements the gRPC service `etcdserverpb.Maintenance`.
@@ -63,6 +64,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let options = CallOptions::check_on_learner(&self.core_handle, request.metadata()).await?;
         let core_handle = self.core_handle.with_origin(origin(request.extensions()));
+        let _memory = request.extensions().get().map(Connection::hold_backup).transpose()?;
         let creation =
             self.snapshots.begin(&core_handle, credentials(request.metadata(), request.extensions()));
         let snapshot = options.run_call(&self.core_handle, creation).await?;

@@ -25,12 +25,7 @@ impl pb::usage_server::Usage for UsageService {
         let (metadata, extensions, _) = request.into_parts();
         let header = check_root(&self.0, &metadata, &extensions).await?;
 
-        let began = Instant::now();
-        let by_connection =
-            self.0.connection_memory().connections().iter().map(|it| (it.number(), it.traffic())).collect();
-        sleep(OBSERVATION).await;
-        let earlier = TrafficSample { by_connection, age: began.elapsed() };
-
+        let earlier = observe(&self.0).await;
         let usage = self.0.ask_about_usage(|reply| UsageRequest::Read { earlier, reply }).await;
         Ok(Response::new(pb::UsageResponse { header: Some(header), ..usage.ok_or_else(stopped)? }))
     }
@@ -48,6 +43,31 @@ impl pb::usage_server::Usage for UsageService {
         let response = result.ok_or_else(stopped)?.map_err(Status::invalid_argument)?;
         Ok(Response::new(pb::DisconnectResponse { header: Some(header), ..response }))
     }
+}
+
+/// Implements the gRPC service `holdfast.v1.Turns`.
+#[derive(Clone, Debug)]
+pub(crate) struct TurnsService(pub CoreHandle);
+
+#[tonic::async_trait]
+impl pb::turns_server::Turns for TurnsService {
+    async fn read(&self, request: Request<pb::TurnsRequest>) -> Result<Response<pb::TurnsResponse>, Status> {
+        let (metadata, extensions, _) = request.into_parts();
+        let header = check_root(&self.0, &metadata, &extensions).await?;
+
+        let earlier = observe(&self.0).await;
+        let clients = self.0.ask_about_usage(|reply| UsageRequest::Turns { earlier, reply }).await;
+        Ok(Response::new(pb::TurnsResponse { header: Some(header), clients: clients.ok_or_else(stopped)? }))
+    }
+}
+
+/// Lets the time of an observation pass, and returns the traffic at its start.
+async fn observe(core_handle: &CoreHandle) -> TrafficSample {
+    let began = Instant::now();
+    let connections = core_handle.connection_memory().connections();
+    let by_connection = connections.into_iter().map(|it| (it.number(), it.traffic())).collect();
+    sleep(OBSERVATION).await;
+    TrafficSample { by_connection, age: began.elapsed() }
 }
 
 fn stopped() -> Status {

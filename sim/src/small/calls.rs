@@ -23,13 +23,19 @@ pub struct Calls {
     pub revision: i64,
     /// The user of the next calls, by the name in a certificate.
     pub user: Option<&'static str>,
+    /// The client of the next calls, below 16. `None`: each has its own, and passes the ports like a step of a lock.
+    pub client: Option<u16>,
     value_count: u64,
 }
 
 pub struct Call {
     pub member: usize,
+    pub waiter: WaiterId,
+    credentials: Credentials,
     pub request: Request,
     pub sent_ns: u64,
+    /// When it went to the node.
+    pub admitted_ns: u64,
     /// `Calls::revision` at that time.
     pub known_revision: i64,
     pub reply: Option<Reply>,
@@ -50,6 +56,11 @@ pub struct Reply {
 impl Call {
     pub fn is_open(&self) -> bool {
         self.reply.is_none() && !self.is_given_up
+    }
+
+    /// Returns an earlier reply.
+    pub fn answer(&mut self, at_ns: u64, result: Result<Response, Status>) -> Option<Reply> {
+        self.reply.replace(Reply { at_ns, result })
     }
 
     pub fn response(&self) -> Option<&Response> {
@@ -91,6 +102,11 @@ impl Calls {
             call.is_being_read = false;
         }
     }
+}
+
+/// The index of a call in `Calls::list`.
+pub fn number_of(waiter: WaiterId) -> usize {
+    waiter.0 as u32 as usize
 }
 
 pub fn bytes(text: &str) -> Bytes {
@@ -147,15 +163,18 @@ impl Cluster {
     /// Sends a request to a running member. Returns the number of the call.
     pub fn send(&mut self, m: usize, request: Request) -> usize {
         let number = self.calls.list.len();
-        let waiter = WaiterId(number as u64);
-        let credentials =
-            self.calls.user.map_or(Credentials::None, |user| Credentials::Certificate(user.into()));
-        self.driver(m).accept(Input::Client { waiter, credentials, request: request.clone() });
-
+        let has_ports = self.members[m].ports.is_some();
+        let own_client = if has_ports { 16 + (number % 4000) as u16 } else { 0 };
         self.calls.list.push(Call {
             member: m,
+            waiter: WaiterId::of_client(self.calls.client.unwrap_or(own_client), number as u64),
+            credentials: self
+                .calls
+                .user
+                .map_or(Credentials::None, |user| Credentials::Certificate(user.into())),
             request,
             sent_ns: self.now_ns,
+            admitted_ns: self.now_ns,
             known_revision: self.calls.revision,
             reply: None,
             is_of_load: false,
@@ -163,7 +182,26 @@ impl Cluster {
             reading_ns: 0,
             is_being_read: false,
         });
+
+        if self.calls.client.is_some() {
+            self.ask_account(number);
+        } else {
+            self.pass_to_node(number);
+        }
         number
+    }
+
+    pub(super) fn pass_to_node(&mut self, number: usize) {
+        let call = &mut self.calls.list[number];
+        call.admitted_ns = self.now_ns;
+
+        let input = Input::Client {
+            waiter: call.waiter,
+            credentials: call.credentials.clone(),
+            request: call.request.clone(),
+        };
+        let m = call.member;
+        self.driver(m).accept(input);
     }
 
     /// Waits for the response to a call.
@@ -255,13 +293,13 @@ impl Cluster {
         waiter: WaiterId,
         result: Result<Response, Status>,
     ) -> Outcome {
-        let number = waiter.0 as usize;
+        let number = number_of(waiter);
         let is_held = self.node(m).holds_response(waiter);
         let revision = result.as_ref().ok().and_then(Response::header).map_or(0, |header| header.revision);
         self.calls.revision = self.calls.revision.max(revision);
 
         let call = &mut self.calls.list[number];
-        let earlier = call.reply.replace(Reply { at_ns: self.now_ns, result });
+        let earlier = call.answer(self.now_ns, result);
         require!("reply", "small-one-reply", earlier.is_none(), "{} again", call.describe(self.now_ns));
 
         call.is_being_read = is_held;
@@ -274,6 +312,7 @@ impl Cluster {
         if !call.is_of_load || call.error().is_some() {
             self.log(|| call.describe(self.now_ns));
         }
+        self.release_grants(number);
         self.check_response_budget(number)
     }
 
@@ -282,16 +321,17 @@ impl Cluster {
         let call = &mut self.calls.list[number];
         if call.is_open() {
             call.is_given_up = true;
-            let m = call.member;
-            self.driver(m).inputs.push(Input::Abandon { waiter: WaiterId(number as u64) });
+            let Call { member, waiter, .. } = *call;
+            self.driver(member).inputs.push(Input::Abandon { waiter });
+            self.release_grants(number);
         }
     }
 
     pub(super) fn release_response(&mut self, number: usize) {
         let call = &mut self.calls.list[number];
         if std::mem::take(&mut call.is_being_read) {
-            let m = call.member;
-            self.driver(m).inputs.push(Input::Abandon { waiter: WaiterId(number as u64) });
+            let Call { member, waiter, .. } = *call;
+            self.driver(member).inputs.push(Input::Abandon { waiter });
         }
     }
 
@@ -302,7 +342,7 @@ impl Cluster {
     }
 
     pub(super) fn on_unread_response(&mut self, m: usize, waiter: WaiterId) -> Outcome {
-        let call = &self.calls.list[waiter.0 as usize];
+        let call = &self.calls.list[number_of(waiter)];
         let held_ns = call.reply.as_ref().map_or(0, |reply| self.now_ns - reply.at_ns);
         require!(
             "refusal",
@@ -315,7 +355,7 @@ impl Cluster {
 
         // The server keeps a client that is still receiving.
         if call.reading_ns == NEVER {
-            self.drop_response(waiter.0 as usize);
+            self.drop_response(number_of(waiter));
         }
         Ok(())
     }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Note;
 use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::memory::ProgramMemory;
-use holdfast_core::{Effect, FurtherInput, FurtherOutput, Instant, Node};
+use holdfast_core::{Effect, FurtherOutput, Instant, Node};
 
-use super::calls::Calls;
+use super::calls::{Calls, number_of};
 use super::load::Load;
 use super::network::Network;
+use super::ports::Ports;
 use super::watchers::Watcher;
 use super::{Outcome, Transcript, ms, require};
 use crate::describe::member_id;
@@ -23,7 +23,7 @@ use crate::world::boot::bootstrap;
 pub const HEARTBEAT_NS: u64 = 100 * MS;
 pub const ELECTION_NS: u64 = SECOND;
 
-/// How long a request may wait in a member. Source: docs/operate/memory.md ("five seconds plus two election timeouts").
+/// How long a request may wait in a member. Source: docs/reference/clients.md.
 pub const REQUEST_NS: u64 = 5 * SECOND + 2 * ELECTION_NS;
 
 /// The time within which members that can work must do so, where a script states no closer bound.
@@ -55,6 +55,8 @@ pub struct Member {
     pub setup: Setup,
     pub disk: SimDisk,
     pub driver: Option<Driver>,
+    /// `None`: it has no memory limit, and all calls go straight to its node.
+    pub ports: Option<Ports>,
     /// The longest time for a flush of the log, for a step of a checkpoint, and for a turn.
     pub flush_ns: u64,
     pub step_ns: u64,
@@ -223,6 +225,7 @@ impl Cluster {
             setup,
             disk: SimDisk::new(self.rng.next(), DiskFaults::default()),
             driver: None,
+            ports: None,
             flush_ns,
             step_ns: flush_ns,
             turn_ns: MS / 20,
@@ -254,6 +257,7 @@ impl Cluster {
         require!("recovery", "small-start", refusal.is_none(), "m{m} refuses its directory: {refusal:?}");
 
         member.driver = started.ok();
+        member.ports = member.setup.options.memory_limit_bytes.map(|_| Ports::new());
         member.run_count += 1;
         member.disconnected.clear();
         member.timers = Timers { tick_ns: self.now_ns + self.rng.below(HEARTBEAT_NS), ..Timers::default() };
@@ -277,6 +281,7 @@ impl Cluster {
 
     fn end_process(&mut self, m: usize) {
         self.members[m].driver = None;
+        self.members[m].ports = None;
         self.network.forget(m);
         self.calls.on_process_ended(m);
         self.watchers.iter_mut().filter(|watcher| watcher.member == m).for_each(Watcher::on_disconnected);
@@ -415,7 +420,6 @@ impl Cluster {
         }
         if has_tick {
             timers.tick_ns = now.0 + HEARTBEAT_NS;
-            report_largest_client(&mut driver.node);
         }
 
         let has_inputs = has_tick || !driver.inputs.is_empty();
@@ -443,7 +447,11 @@ impl Cluster {
         );
 
         self.check_memory(m)?;
-        self.perform_turn(m)
+        self.perform_turn(m)?;
+        if has_tick {
+            self.update_account(m, None);
+        }
+        self.follow_account(m)
     }
 
     /// Checks the account of a member against the smallest limit that is at least its own. The manual demands equal
@@ -512,10 +520,10 @@ impl Cluster {
         match output {
             EntryApplied(_) | StoreLedger(_) | ReadCheckpoint { .. } | ResponseHeld(_) => return Ok(()),
             UnreadResponse(waiter) => self.on_unread_response(m, waiter)?,
-            ObstructingResponse(waiter) => self.drop_response(waiter.0 as usize),
+            ObstructingResponse(waiter) => self.drop_response(number_of(waiter)),
             UnreadStream(stream) => self.on_unread_stream(m, stream)?,
             LogRepaired => self.check_repaired_log(m)?,
-            MemoryWanted(bytes) => self.disconnect_largest_client(m, bytes),
+            MemoryWanted(bytes) => self.update_account(m, Some(bytes)),
             _ => {}
         }
         self.log(|| format!("m{m}: {output:?}"));
@@ -528,19 +536,6 @@ impl Cluster {
         self.members[m].exit = Some(why);
         self.kill(m);
         Ok(())
-    }
-
-    fn disconnect_largest_client(&mut self, m: usize, wanted_bytes: u64) {
-        let node = self.node(m);
-        let response = node.held_responses().max_by_key(|(_, bytes)| *bytes);
-        let stream = node.stream_memory().max_by_key(|(.., bytes)| *bytes);
-        let stream_bytes = stream.map_or(0, |(.., bytes)| bytes);
-
-        if let Some((waiter, _)) = response.filter(|(_, bytes)| *bytes > wanted_bytes.max(stream_bytes)) {
-            self.drop_response(waiter.0 as usize);
-        } else if let Some((stream, ..)) = stream.filter(|_| stream_bytes > wanted_bytes) {
-            self.close_watcher(stream.0 as usize);
-        }
     }
 
     pub fn log(&self, text: impl FnOnce() -> String) {
@@ -556,14 +551,4 @@ impl Cluster {
             );
         }
     }
-}
-
-/// Each call and each stream is a client of its own.
-fn report_largest_client(node: &mut Node) {
-    let responses = node.held_responses().map(|(_, bytes)| bytes);
-    let streams = node.stream_memory().map(|(.., bytes)| bytes);
-
-    let mut program = ProgramMemory::default();
-    program.largest_client_bytes = responses.chain(streams).max().unwrap_or(0);
-    node.pass(FurtherInput::ProgramMemory(program));
 }

@@ -11,7 +11,7 @@ use super::calls::{Call, NEVER, bytes, delete, list};
 use super::cluster::{Cluster, HEARTBEAT_NS, Member, REQUEST_NS};
 use super::load::PREFIX;
 use super::watchers::WatcherState;
-use super::{Outcome, require};
+use super::{Outcome, floods, require};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
 
@@ -22,7 +22,7 @@ pub const LIMIT_BYTES: u64 = 1 << 20;
 const WORK_MAX: u32 = 150;
 
 /// The data is in so many pages of equal size.
-const PAGE_COUNT: u64 = 10;
+pub const PAGE_COUNT: u64 = 10;
 
 /// `--max-request-bytes`.
 const REQUEST_BYTES_MAX: u64 = 12 << 10;
@@ -36,6 +36,8 @@ pub fn scaled_sizes() -> Sizes {
     sizes.floor_share_bytes = 32 << 10;
     sizes.floor_write_bytes = 1 << 10;
     sizes.floor_encoded_bytes = 8 << 10;
+    sizes.floor_unsent_bytes = 16 << 10;
+    sizes.floor_long_work = 20;
     sizes.floor_batch_bytes = 1 << 10;
     sizes.floor_client_bytes = 4 << 10;
     sizes.floor_tail_bytes = 8 << 10;
@@ -77,15 +79,17 @@ fn configure(member: &mut Member, rng: &mut Rng) {
 
 /// The member whose clients take too much, and its data.
 #[derive(Clone, Copy)]
-struct Site {
-    m: usize,
+pub struct Site {
+    pub m: usize,
     page_key_count: u64,
     value_len: u64,
 }
 
 type Greed = fn(&mut Cluster, Site) -> Outcome;
 
-const GREEDS: [(&str, Greed); 9] = [
+const GREEDS: [(&str, Greed); 11] = [
+    ("many lists on one connection", floods::list_on_one_connection),
+    ("many writes on a few connections", floods::write_on_few_connections),
     ("a reader that outlasts the requests behind it", outlast_requests),
     ("a watcher that reads slowly, and never has read everything", trickle_events),
     ("lists that are read at once", read_pages),
@@ -183,7 +187,7 @@ fn free_everything(cluster: &mut Cluster, site: Site) -> Outcome {
     Ok(())
 }
 
-fn page(number: u64) -> String {
+pub fn page(number: u64) -> String {
     format!("page/{number}/")
 }
 

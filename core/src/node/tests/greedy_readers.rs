@@ -6,6 +6,7 @@ use super::*;
 use crate::kv_fixture::{self as kv, range_of};
 use crate::read::{READ_WITHOUT_MEMORY, WRITE_WITHOUT_MEMORY};
 use crate::request::ResponseOp;
+use crate::sizes::Sizes;
 
 const KEYS: usize = 1_000;
 
@@ -203,7 +204,22 @@ fn clients_get_equal_shares_of_the_work() {
         inputs = world.turn(inputs);
     }
     let served: Vec<&WaiterId> = world.replies.keys().collect();
-    assert!(served.contains(&&modest) && served.len() <= 2, "{served:?}");
+    assert!(served.contains(&&modest) && served.len() <= 3, "{served:?}");
+}
+
+#[test]
+fn client_has_two_large_responses_at_a_time_unless_it_reads_none() {
+    let mut world = World::with_keys(u64::MAX);
+    world.node.set_sizes(Sizes { floor_unsent_bytes: 1, ..Sizes::default() });
+    world.send_lists(0..10);
+    assert_eq!(
+        (world.node.response_memory().held_bytes, world.node.waiting_reads().count()),
+        (2 * LIST_BYTES, 8)
+    );
+
+    assert_eq!((world.receive().len(), world.replies.len()), (2, 2));
+    world.tick_after(SECOND / 5);
+    assert_eq!(world.replies.len(), 4);
 }
 
 #[test]

@@ -4,9 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
+use holdfast_api::proto::holdfast::v1::turns_client::TurnsClient;
 use holdfast_api::proto::holdfast::v1::usage_client::UsageClient;
-use holdfast_api::proto::holdfast::v1::{ClientBlock, ClientUsage, GroupUsage, UsageRequest};
+use holdfast_api::proto::holdfast::v1::{
+    ClientBlock, ClientTurns, ClientUsage, GroupUsage, TurnsRequest, UsageRequest,
+};
 use holdfast_client::Client;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -17,6 +20,8 @@ use crate::command::cluster::overview::{MemberView, Overview, is_unstarted};
 #[derive(Debug, Default)]
 pub(crate) struct Live {
     pub clients: Vec<(String, ClientUsage)>,
+    /// For each member at which a client waits, the clients that wait or are served. The busiest one is the first.
+    pub turns: Vec<(String, Vec<ClientTurns>)>,
     /// Each as the member with the least room sees it.
     pub groups: Vec<GroupUsage>,
     pub blocks: Vec<(String, ClientBlock)>,
@@ -31,11 +36,24 @@ impl Live {
         timeout: Duration,
         count_max: usize,
     ) -> Live {
-        let read = |mut service: UsageClient<Channel>| async move {
-            service.read(client.request(UsageRequest {})).await
-        };
+        let read_usage =
+            |channel| async move { UsageClient::new(channel).read(client.request(UsageRequest {})).await };
+        let read_turns =
+            |channel| async move { TurnsClient::new(channel).read(client.request(TurnsRequest {})).await };
+        let (usages, turns) = join(
+            ask_members(client, overview, timeout, read_usage),
+            ask_members(client, overview, timeout, read_turns),
+        )
+        .await;
+
+        // Earlier releases do not report turns, and any other failure is also one of the other call.
         let mut live = Live::default();
-        for (member, usage) in ask_members(client, overview, timeout, read).await {
+        for (member, turns) in turns {
+            let mut clients = turns.map(|turns| turns.clients).unwrap_or_default();
+            clients.truncate(count_max);
+            live.turns.extend((!clients.is_empty()).then_some((member, clients)));
+        }
+        for (member, usage) in usages {
             match usage {
                 Ok(usage) => {
                     live.clients.extend(usage.clients.into_iter().map(|client| (member.clone(), client)));
@@ -70,17 +88,15 @@ pub(crate) async fn ask_members<T, F: Future<Output = Result<Response<T>, Status
     client: &Client,
     overview: &Overview,
     timeout: Duration,
-    call: impl Fn(UsageClient<Channel>) -> F,
+    call: impl Fn(Channel) -> F,
 ) -> Vec<(String, Result<T, String>)> {
     let silence = || "no response".to_owned();
     let ask = async |view: &MemberView| {
         let endpoint = &view.report.as_ref().map_err(|_| silence())?.endpoint;
         let channel = client.channel_to(endpoint).await.map_err(|error| error.to_string())?;
-        call(UsageClient::new(channel)).await.map(Response::into_inner).map_err(|status| {
-            match status.code() {
-                Code::Unimplemented => "its server does not support this".to_owned(),
-                _ => status.message().to_owned(),
-            }
+        call(channel).await.map(Response::into_inner).map_err(|status| match status.code() {
+            Code::Unimplemented => "its server does not support this".to_owned(),
+            _ => status.message().to_owned(),
         })
     };
 

@@ -1,5 +1,5 @@
-//! Keeps the process within its memory limit, together with the node: reports what the node cannot count, and passes
-//! its decisions on to the ports.
+//! Keeps the process within its memory limit: measures it, and tells the node and the account of clients what the other
+//! one holds.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdfast_core::base::Instant;
 use holdfast_core::boundary::{FurtherInput, FurtherOutput};
 use holdfast_core::checkpoint::files::checkpoint_file;
-use holdfast_core::memory::{MemoryAccount, Shares, peak_bytes_max};
+use holdfast_core::memory::{ClientShare, MemoryAccount, Shares, peak_bytes_max};
 use holdfast_net::core_handle::CoreHandle;
 use holdfast_net::go::humanize;
 use holdfast_net::readers::Holder;
@@ -34,8 +34,6 @@ const STEP_BYTES: u64 = 256 << 10;
 const LASTING_NS: u64 = 3_000_000_000;
 /// Even a tiny limit has room for the largest request.
 const OVERDRAFT_BYTES_MIN: u64 = 2 << 20;
-/// A large request is in the transport, decoded, in the log, and in a write to the disk.
-const COPIES_PER_REQUEST: u64 = 4;
 /// From this use of a share on, memory is short.
 const SHORT_PERCENT: u64 = 80;
 /// A disconnection frees memory at once, but operators hear of it for this long.
@@ -95,6 +93,7 @@ impl MemoryKeeper {
             core_handle.connection_memory().limit_process(process_bytes_max(limit_bytes), resident::exceeds);
         }
         core_handle.request_memory().limit(settings.request_bytes());
+        core_handle.connection_memory().set_share(ClientShare::UNLIMITED);
         Ok(MemoryKeeper {
             settings,
             core_handle: core_handle.clone(),
@@ -128,10 +127,12 @@ impl MemoryKeeper {
                 FurtherOutput::UnreadResponse(waiter) => self.end_if_unread(Holder::Response(waiter)),
                 FurtherOutput::UnreadStream(stream) => self.end_if_unread(Holder::Stream(stream)),
                 FurtherOutput::ObstructingResponse(waiter) => {
-                    let connection = self.core_handle.readers().connection(Holder::Response(waiter));
-                    self.on_ended(connection.is_some_and(|connection| connection.close()).into());
+                    self.on_ended(self.core_handle.readers().end(Holder::Response(waiter)).into());
                 }
-                FurtherOutput::MemoryWanted(bytes) => self.core_handle.connection_memory().make_room(bytes),
+                FurtherOutput::MemoryWanted(bytes) => {
+                    self.census.largest_client_bytes = take_census(node, &self.core_handle);
+                    self.core_handle.connection_memory().make_room(bytes);
+                }
                 _ => {}
             }
         }
@@ -149,8 +150,11 @@ impl MemoryKeeper {
         }
         if now >= self.due || is_burst {
             self.turnover_bytes = turnover_bytes;
-            self.due = now.plus_ns(INTERVAL_NS);
             self.update(now, node);
+        }
+        if now >= self.due {
+            self.due = now.plus_ns(INTERVAL_NS);
+            self.core_handle.connection_memory().tick(now, node.request_timeout_ns());
         }
         self.restraints.serve_operators(now, node, &self.core_handle);
     }
@@ -215,7 +219,7 @@ impl MemoryKeeper {
         self.core_handle.set_memory_shortage(shortage);
     }
 
-    /// Tells the ports what the clients may have, and what each of them holds in the node.
+    /// Tells the account what the clients may have, and what each of them holds in the node.
     fn limit_clients(
         &mut self,
         now: Instant,
@@ -223,33 +227,18 @@ impl MemoryKeeper {
         account: &MemoryAccount,
         limit_bytes: u64,
     ) {
-        let overdraft_bytes = Shares::of(limit_bytes).overdraft_bytes().max(OVERDRAFT_BYTES_MIN);
-        let bytes_max = account.client_bytes_max(limit_bytes);
+        let share = account.client_share(limit_bytes, OVERDRAFT_BYTES_MIN);
         let client_bytes = account.client_bytes();
 
-        let has_changed = client_bytes.abs_diff(self.census.client_bytes) >= overdraft_bytes / 2;
-        if has_changed || client_bytes > bytes_max / 2 && now.since_ns(self.census.at) >= CENSUS_INTERVAL_NS {
-            let largest_client_bytes =
-                take_census(node, &self.core_handle).first().map_or(0, |it| it.held_bytes);
+        let has_changed = client_bytes.abs_diff(self.census.client_bytes) >= share.overdraft_bytes / 2;
+        let is_due = client_bytes > share.bytes_max / 2 && now.since_ns(self.census.at) >= CENSUS_INTERVAL_NS;
+        if has_changed || is_due {
+            let largest_client_bytes = take_census(node, &self.core_handle);
             self.census = Census { at: now, client_bytes, largest_client_bytes };
         }
 
-        let requests = self.core_handle.request_memory();
-        let free_bytes = (bytes_max + requests.held_bytes()).saturating_sub(client_bytes);
-        let request_bytes_max =
-            (free_bytes / COPIES_PER_REQUEST).max(overdraft_bytes).min(self.settings.request_bytes());
-        requests.limit(request_bytes_max);
-
         let connections = self.core_handle.connection_memory();
-        if requests.held_bytes() > request_bytes_max.max(overdraft_bytes) / 2 {
-            connections.close_stalled();
-        }
-        connections.share(
-            bytes_max,
-            overdraft_bytes,
-            account.watcher_bytes + account.response_bytes + requests.held_bytes(),
-        );
-
+        connections.set_share(share);
         let disconnected_count = connections.close_unread();
         if disconnected_count > 0 {
             self.disconnected_at = Some(now);

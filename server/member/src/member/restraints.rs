@@ -102,14 +102,17 @@ impl Restraints {
     pub fn serve_operators(&mut self, now: Instant, node: &Node, core_handle: &CoreHandle) {
         for request in core_handle.take_usage_requests() {
             core_handle.identify_clients(node);
+            let clients = || {
+                usage::take_census(node, core_handle);
+                core_handle.connection_memory().clients()
+            };
             match request {
+                UsageRequest::Turns { earlier, reply } => {
+                    drop(reply.send(usage::of_turns(&clients(), &earlier)))
+                }
                 UsageRequest::Read { earlier, reply } => {
                     self.note_closed(now, core_handle);
-                    let clients = usage::of_clients(
-                        &usage::take_census(node, core_handle),
-                        &earlier,
-                        &self.lease_owners,
-                    );
+                    let clients = usage::of_clients(&clients(), &earlier, &self.lease_owners);
                     let blocks = self.blocks.report(now);
                     reply
                         .send(UsageResponse { header: None, clients, groups: usage::of_groups(node), blocks })

@@ -1,10 +1,11 @@
 //! The report about what clients and prefixes take at this moment.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use holdfast_api::proto::holdfast::v1::{ClientUsage, GroupUsage};
+use holdfast_api::proto::holdfast::v1::{ClientTurns, ClientUsage, GroupUsage};
 use holdfast_core::Node;
+use holdfast_core::clients::{ConnectionId, InNode};
 use holdfast_core::quotas::GroupUse;
 use holdfast_net::connection_memory::{Client, Connection, Traffic};
 use holdfast_net::core_handle::CoreHandle;
@@ -15,23 +16,69 @@ use super::lease_owners::LeaseOwners;
 
 const ROWS_MAX: usize = 256;
 
-/// The clients, beginning with the largest, after each connection has learned what it holds in the node.
-pub(super) fn take_census(node: &Node, core_handle: &CoreHandle) -> Vec<Client> {
-    let streams = node.stream_memory().map(|(id, watchers, bytes)| (Holder::Stream(id), watchers, bytes));
-    let responses = node.held_responses().map(|(waiter, bytes)| (Holder::Response(waiter), 0, bytes));
-    let mut holdings: HashMap<u64, (u64, u64)> = HashMap::new();
-    for (holder, watchers, bytes) in streams.chain(responses) {
-        let Some(connection) = core_handle.readers().connection(holder) else { continue };
-        let (all_watchers, all_bytes) = holdings.entry(connection.number()).or_default();
-        *all_watchers += watchers;
-        *all_bytes += bytes;
+/// A client whose connections wait for their thread for less of the time is not reported as waiting.
+const DELAYED_PERCENT_MIN: u32 = 25;
+
+/// Tells the account what each connection holds in the node. Returns the most that a disconnection would free.
+pub(super) fn take_census(node: &Node, core_handle: &CoreHandle) -> u64 {
+    let waiting = InNode { waiting_count: 1, ..InNode::default() };
+    let streams = node.stream_memory().chain(node.waiting_streams().map(|stream| (stream, waiting)));
+    let streams = streams.map(|(stream, held)| (Holder::Stream(stream), held));
+    let responses = node.held_responses().map(|(waiter, response_bytes)| {
+        (Holder::Response(waiter), InNode { response_bytes, ..InNode::default() })
+    });
+
+    let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
+    for (holder, held) in streams.chain(responses) {
+        if let Some(connection) = core_handle.readers().connection(holder) {
+            *in_node.entry(connection.id()).or_default() += held;
+        }
     }
 
-    for connection in core_handle.connection_memory().connections() {
-        let (watchers, bytes) = holdings.remove(&connection.number()).unwrap_or_default();
-        connection.set_holdings(watchers, bytes);
+    // A read that waits has no reader yet.
+    let connections = core_handle.connection_memory().connections();
+    let by_client: HashMap<u16, ConnectionId> =
+        connections.iter().map(|connection| (connection.origin().client(), connection.id())).collect();
+    for id in node.waiting_reads().filter_map(|waiter| by_client.get(&waiter.client())) {
+        *in_node.entry(*id).or_default() += waiting;
     }
-    core_handle.connection_memory().clients()
+    core_handle.connection_memory().set_in_node(&in_node)
+}
+
+/// The sum of what the connections of a client have done since a sample.
+fn growth(client: &Client, earlier: &TrafficSample, of: fn(&Traffic) -> u64) -> u64 {
+    let of_one = |it: &Connection| of(&it.traffic()) - earlier.by_connection.get(&it.number()).map_or(0, of);
+    client.connections.iter().map(of_one).sum()
+}
+
+pub(super) fn of_turns(clients: &[Client], earlier: &TrafficSample) -> Vec<ClientTurns> {
+    let served_ns = |client: &Client| growth(client, earlier, |traffic| traffic.served_ns);
+    let all_served_ns: u64 = clients.iter().map(served_ns).sum();
+    let percent = |part: u64, whole: u64| (100 * part / whole.max(1)).min(100) as u32;
+    let row = |client: &Client| {
+        let connections = client.connections.len() as u64;
+        let delayed_ns = growth(client, earlier, |traffic| traffic.delayed_ns) / connections;
+        ClientTurns {
+            address: client.address(),
+            user: client.user().to_string(),
+            connections,
+            running: client.account.running_count,
+            waiting: client.account.waiting_count,
+            work_percent: percent(served_ns(client), all_served_ns),
+            delayed_percent: percent(delayed_ns, earlier.age.as_nanos() as u64),
+        }
+    };
+
+    let mut rows: Vec<ClientTurns> = clients.iter().map(row).collect();
+    let waits = |row: &ClientTurns| row.waiting > 0 || row.delayed_percent >= DELAYED_PERCENT_MIN;
+    if !rows.iter().any(waits) {
+        return Vec::new();
+    }
+
+    rows.retain(|row| waits(row) || row.work_percent > 0);
+    rows.sort_by_key(|row| Reverse((row.work_percent, row.waiting)));
+    rows.truncate(ROWS_MAX);
+    rows
 }
 
 pub(super) fn of_clients(
@@ -42,12 +89,9 @@ pub(super) fn of_clients(
     // All connections of a Unix socket have one origin.
     let mut counted = HashSet::new();
     let row = |client: &Client| {
-        let sum = |of: &mut dyn FnMut(&Connection) -> u64| client.connections.iter().map(of).sum::<u64>();
-        let rate = |of: fn(&Traffic) -> u64| {
-            let growth =
-                sum(&mut |it| of(&it.traffic()) - earlier.by_connection.get(&it.number()).map_or(0, of));
-            (growth as f64 / earlier.age.as_secs_f64()).round() as u64
-        };
+        let holdings = || client.account.connections.iter().map(|(_, holding)| holding);
+        let rate = |of| (growth(client, earlier, of) as f64 / earlier.age.as_secs_f64()).round() as u64;
+        let origins = client.connections.iter().map(Connection::origin);
         ClientUsage {
             address: client.address(),
             user: client.user().to_string(),
@@ -55,12 +99,10 @@ pub(super) fn of_clients(
             requests_per_second: rate(|traffic| traffic.requests),
             received_bytes_per_second: rate(|traffic| traffic.received_bytes),
             sent_bytes_per_second: rate(|traffic| traffic.sent_bytes),
-            streams: sum(&mut Connection::stream_count),
-            watchers: sum(&mut Connection::watcher_count),
-            leases: sum(&mut |it| {
-                if counted.insert(it.origin()) { leases.count_of_connection(it.origin()) } else { 0 }
-            }),
-            memory_bytes: client.held_bytes,
+            streams: holdings().map(|holding| holding.stream_count).sum(),
+            watchers: holdings().map(|holding| holding.in_node.watcher_count).sum(),
+            leases: origins.filter(|it| counted.insert(*it)).map(|it| leases.count_of_connection(it)).sum(),
+            memory_bytes: client.account.held_bytes,
         }
     };
     let mut rows: Vec<ClientUsage> = clients.iter().map(row).collect();

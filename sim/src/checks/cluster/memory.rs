@@ -11,9 +11,9 @@ use crate::marks::Mark;
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
 
-/// A larger response counts against any budget. Source: docs/operate/memory.md (Large responses).
+/// A larger response counts against any budget. Source: docs/reference/clients.md (Large responses).
 const SMALL_BYTES_MAX: u64 = 16 << 10;
-/// A list also counts if it is larger than this fraction of the budget. Source: docs/operate/memory.md.
+/// A list also counts if it is larger than this fraction of the budget. Source: docs/reference/clients.md.
 const SMALL_PER_BUDGET: u64 = 64;
 /// The least and the most that a revision takes besides its key and value.
 /// Source: docs/operate/quotas.md ("about 55 bytes").

@@ -1,0 +1,172 @@
+//! The ports of a member with a memory limit. Like the server's, they ask the account of clients, and report to it.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::clients::{Account, Answer, ConnectionId, Decision, Grant, InNode, Kind, Need, Scale};
+use holdfast_core::memory::ProgramMemory;
+use holdfast_core::{FurtherInput, Instant, Status};
+
+use super::calls::{NEVER, number_of};
+use super::cluster::{Cluster, REQUEST_NS};
+use super::{Outcome, require};
+
+/// The sizes of the account, scaled down with the limit.
+const SCALE: Scale =
+    Scale { modest_bytes: 4 << 10, small_bytes: 2 << 10, window_bytes: 256, running_count: 64 };
+const CALL_BYTES: u64 = 256;
+
+/// Each watch stream is a client of its own. Their numbers follow those of the clients with calls.
+const FIRST_WATCHING_CLIENT: u64 = 1 << 16;
+
+pub struct Ports {
+    account: Account<usize>,
+    /// By client.
+    connections: BTreeMap<u64, ConnectionId>,
+    /// What the open calls have been granted, by their numbers.
+    grants: BTreeMap<usize, Vec<Grant>>,
+}
+
+impl Ports {
+    pub fn new() -> Ports {
+        Ports { account: Account::new(SCALE), connections: BTreeMap::new(), grants: BTreeMap::new() }
+    }
+
+    fn connection_of(&mut self, client: u64) -> ConnectionId {
+        *self.connections.entry(client).or_insert_with(|| self.account.open(client, 0))
+    }
+}
+
+impl Cluster {
+    /// Lets the account decide about a new call.
+    pub(super) fn ask_account(&mut self, number: usize) {
+        let call = &self.calls.list[number];
+        let ports = self.members[call.member].ports.as_mut().expect("the member has a limit");
+        let id = ports.connection_of(call.waiter.client().into());
+
+        for need in [Need { kind: Kind::Call, bytes: CALL_BYTES }, ports.account.turn_of(&call.request)] {
+            match ports.account.ask(id, need) {
+                Answer::Admit(grant) => ports.grants.entry(number).or_default().push(grant),
+                Answer::Wait => return ports.account.wait(id, need, number),
+                Answer::Refuse(_) | Answer::Disconnect => return self.refuse_at_port(number),
+            }
+        }
+        self.pass_to_node(number);
+    }
+
+    fn refuse_at_port(&mut self, number: usize) {
+        self.calls.list[number].answer(self.now_ns, Err(Status::TooManyRequests));
+        self.release_grants(number);
+    }
+
+    /// A call has its response, or its client has left.
+    pub(super) fn release_grants(&mut self, number: usize) {
+        let call = &self.calls.list[number];
+        let Some(ports) = &mut self.members[call.member].ports else { return };
+        for grant in ports.grants.remove(&number).unwrap_or_default() {
+            match call.response() {
+                Some(_) => ports.account.release_served(grant, self.now_ns - call.admitted_ns),
+                None => ports.account.release(grant),
+            }
+        }
+    }
+
+    /// Tells the account and the node what the other one holds. `wanted_bytes`: what the node has asked for.
+    pub(super) fn update_account(&mut self, m: usize, wanted_bytes: Option<u64>) {
+        let member = &mut self.members[m];
+        let limit_bytes = member.setup.options.memory_limit_bytes;
+        let (Some(ports), Some(driver), Some(limit_bytes)) =
+            (&mut member.ports, &mut member.driver, limit_bytes)
+        else {
+            return;
+        };
+
+        let node = &mut driver.node;
+        let waiting = InNode { waiting_count: 1, ..InNode::default() };
+        let mut in_node: BTreeMap<ConnectionId, InNode> = BTreeMap::new();
+        for (stream, held) in node.stream_memory().chain(node.waiting_streams().map(|it| (it, waiting))) {
+            let id = ports.connection_of(FIRST_WATCHING_CLIENT + stream.0);
+            *in_node.entry(id).or_default() += held;
+            if self.watchers[stream.0 as usize].reading_ns != NEVER {
+                ports.account.on_sent(id);
+            }
+        }
+        let responses = node
+            .held_responses()
+            .map(|(it, response_bytes)| (it, InNode { response_bytes, ..InNode::default() }));
+        for (waiter, held) in responses.chain(node.waiting_reads().map(|it| (it, waiting))) {
+            let id = ports.connection_of(waiter.client().into());
+            *in_node.entry(id).or_default() += held;
+            if self.calls.list[number_of(waiter)].reading_ns != NEVER {
+                ports.account.on_sent(id);
+            }
+        }
+
+        let account = &mut ports.account;
+        account.set_in_node(&in_node);
+        account.set_share(node.memory().client_share(limit_bytes, 0));
+        match wanted_bytes {
+            Some(bytes) => account.make_room(bytes),
+            None => account.tick(Instant(self.now_ns), REQUEST_NS),
+        }
+
+        let mut program = ProgramMemory::default();
+        program.connection_bytes = account.total().connection_bytes();
+        program.buffer_bytes = account.total().buffer_bytes();
+        program.largest_client_bytes = account.reclaimable_bytes();
+        node.pass(FurtherInput::ProgramMemory(program));
+    }
+
+    /// Does what the account has decided since the last turn.
+    pub(super) fn follow_account(&mut self, m: usize) -> Outcome {
+        let Some(ports) = &mut self.members[m].ports else { return Ok(()) };
+        for decision in ports.account.take_decisions() {
+            let ports = self.members[m].ports.as_mut().expect("no decision ends a process");
+            match decision {
+                Decision::Admit(number, grant) if self.calls.list[number].is_given_up => {
+                    ports.account.release(grant)
+                }
+                Decision::Admit(number, grant) => {
+                    ports.grants.entry(number).or_default().push(grant);
+                    self.pass_to_node(number);
+                }
+                Decision::Refuse(number, _) => self.refuse_at_port(number),
+                Decision::Renew(id) => self.disconnect(m, id)?,
+                Decision::Disconnect { connections, .. } => {
+                    connections.into_iter().try_for_each(|id| self.disconnect(m, id))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn disconnect(&mut self, m: usize, id: ConnectionId) -> Outcome {
+        let ports = self.members[m].ports.as_mut().expect("its account has decided this");
+        ports.account.close(id);
+        let Some((client, _)) = ports.connections.extract_if(.., |_, open| *open == id).next() else {
+            return Ok(());
+        };
+        if let Some(watcher) = client.checked_sub(FIRST_WATCHING_CLIENT) {
+            self.close_watcher(watcher as usize);
+            return Ok(());
+        }
+
+        for number in 0..self.calls.list.len() {
+            let call = &self.calls.list[number];
+            if call.member == m
+                && u64::from(call.waiter.client()) == client
+                && (call.is_open() || call.is_being_read)
+            {
+                let what = call.describe(self.now_ns);
+                require!(
+                    "refusal",
+                    "small-reader-stays",
+                    call.reading_ns == NEVER,
+                    "{what}, and disconnects it"
+                );
+                self.abandon(number);
+                self.drop_response(number);
+            }
+        }
+        Ok(())
+    }
+}
