@@ -1,4 +1,7 @@
 //! Measures the two processes that are never restarted, and decides whether something grows.
+//!
+//! This finds coarse growth under faults. A leak of a few bytes for each event is left to
+//! `server/member/tests/growth.rs`.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +13,6 @@ use holdfast_tests::process::memory_mb;
 
 use crate::plot;
 use crate::site::{MEMORY_LIMIT_BYTES, SPARED, Site};
-use crate::trend::{MB_PER_DAY_MAX, Trend, Verdict, median};
 
 /// The first third of a run is not judged. It must be long enough for the history, the log and the archive to fill.
 const JUDGED_MINUTES_MIN: f64 = 29.0;
@@ -30,16 +32,8 @@ pub struct Samples {
 pub struct Series {
     pub name: &'static str,
     pub values: Vec<f64>,
-    rule: Rule,
-}
-
-/// How a measure is judged.
-#[derive(Clone, Copy)]
-enum Rule {
-    /// By its `Trend`. The measure is in MB.
-    Rate,
-    /// By the medians of the last two thirds, which may differ by `noise` without a leak.
-    Thirds { noise: f64 },
+    /// By how much the medians of the last two thirds may differ without a leak.
+    noise: f64,
 }
 
 impl Samples {
@@ -50,23 +44,22 @@ impl Samples {
         }
 
         let member = &site.cluster.members[SPARED];
-        let thirds = |noise| Rule::Thirds { noise };
-        // The load keeps the data at one size. So it is judged like the rest, and excuses no growth.
+        // The load keeps the data at one size. So it is judged like the rest. Each measure has its noise.
         let measures = [
-            ("data, MB", site.status(SPARED).await.db_size_in_use as f64 / 1e6, thirds(5.0)),
-            ("anonymous memory of m1, MB", memory_mb(member.pid(), ANONYMOUS), Rule::Rate),
-            ("open files of m1", count(member.pid(), "fd"), thirds(8.0)),
-            ("threads of m1", count(member.pid(), "task"), thirds(1.0)),
-            ("disk of m1, MB", size_mb(member.directory()), thirds(70.0)),
-            ("median of updates, ms", updates.quantile_ms(0.5), thirds(2.0)),
-            ("p99 of updates, ms", updates.quantile_ms(0.99), thirds(20.0)),
-            ("anonymous memory of the uploader, MB", uploader.memory_mb(ANONYMOUS), Rule::Rate),
-            ("open files of the uploader", count(uploader.process.id(), "fd"), thirds(3.0)),
-            ("archive, MB", size_mb(&uploader.archive), thirds(20.0)),
+            ("data, MB", site.status(SPARED).await.db_size_in_use as f64 / 1e6, 5.0),
+            ("anonymous memory of m1, MB", memory_mb(member.pid(), ANONYMOUS), 10.0),
+            ("open files of m1", count(member.pid(), "fd"), 8.0),
+            ("threads of m1", count(member.pid(), "task"), 1.0),
+            ("disk of m1, MB", size_mb(member.directory()), 70.0),
+            ("median of updates, ms", updates.quantile_ms(0.5), 2.0),
+            ("p99 of updates, ms", updates.quantile_ms(0.99), 20.0),
+            ("anonymous memory of the uploader, MB", uploader.memory_mb(ANONYMOUS), 10.0),
+            ("open files of the uploader", count(uploader.process.id(), "fd"), 3.0),
+            ("archive, MB", size_mb(&uploader.archive), 20.0),
         ];
 
         if self.series.is_empty() {
-            self.series.extend(measures.map(|(name, _, rule)| Series { name, values: Vec::new(), rule }));
+            self.series.extend(measures.map(|(name, _, noise)| Series { name, values: Vec::new(), noise }));
         }
         self.minutes.push(at.as_secs_f64() / 60.0);
         for (series, (_, value, _)) in self.series.iter_mut().zip(measures) {
@@ -79,57 +72,34 @@ impl Samples {
         fs::write(directory.join("soak.svg"), picture).expect("the directory is writable");
     }
 
-    /// Panics if a measure grows. Returns the verdict for the closing line, which is `none` only if all measures have
-    /// been judged.
+    /// Panics if a measure grows. Returns the verdict for the closing line.
     pub fn check(&self) -> &'static str {
         if self.minutes.last() < Some(&JUDGED_MINUTES_MIN) {
             return "unjudged";
         }
 
-        let mut growing = Vec::new();
-        let mut growth = "none";
-        for series in &self.series {
-            match series.judge(&self.minutes) {
-                Verdict::Steady => {}
-                Verdict::Grows => growing.push(series.name),
-                Verdict::Unjudged => {
-                    println!("{}: not judged, because the run is too short for its noise", series.name);
-                    growth = "unjudged";
-                }
-            }
-        }
-
+        let growing: Vec<&str> = self.series.iter().filter(|it| it.grows()).map(|it| it.name).collect();
         assert!(growing.is_empty(), "these measures grow: {growing:?}");
-        growth
+        "none"
     }
 }
 
 impl Series {
     /// Prints the figures on which the verdict depends.
-    fn judge(&self, minutes: &[f64]) -> Verdict {
-        match self.rule {
-            Rule::Rate => self.judge_rate(minutes),
-            Rule::Thirds { noise } => self.judge_thirds(noise),
-        }
-    }
-
-    fn judge_rate(&self, minutes: &[f64]) -> Verdict {
-        let Some(trend) = Trend::of(minutes, &self.values) else { return Verdict::Unjudged };
-        println!(
-            "{}: {:+.0} a day with a standard error of {:.0}; {MB_PER_DAY_MAX} are allowed",
-            self.name, trend.mb_per_day, trend.error_mb_per_day
-        );
-        trend.verdict()
-    }
-
-    fn judge_thirds(&self, noise: f64) -> Verdict {
+    fn grows(&self) -> bool {
         let len = self.values.len();
         let middle = median(&self.values[len / 3..2 * len / 3]);
         let last = median(&self.values[2 * len / 3..]);
         println!("{}: {middle:.1} in the second third, {last:.1} in the last", self.name);
 
-        if last > middle * (1.0 + RISE_MAX) + noise { Verdict::Grows } else { Verdict::Steady }
+        last > middle * (1.0 + RISE_MAX) + self.noise
     }
+}
+
+fn median(values: &[f64]) -> f64 {
+    let mut values = values.to_vec();
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }
 
 /// The number of entries in a directory of `/proc/PID`.
@@ -150,28 +120,26 @@ mod tests {
     use super::*;
 
     fn grows(value: impl Fn(f64) -> f64) -> bool {
-        let minutes: Vec<f64> = (0..120).map(f64::from).collect();
-        let values = minutes.iter().copied().map(value).collect();
-        Series { name: "data", values, rule: Rule::Thirds { noise: 5.0 } }.judge(&minutes) == Verdict::Grows
+        Series { name: "data", values: (0..120).map(f64::from).map(value).collect(), noise: 5.0 }.grows()
     }
 
     /// The verdict of a run with three samples a minute.
     fn check_memory(length_minutes: u32, value: impl Fn(f64) -> f64) -> &'static str {
         let minutes: Vec<f64> = (0..3 * length_minutes).map(|sample| f64::from(sample) / 3.0).collect();
         let values = minutes.iter().copied().map(value).collect();
-        Samples { minutes, series: vec![Series { name: "memory", values, rule: Rule::Rate }] }.check()
+        Samples { minutes, series: vec![Series { name: "memory", values, noise: 10.0 }] }.check()
     }
 
     #[test]
-    fn run_that_has_not_judged_memory_reports_that() {
-        assert_eq!(check_memory(35, |_| 80.0), "unjudged");
+    fn run_that_is_too_short_reports_that() {
+        assert_eq!(check_memory(20, |_| 80.0), "unjudged");
         assert_eq!(check_memory(120, |_| 80.0), "none");
     }
 
     #[test]
     #[should_panic(expected = "these measures grow")]
-    fn leak_of_100_mb_a_day_fails_the_run() {
-        check_memory(120, |minute| 80.0 + 100.0 * minute / (24.0 * 60.0));
+    fn growing_memory_fails_the_run() {
+        check_memory(120, |minute| 80.0 + minute / 2.0);
     }
 
     #[test]

@@ -13,7 +13,6 @@ mod load;
 mod plot;
 mod registers;
 mod site;
-mod trend;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
