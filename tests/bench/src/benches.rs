@@ -17,6 +17,7 @@ pub mod kubernetes;
 pub mod large;
 pub mod leases;
 pub mod list;
+pub mod neighbours;
 pub mod nodes;
 pub mod outage;
 pub mod records;

@@ -10,6 +10,8 @@ pub enum Bench {
     Put,
     /// Puts by a single client, and by 1,000 clients on 100 connections.
     Clients,
+    /// The slowest puts of a single client, and what they write to the disk.
+    Lone,
     /// Puts in the core alone, which limits a member on a machine with many processors.
     Core,
     /// Linearizable gets of single keys by 64 clients on 10 connections.
@@ -76,6 +78,10 @@ pub enum Bench {
     Resumed,
     /// 200 lists of 100 MB at once, and the latency of other requests meanwhile.
     Lists,
+    /// The latency of a modest client beside five floods.
+    Neighbours,
+    /// The same with three members, and the modest client at a follower.
+    Follower,
     /// The CPU time that the journal and an exact recording add. docs/reference/figures.md has the results.
     Records,
     /// Puts beside a continuous backup, also while its store is dead.

@@ -33,6 +33,17 @@ pub async fn puts(server: &Server, length: Duration) -> Figures {
     ]
 }
 
+/// Puts by one client, with the bytes that the server writes for each.
+pub async fn lone_puts(server: &Server, length: Duration) -> Figures {
+    let put = |mut client: Client, index| async move {
+        client.put(load::key(index), load::value(index)).await.map(drop)
+    };
+    let before_mb = server.written_mb();
+    let puts = load::closed_loops(&server.endpoint(), 1, length, put).await;
+    let written_kb = (server.written_mb() - before_mb) * 1e3;
+    vec![("p99 ms", puts.quantile_ms(0.99)), ("kB written/put", written_kb / puts.calls as f64)]
+}
+
 /// Linearizable gets of single keys by 64 clients on one connection.
 pub async fn gets_over_one_connection(server: &Server, length: Duration) -> Figures {
     load::fill(&server.endpoint(), (0..KEYS).collect(), 0).await;

@@ -14,7 +14,7 @@ use holdfast_bench::benches::list::Bench;
 use holdfast_bench::benches::report::{EARLIER, Results};
 use holdfast_bench::benches::{
     FINISH_WITHIN, Figures, SETTLE, backup, compact_now, core_alone, distance, events, footprint, greedy,
-    joining, kubernetes, large, leases, nodes, outage, records, restart, secure, small,
+    joining, kubernetes, large, leases, neighbours, nodes, outage, records, restart, secure, small,
 };
 use holdfast_bench::load::{self, Measured, Probe, RANGE_LIMIT, Watchers};
 use holdfast_net::proto::authpb::Permission;
@@ -90,6 +90,7 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         Bench::Restores => backup::restores(server, cli.keys).await,
         Bench::Put => put(server, cli).await,
         Bench::Clients => small::puts(server, length).await,
+        Bench::Lone => small::lone_puts(server, length).await,
         Bench::Get => get(server, cli).await,
         Bench::Connection => small::gets_over_one_connection(server, length).await,
         Bench::Others => small::others(server, length).await,
@@ -131,6 +132,8 @@ async fn measure(bench: Bench, server: &mut Server, cli: &Cli) -> Figures {
         | Bench::Stopped
         | Bench::Far
         | Bench::Joined
+        | Bench::Neighbours
+        | Bench::Follower
         | Bench::Tls => {
             unreachable!("these benchmarks start their own servers")
         }
@@ -155,6 +158,8 @@ async fn run_once(bench: Bench, program: &Program, cli: &Cli, parent: &Path) -> 
         Bench::Returning => footprint::returning(program, parent, cli.keys).await,
         Bench::Churn => footprint::churn(program, parent).await,
         Bench::Steady => footprint::steady(program, parent).await,
+        Bench::Neighbours => neighbours::beside_floods(program, parent, 1, length, &[QUOTA]).await,
+        Bench::Follower => neighbours::beside_floods(program, parent, 3, length, &[QUOTA]).await,
         Bench::Tls => secure::over_tls(program, parent, length).await,
         _ => {
             let scratch = tempfile::tempdir_in(parent).expect("a scratch directory");
