@@ -70,8 +70,8 @@ sizes! {
     floor_share_bytes = 2 << 20,
     /// Such a write still gets through when larger ones have all the memory for writes in flight.
     floor_write_bytes = 4 << 10,
-    /// The program encodes about this much of a response at a time.
-    floor_encoded_bytes = 512 << 10,
+    /// The program needs up to this much to send a response: its longest value, encoded, and perhaps as JSON too.
+    floor_encoded_bytes = 3 << 20,
     /// A client may have large responses of this size waiting to be sent, however many they are.
     floor_unsent_bytes = 1 << 20,
     /// Long reads get a tenth of the work of a turn, so that other requests soon have the next one. But they get this.

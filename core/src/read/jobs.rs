@@ -293,7 +293,7 @@ impl Jobs {
                 }
                 Holding::AfterOwnResponses => {
                     job.restart();
-                    self.turns.postpone(waiter, job);
+                    self.turns.postpone(waiter, is_returned, job);
                     return None;
                 }
                 Holding::AfterOtherResponses => {
@@ -319,7 +319,7 @@ impl Jobs {
             is_returned,
             since: ctx.now,
             allocated_bytes: job.allocated_bytes(),
-            encoded_bytes: bytes.min(self.sizes.floor_encoded_bytes.into()),
+            encoded_bytes: (2 * bytes).min(self.sizes.floor_encoded_bytes.into()),
             store_bytes: ctx.state.kv.allocated_bytes(),
             retired_bytes: 0,
         }
@@ -331,7 +331,9 @@ impl Jobs {
 
         // The ranges of a write do not wait for a turn, since they would keep its history from being compacted.
         let needs_turn = matches!(job, Job::Query(_)) && !memory.is_small(bytes) && !memory.is_holder(waiter);
-        if needs_turn && !self.turns.try_begin(waiter, now, self.sizes.floor_unsent_bytes.into()) {
+        if needs_turn
+            && !self.turns.try_begin(waiter, hold.is_returned, now, self.sizes.floor_unsent_bytes.into())
+        {
             return Holding::AfterOwnResponses;
         }
 

@@ -2,6 +2,7 @@
 //!
 //! More would not reach it sooner. They would take memory from others, and delay the small responses on its connection.
 //! So its further reads wait as soon as they turn out to be large, without any memory, and then start again.
+//! Reads that were complete by then, such as those of single keys, have their own turns, and so pass lists.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,13 +15,20 @@ const FREE_TURNS: usize = 2;
 /// A turn ends after this time at the latest, so a very long or an unread response does not stop the next ones.
 const TURN_NS: u64 = 200_000_000;
 
+/// The short reads of a client, or its others.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Lane {
+    client: u16,
+    is_short: bool,
+}
+
 /// The clients that have large responses.
 #[derive(Default)]
 pub(super) struct Turns {
     /// None is empty.
-    by_client: BTreeMap<u16, ClientTurns>,
+    by_client: BTreeMap<Lane, ClientTurns>,
     /// The clients for which a turn has ended or shrunk since `take_next` last found nothing.
-    changed: Vec<u16>,
+    changed: Vec<Lane>,
 }
 
 #[derive(Default)]
@@ -47,12 +55,12 @@ impl ClientTurns {
 
 impl Turns {
     /// Returns whether a waiter has a turn, or can begin one.
-    pub fn try_begin(&mut self, waiter: WaiterId, now: Instant, window_bytes: u64) -> bool {
-        let turns = self.by_client.entry(waiter.client()).or_default();
-        if turns.open.iter().any(|turn| turn.waiter == waiter) {
+    pub fn try_begin(&mut self, waiter: WaiterId, is_short: bool, now: Instant, window_bytes: u64) -> bool {
+        if self.find(waiter).is_some() {
             return true;
         }
 
+        let turns = self.by_client.entry(Lane { client: waiter.client(), is_short }).or_default();
         let may_begin = turns.postponed.is_empty() && turns.has_room(window_bytes);
         if may_begin {
             turns.open.push(Turn { waiter, since: now, bytes: None });
@@ -60,24 +68,33 @@ impl Turns {
         may_begin
     }
 
-    pub fn postpone(&mut self, waiter: WaiterId, job: Job) {
-        self.by_client.entry(waiter.client()).or_default().postponed.push_back((waiter, job));
+    pub fn postpone(&mut self, waiter: WaiterId, is_short: bool, job: Job) {
+        let turns = self.by_client.entry(Lane { client: waiter.client(), is_short }).or_default();
+        turns.postponed.push_back((waiter, job));
+    }
+
+    /// The lane with the turn of a waiter, its open turns, and the position among them.
+    fn find(&mut self, waiter: WaiterId) -> Option<(Lane, &mut Vec<Turn>, usize)> {
+        let [first, last] = [false, true].map(|is_short| Lane { client: waiter.client(), is_short });
+        self.by_client.range_mut(first..=last).find_map(|(lane, turns)| {
+            let position = turns.open.iter().position(|turn| turn.waiter == waiter)?;
+            Some((*lane, &mut turns.open, position))
+        })
     }
 
     /// The response to a waiter is complete, and has yet to be sent.
     pub fn on_returned(&mut self, waiter: WaiterId, bytes: u64) {
-        let Some(turns) = self.by_client.get_mut(&waiter.client()) else { return };
-        if let Some(turn) = turns.open.iter_mut().find(|turn| turn.waiter == waiter) {
-            turn.bytes = Some(bytes);
-            self.changed.push(waiter.client());
+        if let Some((lane, open, position)) = self.find(waiter) {
+            open[position].bytes = Some(bytes);
+            self.changed.push(lane);
         }
     }
 
     /// Ends the turn of a waiter, if it has one.
     pub fn end(&mut self, waiter: WaiterId) {
-        if let Some(turns) = self.by_client.get_mut(&waiter.client()) {
-            turns.open.retain(|turn| turn.waiter != waiter);
-            self.changed.push(waiter.client());
+        if let Some((lane, open, position)) = self.find(waiter) {
+            open.remove(position);
+            self.changed.push(lane);
         }
     }
 

@@ -220,6 +220,9 @@ fn client_has_two_large_responses_at_a_time_unless_it_reads_none() {
     assert_eq!((world.receive().len(), world.replies.len()), (2, 2));
     world.tick_after(SECOND / 5);
     assert_eq!(world.replies.len(), 4);
+
+    world.put("large", &[b'v'; 30_000]);
+    assert!(world.call(Request::Range(range_of("large", ""))).is_ok(), "a single key passes the lists");
 }
 
 #[test]
