@@ -179,8 +179,19 @@ impl Connection {
     /// Counts a part of a response until it is sent. Errors: the connection was closed.
     pub(crate) fn hold_unsent(&self, len: usize) -> Result<Charge, Status> {
         let State { memory, id, .. } = &*self.0;
-        memory.on_growth(*id, unsent_bytes(len));
         memory.ask(*id, Need { kind: Kind::Unsent, bytes: unsent_bytes(len) })
+    }
+
+    /// A part of a response has been encoded.
+    pub(crate) fn on_encoded(&self, len: usize) {
+        self.0.memory.on_growth(self.0.id, unsent_bytes(len));
+    }
+
+    /// Counts more of the requests that are in progress on a stream. `None`: they have to wait for earlier ones.
+    pub(crate) fn try_hold_messages(&self, bytes: u64) -> Option<Charge> {
+        let State { memory, id, .. } = &*self.0;
+        let answer = memory.with(|account| account.ask(*id, Need { kind: Kind::Call, bytes }));
+        if matches!(answer, Answer::Admit(_)) { memory.charge(answer).ok() } else { None }
     }
 
     pub(crate) fn on_credentials(&self, credentials: &Credentials) {

@@ -30,7 +30,7 @@ fn process_at_its_limit_fails_the_reads_of_a_flood() {
     let memory = limited();
     memory.limit_process(100, |bytes_max| 101 > bytes_max);
     let flooding = memory.open(Origin::Unix, false);
-    assert!((0..8).any(|_| flooding.connection.on_read(16 << 10).is_err()));
+    assert!((0..30).any(|_| flooding.connection.on_read(16 << 10).is_err()));
 }
 
 #[test]

@@ -25,9 +25,10 @@ pub(super) fn with_charge(body: Body, charge: Charge) -> Body {
 
 /// Lets a body run only a little ahead of its connection. Otherwise the transport would take 400 KB from each stream
 /// whose client does not read, and a short response would wait behind all of that.
-/// `connection`: counts each part until it is sent. `None`: the node counts the whole response until then.
-pub(super) fn with_unsent_limit(body: Body, connection: Option<Connection>) -> Body {
-    Body::new(CountedBody { body, count: Count::Parts { connection, ahead_bytes: 0, last_sent: None } })
+/// Each part counts for the connection until it is sent, unless the node counts the whole response.
+pub(super) fn with_unsent_limit(body: Body, connection: Connection, is_counted_by_node: bool) -> Body {
+    let count = Count::Parts { connection, is_counted_by_node, ahead_bytes: 0, last_sent: None };
+    Body::new(CountedBody { body, count })
 }
 
 /// Bytes that keep `held` alive. The connection may have them long after it has dropped the body, if its client does
@@ -54,7 +55,8 @@ enum Count {
     },
     /// The last part holds the sender of `last_sent`.
     Parts {
-        connection: Option<Connection>,
+        connection: Connection,
+        is_counted_by_node: bool,
         ahead_bytes: u64,
         last_sent: Option<oneshot::Receiver<()>>,
     },
@@ -66,7 +68,7 @@ impl HttpBody for CountedBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let CountedBody { body, count } = self.get_mut();
-        let Count::Parts { connection, ahead_bytes, last_sent } = count else {
+        let Count::Parts { connection, is_counted_by_node, ahead_bytes, last_sent } = count else {
             return Pin::new(body).poll_frame(cx);
         };
         if let Some(sent) = last_sent {
@@ -79,7 +81,8 @@ impl HttpBody for CountedBody {
         let Some(len) = frame.as_ref().and_then(Frame::data_ref).map(Bytes::len) else {
             return Poll::Ready(frame.map(Ok));
         };
-        let charge = connection.as_ref().map(|connection| connection.hold_unsent(len)).transpose()?;
+        connection.on_encoded(len);
+        let charge = (!*is_counted_by_node).then(|| connection.hold_unsent(len)).transpose()?;
 
         *ahead_bytes += unsent_bytes(len);
         let (sender, receiver) = (*ahead_bytes >= AHEAD_BYTES_MAX).then(oneshot::channel).unzip();

@@ -15,7 +15,9 @@ use futures_util::Stream;
 use futures_util::future::{Either, ready};
 use futures_util::stream::{self, Empty};
 use holdfast_api::proto::etcdserverpb::response_op::Response as Op;
-use holdfast_api::proto::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
+use holdfast_api::proto::etcdserverpb::{
+    DeleteRangeResponse, RangeResponse, RangeStreamResponse, ResponseOp, TxnResponse,
+};
 use holdfast_api::wire::{self, Events, KeyValue, WatchResponse};
 use http::HeaderMap;
 use http_body::Frame;
@@ -334,6 +336,14 @@ impl EncodeInChunks for RangeResponse {
         RangeResponse { header, ..Default::default() }.encode_raw(parts.small_fields());
         parts.0.push_back(Part::KeyValues(2, kvs.into_iter()));
         RangeResponse { more, count, ..Default::default() }.encode_raw(parts.small_fields());
+    }
+}
+
+impl EncodeInChunks for RangeStreamResponse {
+    fn append_to(self, parts: &mut Parts) {
+        if let Some(range) = self.range_response {
+            append_field(1, range, parts);
+        }
     }
 }
 

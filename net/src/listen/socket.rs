@@ -371,8 +371,8 @@ impl Sender {
         response.map_ok(move |mut response| {
             drop(call);
             if let Some(client) = counted {
-                let client = response.extensions().get::<CountedByNode>().is_none().then_some(client);
-                response = response.map(|body| with_unsent_limit(body, client));
+                let is_counted_by_node = response.extensions().get::<CountedByNode>().is_some();
+                response = response.map(|body| with_unsent_limit(body, client, is_counted_by_node));
             }
             match http1_writer {
                 Some(writer) => writer.prepare(response, version),

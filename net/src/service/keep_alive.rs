@@ -19,6 +19,7 @@ use tonic::Status;
 use super::mismatched;
 use super::refusal::{refusal, with_grpc_go_text};
 use crate::batcher::Received;
+use crate::connection_memory::{Charge, Connection};
 use crate::core_handle::{CoreHandle, Origin};
 
 /// Renewals that any stream may have in progress.
@@ -26,6 +27,11 @@ const OWN_RENEWALS: usize = 16;
 
 /// Renewals of all streams beyond their own ones. Each takes about 500 bytes until its client has read the response.
 pub(super) const SHARED_RENEWALS_MAX: usize = 8 * STREAM_RENEWALS_MAX;
+
+/// Renewals beyond a stream's own ones count for its connection in blocks of this many. Most of a block's size is for
+/// the frames that wait behind them in the transport, which nothing else counts.
+const BLOCK_RENEWALS: usize = 64;
+const BLOCK_BYTES: u64 = 256 << 10;
 
 /// The responses to the `requests` of a client. They end after the last request, or with the first error.
 pub(super) struct KeepAliveStream<S> {
@@ -38,6 +44,8 @@ pub(super) struct KeepAliveStream<S> {
     /// Oldest first.
     renewals: VecDeque<Renewal>,
     shared: Arc<Semaphore>,
+    connection: Option<Connection>,
+    blocks: Vec<Charge>,
 }
 
 /// A renewal whose response has not been passed on.
@@ -56,13 +64,40 @@ impl<S: Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>> + Unpin> KeepAl
         shared: Arc<Semaphore>,
     ) -> KeepAliveStream<S> {
         let renewals = VecDeque::new();
-        KeepAliveStream { core_handle, origin, credentials, requests, end: None, renewals, shared }
+        KeepAliveStream {
+            core_handle,
+            origin,
+            credentials,
+            requests,
+            end: None,
+            renewals,
+            shared,
+            connection: None,
+            blocks: Vec::new(),
+        }
+    }
+
+    /// Lets the renewals count for this connection.
+    pub fn of(mut self, connection: Option<Connection>) -> KeepAliveStream<S> {
+        self.connection = connection;
+        self
+    }
+
+    /// Holds the memory for one more renewal than are in progress. Returns false if there is none.
+    fn hold_next(&mut self) -> bool {
+        let Some(connection) = &self.connection else { return true };
+        let block_count = (self.renewals.len() + 1).saturating_sub(OWN_RENEWALS).div_ceil(BLOCK_RENEWALS);
+        self.blocks.truncate(block_count);
+        if self.blocks.len() < block_count {
+            self.blocks.extend(connection.try_hold_messages(BLOCK_BYTES));
+        }
+        self.blocks.len() == block_count
     }
 
     /// Passes requests to the node until none has arrived, or too many are in progress. In that case, the next response
     /// wakes the stream.
     fn send_requests(&mut self, cx: &mut Context<'_>) {
-        while self.end.is_none() && self.renewals.len() < STREAM_RENEWALS_MAX {
+        while self.end.is_none() && self.renewals.len() < STREAM_RENEWALS_MAX && self.hold_next() {
             let needs_permit = self.renewals.len() >= OWN_RENEWALS;
             let permit = needs_permit.then(|| Arc::clone(&self.shared).try_acquire_owned());
             let Ok(permit) = permit.transpose() else { return };

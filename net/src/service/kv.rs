@@ -1,5 +1,7 @@
 //! Reads and writes of keys.
 
+#[cfg(not(madsim))]
+use futures_util::future::Either;
 use holdfast_api::convert;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_core::request as core;
@@ -9,11 +11,12 @@ use super::call_options::{CallOptions, LimitedStream};
 use super::credentials::credentials;
 use super::range_stream::{self, RangeStream};
 use super::{call_core, call_core_holding, mismatched, origin};
+use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 #[cfg(madsim)]
 use crate::core_handle::HeldMemory;
 #[cfg(not(madsim))]
-use crate::listen::respond_in_chunks;
+use crate::listen::{respond_in_chunks, respond_with_stream};
 use crate::readers::Reader;
 
 /// The simulated transport does not encode messages, so it has no chunks.
@@ -72,7 +75,19 @@ impl pb::kv_server::Kv for KvService {
         let stream = range_stream::open(self.core_handle.clone(), caller, request, move |held| {
             held.read_by(&chunk_reader)
         })?;
-        let mut response = Response::new(options.limit(&self.core_handle, stream));
+        let stream = options.limit(&self.core_handle, stream);
+
+        // tonic would keep a buffer of the longest chunk for each stream. Only our own ports can do without it.
+        let mut response = match extensions.get::<Connection>() {
+            #[cfg(not(madsim))]
+            Some(_) => respond_with_stream(stream, &metadata).map(|stream| match stream {
+                Either::Left(stream) => stream,
+                Either::Right(empty) => {
+                    CallOptions::default().limit(&self.core_handle, Box::pin(empty) as RangeStream)
+                }
+            }),
+            _ => Response::new(stream),
+        };
         response.extensions_mut().insert(reader);
         Ok(response)
     }

@@ -84,8 +84,9 @@ impl pb::lease_server::Lease for LeaseService {
         let origin = origin(&extensions);
         let caller = (origin, credentials(&metadata, &extensions));
         let LeaseService { core_handle, renewals } = self.clone();
+        let connection = extensions.get().cloned();
         let responses: KeepAlives = match core_handle.lease_witness.clone() {
-            None => Box::pin(KeepAliveStream::new(core_handle, caller, requests, renewals)),
+            None => Box::pin(KeepAliveStream::new(core_handle, caller, requests, renewals).of(connection)),
             Some(witness) => {
                 let (requests, stream) = with_injected(requests);
                 let report = move |renewed: &pb::LeaseKeepAliveResponse| {
@@ -93,7 +94,11 @@ impl pb::lease_server::Lease for LeaseService {
                     LeaseUse { lease: LeaseId(renewed.id), ttl_s: renewed.ttl, origin, stream }
                         .report(&witness);
                 };
-                Box::pin(KeepAliveStream::new(core_handle, caller, requests, renewals).inspect_ok(report))
+                Box::pin(
+                    KeepAliveStream::new(core_handle, caller, requests, renewals)
+                        .of(connection)
+                        .inspect_ok(report),
+                )
             }
         };
         Ok(Response::new(options.limit_endless(&self.core_handle, responses)))

@@ -28,6 +28,9 @@ use crate::readers::Reader;
 /// Number of requests that are read in one poll, so that a client with many requests does not delay its own responses.
 const REQUESTS_PER_POLL_MAX: usize = 64;
 
+/// A stream has so many new watchers on their way through the core. More would fill its queue for all clients.
+const CREATING_MAX: u32 = 64;
+
 /// Number of responses that are sent before the next requests are read, even if more responses are waiting.
 const RESPONSES_IN_A_ROW_MAX: u32 = 64;
 
@@ -64,6 +67,7 @@ impl pb::watch_server::Watch for WatchService {
             fragments: None,
             sent_bytes: 0,
             responses_in_a_row: 0,
+            creating_count: 0,
         };
         let reader = Reader::of(&extensions);
         stream.handle.read_by(&reader);
@@ -90,17 +94,23 @@ pub struct WatchStream {
     sent_bytes: u64,
     /// Number of responses since requests were last read.
     responses_in_a_row: u32,
+    /// The watchers that the core has yet to create or to refuse.
+    creating_count: u32,
 }
 
 impl WatchStream {
     /// Passes requests to the core. Errors: the request side is broken, which ends the stream.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         for _ in 0..REQUESTS_PER_POLL_MAX {
-            let Some(requests) = &mut self.requests else { return Ok(()) };
+            // The next response wakes the stream.
+            let Some(requests) = self.requests.as_mut().filter(|_| self.creating_count < CREATING_MAX) else {
+                return Ok(());
+            };
             match Pin::new(requests).poll_next(cx) {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Some(Ok(request))) => {
                     if let Some(op) = convert::stream_op(request) {
+                        self.creating_count += u32::from(matches!(op, StreamOp::Create(_)));
                         self.handle.send(op);
                     }
                 }
@@ -148,6 +158,7 @@ impl Stream for WatchStream {
             return Poll::Ready(Some(Err(refusal(status::Status::Stopped))));
         };
         self.sent_bytes += response.credit_bytes();
+        self.creating_count = self.creating_count.saturating_sub(response.created.into());
         let may_split = response.fragment;
         let identity = self.core_handle.identity();
         let message_bytes_max = identity.request_bytes_max as usize + MESSAGE_OVERHEAD_BYTES;

@@ -81,6 +81,22 @@ async fn connection_with_a_hundred_lists_gets_all_of_them_and_keeps_its_watch() 
 }
 
 #[tokio::test]
+async fn streamed_lists_wait_for_each_other() {
+    assert_survives(async |server| {
+        let client = Client::new(&server.endpoint());
+        put_ballast(&client, "pods", 4).await;
+
+        let stream = async |_| {
+            let mut chunks = client.kv.clone().range_stream(list("pods")).await?.into_inner();
+            while chunks.message().await?.is_some() {}
+            Ok(())
+        };
+        assert_eq!(beside_modest_client(server, join_all((0..50).map(stream))).await, 50);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn flood_of_large_writes_is_refused_only_to_its_own_clients() {
     assert_survives(async |server| {
         let value = Bytes::from(vec![b'v'; 500_000]);

@@ -97,6 +97,7 @@ async fn requests_are_read_although_responses_are_waiting() {
         fragments: None,
         sent_bytes: 0,
         responses_in_a_row: 0,
+        creating_count: 0,
     };
     let Ok(Inbound::OpenStream { out, .. }) = inbox.try_recv() else { panic!("expected the stream") };
     let response = boundary::WatchResponse {
