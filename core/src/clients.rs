@@ -16,6 +16,7 @@ mod turns;
 use std::collections::BTreeMap;
 
 pub use self::census::Client;
+use self::holding::Recent;
 pub use self::holding::{Holding, InNode};
 pub use self::turns::Lane;
 use self::turns::{Queues, Turns};
@@ -29,8 +30,7 @@ const FREE_RENEWAL_STREAMS: u64 = 8;
 /// What HTTP/2 keeps for a call, a stream or a frame after it has ended. Its tables never shrink.
 const SLOT_BYTES: u64 = 1 << 10;
 
-/// HTTP/2 remembers a stream for this time if it is refused before its request has ended, in half a slot.
-const REMEMBERED_NS: u64 = 5_000_000_000;
+/// HTTP/2 remembers so many streams that were refused before their request had ended, each in half a slot.
 const REMEMBERED_COUNT: u64 = 8192;
 
 /// The clients of a member. `W`: what the program knows a waiting call by.
@@ -166,8 +166,10 @@ struct Record<W> {
     active_at: Instant,
     /// When it has last taken a long piece of a response.
     sent_at: Option<Instant>,
-    /// Since when its refusals are being counted, and their number.
-    refusals: (Instant, u64),
+    /// Its refused streams and large requests.
+    refusals: Recent,
+    /// What it has received beyond the requests of calls: messages on streams, which may wait in the transport.
+    streamed: Recent,
     state: State,
 }
 
@@ -223,7 +225,8 @@ impl<W> Account<W> {
             queues: Queues::default(),
             active_at: self.now,
             sent_at: None,
-            refusals: (self.now, 0),
+            refusals: Recent::default(),
+            streamed: Recent::default(),
             state: State::Open,
         };
         self.connections.insert(self.last_id, record);
@@ -279,13 +282,10 @@ impl<W> Account<W> {
     }
 
     fn count_refusal(&mut self, id: ConnectionId) {
-        let (since, count) = &mut self.connections.get_mut(&id).expect("the caller has found it").refusals;
-        if self.now.since_ns(*since) >= REMEMBERED_NS {
-            (*since, *count) = (self.now, 0);
-        }
+        let refusals = &mut self.connections.get_mut(&id).expect("the caller has found it").refusals;
+        refusals.add(self.now, 1);
 
-        *count = REMEMBERED_COUNT.min(*count + 1);
-        let bytes = *count * SLOT_BYTES / 2;
+        let bytes = refusals.sum(self.now).min(REMEMBERED_COUNT) * SLOT_BYTES / 2;
         self.on_buffer_kept(id, bytes);
     }
 
@@ -334,6 +334,11 @@ impl<W> Account<W> {
         if let Kind::Turn(lane) = need.kind {
             self.turns.begin(&mut record.queues, lane, need.bytes);
         } else {
+            match need.kind {
+                Kind::Call => record.streamed.subtract(self.scale.small_bytes),
+                Kind::Request { .. } => record.streamed.subtract(need.bytes),
+                _ => {}
+            }
             record.holding.add(need);
             self.total.add(need);
 
@@ -395,6 +400,7 @@ impl<W> Account<W> {
     pub fn on_received(&mut self, id: ConnectionId, bytes: u64) {
         if let Some(record) = self.connections.get_mut(&id) {
             record.holding.received_bytes += bytes;
+            record.streamed.add(self.now, bytes);
             record.active_at = self.now;
         }
     }

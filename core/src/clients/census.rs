@@ -15,6 +15,9 @@ const CROWD_COUNT: usize = 16;
 /// A client that renews leases may lose locks, so it is disconnected first only if it holds this many times as much.
 const RENEWAL_FACTOR: u64 = 4;
 
+/// The last defence spares a client with up to this many times the memory of a modest one: some watches and leases.
+const SPARED_FACTOR: u64 = 4;
+
 /// Within this time, the process has returned the memory of a closed connection.
 const FREEING_NS: u64 = 1_000_000_000;
 
@@ -134,18 +137,23 @@ impl<W> Account<W> {
     /// The last defence: the process is about to reach its limit, whatever this account says. Now reading does not
     /// help. `growing`: a connection that goes on adding to it, although the process is beyond that point.
     pub fn on_process_full(&mut self, growing: Option<ConnectionId>) {
-        // A small client does not pay for the memory that a large one is about to free.
-        let spared_bytes = self.scale.modest_bytes.max(self.leaving_bytes() / 4);
-        let clients = self.clients().into_iter().map(|client| Client { passing_bytes: 0, ..client });
-        self.disconnect(
-            clients.collect(),
-            self.share.overdraft_bytes.max(self.scale.modest_bytes),
-            spared_bytes,
-        );
+        let mut clients = self.clients();
+        for client in &mut clients {
+            let streamed_bytes =
+                |(id, _): &(ConnectionId, Holding)| self.connections[id].streamed.sum(self.now);
+            client.held_bytes += client.connections.iter().map(streamed_bytes).sum::<u64>();
+            client.passing_bytes = 0;
+        }
+
+        // A small client does not pay for the memory that a large one is about to free, or that nobody can name.
+        let spared_bytes = (SPARED_FACTOR * self.scale.modest_bytes).max(self.leaving_bytes() / 4);
+        self.disconnect(clients, self.share.overdraft_bytes.max(self.scale.modest_bytes), spared_bytes);
 
         let is_large = |id: &ConnectionId| {
-            let record = self.connections.get(id).filter(|record| record.state != State::Closed);
-            record.is_some_and(|record| record.holding.bytes() > self.scale.modest_bytes)
+            let open = self.connections.get(id).filter(|record| record.state != State::Closed);
+            open.is_some_and(|it| {
+                it.holding.bytes() - it.holding.connection_bytes() > self.scale.modest_bytes
+            })
         };
         if let Some(id) = growing.filter(is_large) {
             self.close_all(vec![id]);
@@ -210,7 +218,8 @@ impl<W> Account<W> {
             while excess_bytes > 0
                 && let Some((id, holding)) = client.connections.pop()
             {
-                excess_bytes = excess_bytes.saturating_sub(holding.bytes());
+                let streamed_bytes = self.connections[&id].streamed.sum(self.now);
+                excess_bytes = excess_bytes.saturating_sub(holding.bytes() + streamed_bytes);
                 closed.push(id);
             }
             if closed.is_empty() {
@@ -225,8 +234,10 @@ impl<W> Account<W> {
         for id in &connections {
             self.on_closing(*id);
 
-            let bytes = self.connections[id].holding.bytes();
-            held_bytes += bytes;
+            let record = &self.connections[id];
+            held_bytes += record.holding.bytes();
+
+            let bytes = record.holding.bytes() + record.streamed.sum(self.now);
             if bytes > self.leaving_bytes() {
                 self.last_disconnected = Some((self.now, bytes));
             }

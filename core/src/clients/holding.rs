@@ -3,6 +3,10 @@
 use std::ops::AddAssign;
 
 use super::{Kind, Need};
+use crate::base::Instant;
+
+/// For so long, HTTP/2 remembers a stream that it has reset.
+const RECENT_NS: u64 = 5_000_000_000;
 
 /// The memory of a connection, or of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +38,31 @@ pub struct InNode {
     pub response_bytes: u64,
     /// Its reads and watchers that wait for their turn, or for memory.
     pub waiting_count: u64,
+}
+
+/// A sum that begins again every few seconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Recent {
+    since: Instant,
+    sum: u64,
+}
+
+impl Recent {
+    pub fn add(&mut self, now: Instant, amount: u64) {
+        self.sum = self.sum(now);
+        if self.sum == 0 {
+            self.since = now;
+        }
+        self.sum += amount;
+    }
+
+    pub fn subtract(&mut self, amount: u64) {
+        self.sum = self.sum.saturating_sub(amount);
+    }
+
+    pub fn sum(&self, now: Instant) -> u64 {
+        if now.since_ns(self.since) < RECENT_NS { self.sum } else { 0 }
+    }
 }
 
 impl AddAssign for InNode {

@@ -137,15 +137,25 @@ fn client_gives_way_to_the_list_of_another_but_not_to_its_own() {
 }
 
 #[test]
-fn full_process_closes_the_connection_that_has_sent_most_without_a_response() {
+fn full_process_closes_the_connection_that_has_sent_most_on_streams() {
     let mut account = limited();
     let [polite, flooding] = [(); 2].map(|()| account.connect());
-    account.on_received(polite, 2 * MIB);
-    let _response = account.take_one(polite, unsent(10));
-    account.on_received(flooding, MIB / 8);
+    let _streams = account.take(polite, STREAM, 5);
+    for _ in 0..200 {
+        account.on_received(polite, 10 * KIB);
+        let call = account.take_one(polite, CALL);
+        account.release(call);
+
+        account.on_received(flooding, 10 * KIB);
+        let response = account.take_one(flooding, unsent(10));
+        account.release(response);
+    }
 
     account.on_process_full(Some(polite));
     assert_eq!(account.disconnected(), [flooding]);
+    account.pass(UNREAD_NS);
+    account.on_process_full(Some(polite));
+    assert_eq!(account.disconnected(), [], "the rest of the memory is not that of a small client");
 }
 
 #[test]

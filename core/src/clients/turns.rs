@@ -21,6 +21,9 @@ const FREE_CALLS: u64 = 2;
 /// A small request or response, with all its copies, in multiples of its size.
 const COPIES_PER_CALL: u64 = 6;
 
+/// A comparison of a range visits any number of keys while later writes wait, so it counts as a large write.
+const RANGE_COMPARISON_BYTES: u64 = 64 << 10;
+
 const MILLISECOND_NS: u64 = 1_000_000;
 
 /// The window does not grow further for writes that take longer. They leave it with their round.
@@ -285,8 +288,11 @@ fn operation_bytes(key: &[u8], other: &[u8]) -> u64 {
 /// Both branches are in the log. Recursion: one call for each level, whose depth the decoder has limited.
 fn txn_bytes(txn: &TxnRequest) -> u64 {
     let of_compare = |compare: &Compare| match &compare.union {
+        _ if !compare.range_end.is_empty() => {
+            RANGE_COMPARISON_BYTES + operation_bytes(&compare.key, &compare.range_end)
+        }
         CompareUnion::Value(value) => operation_bytes(&compare.key, value),
-        _ => operation_bytes(&compare.key, &compare.range_end),
+        _ => operation_bytes(&compare.key, &[]),
     };
     let of_operation = |op: &RequestOp| match op {
         RequestOp::Put(put) => operation_bytes(&put.key, &put.value),
