@@ -54,13 +54,15 @@ enum Class {
 }
 
 /// Whether a job may keep what it has read.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Holding {
-    /// It has nothing that counts.
+    /// Its response does not count, and has not before.
+    Small,
+    /// It has no response that counts, but may have had one.
     Nothing,
     Response,
     AfterOwnResponses,
-    AfterOtherResponses,
+    /// With the size that it has reached.
+    AfterOtherResponses(Hold),
     Never,
 }
 
@@ -278,16 +280,18 @@ impl Jobs {
     ) -> Option<(Job, Progress)> {
         if let Caller::Local(waiter) = job.caller() {
             let is_returned = matches!(progress, Progress::Done(Ok(_)));
-            let hold = self.hold_of(&job, is_returned, ctx);
-            let has_response = is_returned || matches!(progress, Progress::More);
-            let verdict = if has_response { self.try_hold(waiter, &job, hold) } else { Holding::Nothing };
-            if verdict != Holding::Response {
-                self.release(waiter);
-            }
+            let verdict = match progress {
+                Progress::More | Progress::Done(Ok(_)) => self.try_hold(waiter, &job, is_returned, ctx),
+                _ => Holding::Nothing,
+            };
 
             match verdict {
-                Holding::Response | Holding::Nothing => {}
+                Holding::Response => {}
+                Holding::Small if is_returned => self.turns.end(waiter),
+                Holding::Small => {}
+                Holding::Nothing => self.release(waiter),
                 Holding::Never => {
+                    self.release(waiter);
                     let status = status_without_memory(&job);
                     return Some((job, Progress::Done(Err(status))));
                 }
@@ -296,10 +300,10 @@ impl Jobs {
                     self.turns.postpone(waiter, is_returned, job);
                     return None;
                 }
-                Holding::AfterOtherResponses => {
+                Holding::AfterOtherResponses(reached) => {
+                    self.release(waiter);
                     job.restart();
-                    self.waiting
-                        .push(waiter.client(), Waiting { job, waiter, since: ctx.now, reached: hold });
+                    self.waiting.push(waiter.client(), Waiting { job, waiter, since: ctx.now, reached });
                     return None;
                 }
             }
@@ -312,27 +316,26 @@ impl Jobs {
         None
     }
 
-    fn hold_of(&self, job: &Job, is_returned: bool, ctx: &ReadContext<'_>) -> Hold {
-        let (bytes, _) = job.held_bytes();
-        Hold {
+    fn try_hold(&mut self, waiter: WaiterId, job: &Job, is_returned: bool, ctx: &ReadContext<'_>) -> Holding {
+        let (bytes, largest_bytes) = job.held_bytes();
+        let counts = |memory: &&mut Memory| !memory.is_small(bytes) || memory.is_holder(waiter);
+        let Some(memory) = self.memory.as_mut().filter(counts) else { return Holding::Small };
+
+        let now = ctx.now;
+        let allocated_bytes = job.allocated_bytes();
+        let hold = Hold {
             bytes,
             is_returned,
-            since: ctx.now,
-            allocated_bytes: job.allocated_bytes(),
+            since: now,
+            allocated_bytes,
             encoded_bytes: (2 * bytes).min(self.sizes.floor_encoded_bytes.into()),
             store_bytes: ctx.state.kv.allocated_bytes(),
             retired_bytes: 0,
-        }
-    }
-
-    fn try_hold(&mut self, waiter: WaiterId, job: &Job, hold: Hold) -> Holding {
-        let Some(memory) = &mut self.memory else { return Holding::Nothing };
-        let Hold { bytes, allocated_bytes, since: now, .. } = hold;
+        };
 
         // The ranges of a write do not wait for a turn, since they would keep its history from being compacted.
-        let needs_turn = matches!(job, Job::Query(_)) && !memory.is_small(bytes) && !memory.is_holder(waiter);
-        if needs_turn
-            && !self.turns.try_begin(waiter, hold.is_returned, now, self.sizes.floor_unsent_bytes.into())
+        let needs_turn = matches!(job, Job::Query(_)) && !memory.is_holder(waiter);
+        if needs_turn && !self.turns.try_begin(waiter, is_returned, now, self.sizes.floor_unsent_bytes.into())
         {
             return Holding::AfterOwnResponses;
         }
@@ -341,7 +344,6 @@ impl Jobs {
         let claim_bytes = memory.room.claim(allocated_bytes).filter(|_| allocated_bytes > memory.room.bytes);
         let may_get_room = claim_bytes.is_some() || allocated_bytes <= memory.room.bytes;
         let has_lasted = self.short_since.is_some_and(|since| now.since_ns(since) >= self.patience_ns);
-        let (_, largest_bytes) = job.held_bytes();
         if (lacks_room && (!may_get_room || has_lasted)) || memory.is_too_large(bytes - largest_bytes) {
             return Holding::Never;
         }
@@ -350,13 +352,13 @@ impl Jobs {
             self.lacks_room |= lacks_room;
             self.short_since = self.short_since.or(lacks_room.then_some(now));
             self.claim_bytes = self.claim_bytes.max(claim_bytes);
-            return Holding::AfterOtherResponses;
+            return Holding::AfterOtherResponses(hold);
         }
 
-        if hold.is_returned && !memory.is_holder(waiter) {
+        if is_returned && !memory.is_holder(waiter) {
             return Holding::Nothing;
         }
-        if hold.is_returned {
+        if is_returned {
             self.turns.on_returned(waiter, bytes);
         }
         Holding::Response
