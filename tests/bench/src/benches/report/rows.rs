@@ -81,6 +81,14 @@ const REQUESTS: &[Benchmark] = &[
         ],
     },
     Benchmark {
+        name: "lone",
+        method: "One client puts keys into a new member. The bytes are those that the kernel counts for its process.",
+        figures: &[
+            ("p99 ms", "put latency, 1 client, p99, ms"),
+            ("kB written/put", "disk writes per put, 1 client, kB"),
+        ],
+    },
+    Benchmark {
         name: "core",
         method: "The core applies 1M puts in batches of 64, without network and disk.",
         figures: &[("puts/s", "puts per second, core alone")],
@@ -330,6 +338,34 @@ const GREEDY_CLIENTS: &[Benchmark] = &[
             ("RSS MB grown by", "extra memory for 200 lists, MB"),
             ("put p99 ms", "put latency during 200 lists, p99, ms"),
             ("renewal p99 ms", "renewal latency during 200 lists, p99, ms"),
+        ],
+    },
+    Benchmark {
+        name: "neighbours",
+        method: "A store has 100,000 keys. One client keeps so many requests open, on one connection unless stated \
+                 otherwise. Two others put and get, one request at a time.",
+        figures: &[
+            ("puts: put p99 ms", "put beside 2,000 puts, p99, ms"),
+            ("puts: get p99 ms", "get beside 2,000 puts, p99, ms"),
+            ("spread puts: put p99 ms", "put beside 2,000 puts on 20 connections, p99, ms"),
+            ("spread puts: get p99 ms", "get beside 2,000 puts on 20 connections, p99, ms"),
+            ("large puts: put p99 ms", "put beside 32 puts of 500 kB, p99, ms"),
+            ("large puts: get p99 ms", "get beside 32 puts of 500 kB, p99, ms"),
+            ("pages: put p99 ms", "put beside 100 lists of 1,000 keys, p99, ms"),
+            ("pages: get p99 ms", "get beside 100 lists of 1,000 keys, p99, ms"),
+            ("lists: put p99 ms", "put beside 8 lists of 20,000 keys, p99, ms"),
+            ("lists: get p99 ms", "get beside 8 lists of 20,000 keys, p99, ms"),
+        ],
+    },
+    Benchmark {
+        name: "follower",
+        method: "The same floods go to the leader of three members, and the other clients use a follower.",
+        figures: &[
+            ("puts: put p99 ms", "put at a follower beside 2,000 puts, p99, ms"),
+            ("spread puts: put p99 ms", "put at a follower beside 2,000 puts on 20 connections, p99, ms"),
+            ("large puts: put p99 ms", "put at a follower beside 32 puts of 500 kB, p99, ms"),
+            ("pages: put p99 ms", "put at a follower beside 100 lists of 1,000 keys, p99, ms"),
+            ("lists: put p99 ms", "put at a follower beside 8 lists of 20,000 keys, p99, ms"),
         ],
     },
 ];
