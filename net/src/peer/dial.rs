@@ -153,12 +153,10 @@ async fn keep_connected(mut dial: Dial) {
                 if failures.is_power_of_two() {
                     dial.on_lost(url.clone(), why.clone(), failures == 1, next_pause >= PAUSE_MIN).await;
                 }
-                let longer = (next_pause * 2).clamp(Duration::from_millis(1), PAUSE_MAX);
-                (std::mem::replace(&mut next_pause, longer), why)
+                (take_pause(&mut next_pause, is_port_closed), why)
             }
         };
         let failure = Failure { url, why };
-        let pause = if is_port_closed { pause.min(PAUSE_CLOSED_MAX) } else { pause };
         if failures == 1 {
             report_at = Instant::now() + REPORT_AFTER;
         } else if Instant::now() >= report_at {
@@ -169,6 +167,15 @@ async fn keep_connected(mut dial: Dial) {
         dial.pause(pause, refused_at).await;
         dial.outbox.begin_attempt();
     }
+}
+
+/// Returns the pause after a failed attempt, and doubles the next one. A closed port keeps the next one short too,
+/// since the next failure may be a process that has started and ended again, and another may follow it at once.
+fn take_pause(next_pause: &mut Duration, is_port_closed: bool) -> Duration {
+    let pause_max = if is_port_closed { PAUSE_CLOSED_MAX } else { PAUSE_MAX };
+    let pause = pause_max.min(*next_pause);
+    *next_pause = (pause * 2).clamp(Duration::from_millis(1), pause_max);
+    pause
 }
 
 impl Dial {
@@ -526,4 +533,17 @@ pub fn reason(error: &dyn Error) -> String {
 
 fn hex(member: MemberId) -> String {
     format!("{member:x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_stays_short_when_a_port_that_was_closed_breaks_a_connection() {
+        let mut next_pause = PAUSE_MIN;
+        let are_ports_closed = [true, true, true, true, true, false, false, false, false, true, false];
+        let pauses_ms = are_ports_closed.map(|is_closed| take_pause(&mut next_pause, is_closed).as_millis());
+        assert_eq!(pauses_ms, [50, 100, 100, 100, 100, 100, 200, 400, 500, 100, 100]);
+    }
 }
