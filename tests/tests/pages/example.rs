@@ -19,12 +19,16 @@ pub enum Numbers {
 pub fn examples(text: &str) -> Vec<Example> {
     let mut examples: Vec<Example> = Vec::new();
     let mut block = None;
+    let mut is_tested = true;
     for line in text.lines() {
         match (line.strip_prefix("```"), block) {
             (Some(language), None) => {
                 block = Some(language);
                 if language == "sh" {
                     examples.push(Example { script: String::new(), shown: Vec::new() });
+                    is_tested = true;
+                } else if language == "sh untested" {
+                    is_tested = false;
                 }
             }
             (Some(_), Some(_)) => block = None,
@@ -33,7 +37,7 @@ pub fn examples(text: &str) -> Vec<Example> {
                 script.push_str(line);
                 script.push('\n');
             }
-            (None, Some("text")) if !["", "..."].contains(&line) => {
+            (None, Some("text")) if is_tested && !["", "..."].contains(&line) => {
                 examples.last_mut().expect("output follows a script").shown.push(line.to_owned());
             }
             _ => {}
