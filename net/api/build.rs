@@ -6,6 +6,7 @@ use std::path::PathBuf;
 const FILES: &[&str] = &[
     "auth.proto",
     "backup.proto",
+    "changes.proto",
     "clients.proto",
     "election.proto",
     "health.proto",

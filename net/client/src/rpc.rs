@@ -6,7 +6,8 @@ use holdfast_api::proto::etcdserverpb::{
     self as pb, kv_client::KvClient, maintenance_client::MaintenanceClient,
 };
 use holdfast_api::proto::holdfast::v1::{
-    EventsRequest, EventsResponse, RevisionAtRequest, RevisionAtResponse, TimelineRequest, TimelineResponse,
+    EventsRequest, EventsResponse, RevisionAtRequest, RevisionAtResponse, StampsRequest, StampsResponse,
+    TimelineRequest, TimelineResponse, TrailRequest, TrailResponse,
 };
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -88,6 +89,18 @@ impl Client {
     /// Only supported by Holdfast.
     pub async fn timeline(&self, request: &TimelineRequest) -> Result<TimelineResponse, CallError> {
         self.unary(Repeat::Safe, "/holdfast.v1.Journal/Timeline", request).await
+    }
+
+    /// Only supported by Holdfast.
+    #[doc(hidden)]
+    pub async fn stamps(&self, request: &StampsRequest) -> Result<StampsResponse, CallError> {
+        self.unary(Repeat::Safe, "/holdfast.v1.Changes/Stamps", request).await
+    }
+
+    /// Only supported by Holdfast.
+    #[doc(hidden)]
+    pub async fn trail(&self, request: &TrailRequest) -> Result<TrailResponse, CallError> {
+        self.unary(Repeat::Safe, "/holdfast.v1.Changes/Trail", request).await
     }
 
     /// Opens a stream with a snapshot of the database.
