@@ -63,7 +63,9 @@ impl WatchLog {
         if response.canceled && !is_compacted && self.ended.remove(&id) {
             return false;
         }
-        let log = self.by_watch.entry(id).or_default();
+        // A refusal has no order with the events of the watch whose id is -1.
+        let is_refusal = response.created && response.canceled;
+        let log = self.by_watch.entry(if is_refusal { i64::MIN } else { id }).or_default();
         if response.created || response.canceled {
             let pb::WatchResponse { created, canceled, compact_revision, cancel_reason, .. } = response;
             log.push(format!(
