@@ -8,6 +8,7 @@
 //!
 //! Source: etcd 3.7.4 `server/etcdserver/apply/`, with the checks in the same order.
 
+mod admin_changes;
 mod from_etcd;
 mod preview;
 
@@ -16,6 +17,7 @@ pub(crate) use preview::members_after;
 
 use std::collections::VecDeque;
 
+use self::admin_changes::Description;
 use crate::auth::{AuthEvent, Principal};
 use crate::base::{LeaseId, LogIndex, MemberId, Term};
 use crate::boundary::EndedLease;
@@ -27,6 +29,7 @@ use crate::entry_report::Reporter;
 use crate::permit;
 use crate::raft::{Committed, Payload};
 use crate::request::{Alarm, AuthResponse, Request, Response, Secret};
+use crate::stamp::{Author, Cause, Client, ClientAddress, Envelope};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::status::Status;
 use crate::txn::{GRANT_COST_BYTES, Ranges, RevokeRun, TxnRun, has_put, put_cost_bytes, txn_cost_bytes};
@@ -115,6 +118,7 @@ struct Current {
     term: Term,
     id: RequestId,
     run: Run,
+    author: Author,
 }
 
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is nearly always a write")]
@@ -187,6 +191,7 @@ impl Applier {
             }
         }
         let current = self.current.as_mut().expect("started above");
+        let next_revision = state.kv.current().next();
         let done = match &mut current.run {
             Run::Write(run) => write(run, state, &mut self.unread, work).map(|result| (result, Change::None)),
             Run::Revoke(lease, run) => {
@@ -197,8 +202,12 @@ impl Applier {
                 })
             }
         };
+        if state.kv.current() == next_revision {
+            state.kv.stamps.add_revision(next_revision, &current.author);
+        }
+
         let Some((result, change)) = done else { return Ok(None) };
-        let Current { index, term, id, run } = self.current.take().expect("in use above");
+        let Current { index, term, id, run, author: _ } = self.current.take().expect("in use above");
         if let Run::Write(run) = run {
             self.reporter.set_operations(run.operations);
         }
@@ -228,17 +237,23 @@ impl Applier {
 
     /// Applies a small entry, or prepares one that may take several turns.
     fn start(&mut self, state: &mut State, entry: Committed) -> Result<Option<Applied>, Unreadable> {
-        let Committed { index, term, payload } = entry;
+        let Committed { index, term, mut payload } = entry;
         self.needed_bytes = 0;
         let unreadable = |error: DecodeError| Unreadable { index, why: error.0 };
         let without_result =
             |change| Some(Applied { index, term, id: RequestId::default(), result: None, change });
+        let address = open_envelope(state, &mut payload).map_err(unreadable)?;
         let (mut command, is_from_etcd) = match payload {
             Payload::Empty => return Ok(without_result(Change::TermStarted)),
             Payload::Conf(bytes) => {
                 let command = ConfCommand::decode(bytes).map_err(unreadable)?;
                 self.reporter.begin_conf(state, &command);
-                return Ok(Some(apply_conf(state, index, term, command)));
+                let applied = apply_conf(state, index, term, command);
+                if let Change::Conf(command) = &applied.change {
+                    let client = Client::new(command.header.user.clone(), address);
+                    Description::of_members(&command.change).record(state, &client);
+                }
+                return Ok(Some(applied));
             }
             Payload::Command(bytes) => Command::decode_entry(bytes).map_err(unreadable)?,
         };
@@ -264,34 +279,86 @@ impl Applier {
             0 => 0,
             cost_bytes => state.kv.bytes() + cost_bytes,
         };
-        let run = match command.action {
-            Action::Put(put) => Run::Write(TxnRun::put(put)),
-            Action::DeleteRange(delete) => Run::Write(TxnRun::delete_range(delete)),
-            Action::Txn(txn) => Run::Write(TxnRun::txn(txn)),
-            Action::LeaseRevoke { id: lease } if state.leases.exists(lease) => {
-                self.describe_end(state, lease, index, false);
-                Run::Revoke(lease, RevokeRun::new(lease))
-            }
-            // If the terms differ, a new leader has already reset the deadlines. No correct member proposes such an
-            // entry, see `Proposals::propose_as_leader`.
-            Action::LeaseExpire { id: lease, granted, term: leader_term }
-                if leader_term == term && state.leases.granted(lease) == Some(granted) =>
-            {
-                self.describe_end(state, lease, index, true);
-                Run::Revoke(lease, RevokeRun::new(lease))
-            }
+        let client = Client::new(command.header.user, address);
+        let mut applied = Applied { index, term, id, result: None, change: Change::None };
+        match command.action {
             Action::LeaseCheckpoint { term: leader_term, items } => {
-                let change = apply_checkpoint(state, leader_term == term, items);
-                return Ok(Some(Applied { index, term, id, result: None, change }));
+                applied.change = apply_checkpoint(state, leader_term == term, items);
+            }
+            action if is_long(state, term, &action) => {
+                let author = self.author_of(state, index, &action, client);
+                self.current = Some(Current { index, term, id, run: Run::new(action), author });
+                return Ok(None);
             }
             small => {
                 let recorded = if is_from_etcd { from_etcd::recorded_index(index, &small) } else { index };
-                let (result, change) = apply_small(state, recorded, small);
-                return Ok(Some(Applied { index, term, id, result: Some(result), change }));
+                let (result, change) = apply_small(state, recorded, small, &client);
+                (applied.result, applied.change) = (Some(result), change);
             }
-        };
-        self.current = Some(Current { index, term, id, run });
-        Ok(None)
+        }
+        Ok(Some(applied))
+    }
+
+    /// The author of an action that `is_long`. Also describes the lease that it ends.
+    #[inline(always)]
+    fn author_of(&mut self, state: &State, index: LogIndex, action: &Action, client: Client) -> Author {
+        match *action {
+            Action::LeaseRevoke { id } => {
+                self.describe_end(state, id, index, false);
+                Author::new(Cause::Revocation(id), client)
+            }
+            Action::LeaseExpire { id, .. } => {
+                self.describe_end(state, id, index, true);
+                Author::new(Cause::Expiry(id), state.leases.holder(id))
+            }
+            _ => Author::new(Cause::Request, client),
+        }
+    }
+}
+
+impl Run {
+    #[inline(always)]
+    fn new(action: Action) -> Run {
+        match action {
+            Action::Put(put) => Run::Write(TxnRun::put(put)),
+            Action::DeleteRange(delete) => Run::Write(TxnRun::delete_range(delete)),
+            Action::Txn(txn) => Run::Write(TxnRun::txn(txn)),
+            Action::LeaseRevoke { id } | Action::LeaseExpire { id, .. } => {
+                Run::Revoke(id, RevokeRun::new(id))
+            }
+            _ => unreachable!("other actions take a single step"),
+        }
+    }
+}
+
+/// Removes the envelope of an entry, and returns the address of its client. This sets the clock of the log, even if the
+/// entry is then refused or is a repeat.
+fn open_envelope(state: &mut State, payload: &mut Payload) -> Result<Option<ClientAddress>, DecodeError> {
+    let next_revision = state.kv.current().next();
+    let clock = &mut state.kv.stamps.clock;
+    let (Payload::Command(bytes) | Payload::Conf(bytes)) = payload else {
+        clock.stop();
+        return Ok(None);
+    };
+
+    let Envelope { address, time } = Envelope::take(bytes)?;
+    if let Some(time) = time {
+        clock.advance(time, next_revision);
+    }
+    Ok(address)
+}
+
+/// Whether an action of an entry in `term` may change keys, and so may take several turns.
+fn is_long(state: &State, term: Term, action: &Action) -> bool {
+    match *action {
+        Action::Put(_) | Action::DeleteRange(_) | Action::Txn(_) => true,
+        Action::LeaseRevoke { id } => state.leases.exists(id),
+        // If the terms differ, a new leader has already reset the deadlines. No correct member proposes such an entry,
+        // see `Proposals::propose_as_leader`.
+        Action::LeaseExpire { id, granted, term: leader_term } => {
+            leader_term == term && state.leases.granted(id) == Some(granted)
+        }
+        _ => false,
     }
 }
 
@@ -369,7 +436,12 @@ fn check_permission(state: &State, header: &CommandHeader, action: &Action) -> R
 }
 
 /// Applies an action that takes a single step.
-fn apply_small(state: &mut State, index: LogIndex, action: Action) -> (Result<Response, Status>, Change) {
+fn apply_small(
+    state: &mut State,
+    index: LogIndex,
+    action: Action,
+    client: &Client,
+) -> (Result<Response, Status>, Change) {
     let header = Default::default();
     match action {
         Action::Compact { revision } => match apply_compact(state, revision) {
@@ -377,7 +449,13 @@ fn apply_small(state: &mut State, index: LogIndex, action: Action) -> (Result<Re
             Err(status) => (Err(status), Change::None),
         },
         Action::LeaseGrant { id, ttl } => match state.leases.grant(id, ttl, index) {
-            Ok(()) => (Ok(Response::LeaseGrant { header, id, ttl }), Change::Granted { id, ttl }),
+            Ok(()) => {
+                // Earlier releases, which may still be in the cluster, would have another state.
+                if state.kv.stamps.clock.running_ms().is_some() {
+                    state.leases.set_holder(id, client);
+                }
+                (Ok(Response::LeaseGrant { header, id, ttl }), Change::Granted { id, ttl })
+            }
             Err(status) => (Err(status), Change::None),
         },
         Action::LeaseRevoke { .. } | Action::LeaseExpire { .. } => (Err(Status::LeaseNotFound), Change::None),
@@ -409,7 +487,7 @@ fn apply_small(state: &mut State, index: LogIndex, action: Action) -> (Result<Re
             (Ok(Response::Downgrade { header, version }), Change::Versions)
         }
         Action::DowngradeSet { target } => apply_downgrade(state, target),
-        Action::Auth(change) => apply_auth(state, change),
+        Action::Auth(change) => apply_auth(state, change, client),
         Action::Authenticate { user, token_prefix } => {
             let token = Secret([&token_prefix.0[..], format!(".{index}").as_bytes()].concat().into());
             let answer = AuthResponse::Token { token: token.clone(), auth_revision: state.auth.revision() };
@@ -422,9 +500,11 @@ fn apply_small(state: &mut State, index: LogIndex, action: Action) -> (Result<Re
     }
 }
 
-fn apply_auth(state: &mut State, change: AuthChange) -> (Result<Response, Status>, Change) {
+fn apply_auth(state: &mut State, change: AuthChange, client: &Client) -> (Result<Response, Status>, Change) {
+    let description = Description::of_auth(&change);
     match state.auth.apply(change) {
         Ok(event) => {
+            description.record(state, client);
             let response = Response::Auth { header: Default::default(), answer: AuthResponse::Done };
             (Ok(response), Change::Auth(event))
         }

@@ -42,6 +42,7 @@ use crate::memory::ProgramMemory;
 use crate::peer::PeerMessage;
 use crate::quotas::{GroupUse, QuotaRules};
 use crate::request::{Alarm, Credentials, Request, Response, Secret};
+use crate::stamp::ClientAddress;
 use crate::status::Status;
 
 /// Something that has happened, reported to the node.
@@ -155,6 +156,15 @@ pub enum FurtherInput {
     PrefixQuotas(Arc<QuotaRules>),
     /// The program has compared this member with those of its cluster that still run etcd. `None`: they are equal.
     ComparedWithEtcd(Option<EtcdDifference>),
+
+    /// The wall clock at the next turn, in milliseconds since 1970. A leader puts it into the log, as the time of the
+    /// following changes. A node that never receives it records neither times nor authors.
+    WallClock(i64),
+    /// Where the request of this waiter has come from, for the author of its change. It precedes the request.
+    Sender(WaiterId, ClientAddress),
+    /// The log should get the leader's time even without a change, so that the revision at a recent time is certain. A
+    /// turn should follow. The wish is lost without a leader, or if it is repeated within 20 ms.
+    TimeWanted,
 
     /// The round trip has changed. Before the first turn, this also sets
     /// [`orders_elections`](crate::Options::orders_elections).

@@ -82,6 +82,33 @@ pub fn take_slice<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
     Ok(field)
 }
 
+/// The bits of a number in each byte of its short form. The eighth says that another byte follows.
+const SHORT_BITS: u32 = 7;
+const CONTINUES: u8 = 1 << SHORT_BITS;
+
+/// Appends a number in as few bytes as it needs, for data of which there is much.
+#[inline]
+pub(crate) fn put_short(bytes: &mut impl BufMut, mut number: u64) {
+    while number >= u64::from(CONTINUES) {
+        bytes.put_u8(number as u8 | CONTINUES);
+        number >>= SHORT_BITS;
+    }
+    bytes.put_u8(number as u8);
+}
+
+/// Takes what `put_short` has appended from the front of `bytes`.
+pub(crate) fn take_short(bytes: &mut &[u8]) -> Result<u64, DecodeError> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(SHORT_BITS as usize) {
+        let [byte] = take(bytes)?;
+        number |= u64::from(byte & !CONTINUES) << shift;
+        if byte & CONTINUES == 0 {
+            return Ok(number);
+        }
+    }
+    Err(DecodeError("a number is too long"))
+}
+
 /// Reads fields from the front of a byte string.
 pub struct Decoder(pub Bytes);
 

@@ -2,7 +2,7 @@
 //!
 //! Shape: format version, kind, request id, user, auth revision, then the fields of the kind. The proposing member
 //! resolves everything that depends on its flags, clock or randomness, and stores the result in the command. So
-//! applying it depends on the state and the entry alone.
+//! applying it depends on the state and the entry alone. An `Envelope` may precede it, which the decoders skip.
 
 mod size;
 
@@ -18,6 +18,7 @@ use crate::request::{
     RequestOp, Secret, SortOrder, SortTarget, TXN_DEPTH_MAX, TxnRequest,
 };
 pub use crate::seen::RequestId;
+use crate::stamp::Envelope;
 
 /// Version of this encoding. A member that reads a higher one stops.
 const FORMAT: u8 = 1;
@@ -137,16 +138,21 @@ pub struct Command {
 
 impl Command {
     pub fn encode(&self) -> Bytes {
-        self.encode_as(FORMAT)
+        self.encode_in(None)
+    }
+
+    pub(crate) fn encode_in(&self, envelope: Option<Envelope>) -> Bytes {
+        self.encode_as(FORMAT, envelope)
     }
 
     /// Encodes a command from the log of etcd. Its request id only finds the caller, since etcd applies every entry.
     pub fn encode_from_etcd(&self) -> Bytes {
-        self.encode_as(FROM_ETCD)
+        self.encode_as(FROM_ETCD, None)
     }
 
-    fn encode_as(&self, format: u8) -> Bytes {
-        let mut buffer = BytesMut::with_capacity(self.size_hint());
+    fn encode_as(&self, format: u8, envelope: Option<Envelope>) -> Bytes {
+        let mut buffer = BytesMut::with_capacity(Envelope::BYTES_MAX + self.size_hint());
+        envelope.inspect(|envelope| envelope.encode(&mut buffer));
         let mut e = Encoder(&mut buffer);
         e.u8(format).u8(self.action.kind());
         encode_header(&mut e, &self.header);
@@ -166,7 +172,7 @@ impl Command {
 
     /// The state version that an entry sets, if it does. Decodes only entries of that kind.
     pub fn state_version_of(bytes: &Bytes) -> Option<u32> {
-        if bytes.get(1) != Some(&kind::STATE_VERSION_SET) {
+        if kind_of(bytes) != Some(kind::STATE_VERSION_SET) {
             return None;
         }
         match Command::decode(bytes.clone()).ok()?.action {
@@ -177,28 +183,30 @@ impl Command {
 
     /// The id in an entry that is a command of Holdfast. The rest is not read.
     pub(crate) fn decode_id(bytes: &Bytes) -> Option<RequestId> {
-        let d = &mut Decoder(bytes.clone());
+        let d = &mut Decoder(Envelope::content(bytes.clone()).ok()?);
         d.u8().ok().filter(|format| *format == FORMAT)?;
         d.u8().and_then(|_kind| decode_header(d)).ok().map(|header| header.id)
     }
 
     /// Decodes an entry only if it is of a kind with which a run or a history begins.
     pub(crate) fn decode_beginning(bytes: &Bytes) -> Option<Command> {
-        let is_of_kind = matches!(bytes.get(1), Some(&(kind::PUBLISH | kind::STATE_VERSION_SET)));
+        let is_of_kind = matches!(kind_of(bytes), Some(kind::PUBLISH | kind::STATE_VERSION_SET));
         is_of_kind.then(|| Command::decode(bytes.clone()).ok()).flatten()
     }
 
     /// Decodes a command. Its values are slices of `bytes`. An unknown format or kind is an error, since entries are
     /// never skipped.
     pub fn decode(bytes: Bytes) -> Result<Command, DecodeError> {
-        Command::decode_as(FORMAT, bytes)
+        Command::decode_as(FORMAT, Envelope::content(bytes)?)
     }
 
     /// Decodes an entry of the log. Returns whether it is from etcd, too. `decode` refuses these, so no member can
     /// propose one.
     pub fn decode_entry(bytes: Bytes) -> Result<(Command, bool), DecodeError> {
         let is_from_etcd = Command::is_from_etcd(&bytes);
-        Ok((Command::decode_as(if is_from_etcd { FROM_ETCD } else { FORMAT }, bytes)?, is_from_etcd))
+        let command =
+            if is_from_etcd { Command::decode_as(FROM_ETCD, bytes) } else { Command::decode(bytes) };
+        Ok((command?, is_from_etcd))
     }
 
     /// Whether an entry was translated from the log of etcd.
@@ -239,6 +247,10 @@ impl Action {
             Action::Authenticate { .. } => kind::AUTHENTICATE,
         }
     }
+}
+
+fn kind_of(entry: &[u8]) -> Option<u8> {
+    Envelope::split(entry).ok()?.1.get(1).copied()
 }
 
 /// Encodes a header. Membership changes have the same one.

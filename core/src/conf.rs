@@ -16,6 +16,7 @@ use crate::command::{CommandHeader, RequestId, decode_header, encode_header};
 pub use crate::members::ConfChangeKind;
 use crate::members::{Member, Members};
 use crate::request::{Header, Response};
+use crate::stamp::Envelope;
 use crate::status::Status;
 
 /// Version of this encoding. A member that reads a higher one stops.
@@ -88,7 +89,7 @@ impl ConfCommand {
 
     /// Decodes both formats. An unknown format or kind is an error, since entries are never skipped.
     pub fn decode(bytes: Bytes) -> Result<ConfCommand, DecodeError> {
-        let mut d = Decoder(bytes);
+        let mut d = Decoder(Envelope::content(bytes)?);
         match d.u8()? {
             FORMAT_WITHOUT_HEADER => return decode_without_header(d),
             FORMAT => {}

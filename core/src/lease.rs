@@ -13,6 +13,7 @@ use std::ops::Bound;
 
 use crate::base::{Key, KeyRange, LeaseId, LogIndex};
 use crate::footprint::{self, entry_bytes};
+use crate::stamp::Client;
 use crate::status::Status;
 
 /// The longest TTL that a client can request, in seconds.
@@ -68,6 +69,8 @@ pub struct Leases {
     hidden: Option<KeyRange>,
     /// The sum of `attachment_bytes`, and the first nodes of the sets.
     key_bytes: u64,
+    /// The memory of the holders.
+    holder_bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +80,8 @@ struct Lease {
     remaining_s: i64,
     granted: LogIndex,
     keys: BTreeSet<Key>,
+    /// The encoded `Client` that has requested it. Empty if that is unknown.
+    holder: Box<[u8]>,
 }
 
 /// A lease without its keys, as checkpoint files and backups contain it.
@@ -124,7 +129,7 @@ impl Leases {
     /// Adds a lease that `iter` returned. Its keys are then added with `attach`.
     pub fn restore(&mut self, lease: LeaseRecord) {
         let LeaseRecord { id, ttl_s, remaining_s, granted } = lease;
-        let fresh = Lease { ttl_s, remaining_s, granted, keys: BTreeSet::new() };
+        let fresh = Lease { ttl_s, remaining_s, granted, keys: BTreeSet::new(), holder: Box::default() };
         let earlier = self.by_id.insert(id, fresh);
         assert!(earlier.is_none(), "lease {id} exists already");
     }
@@ -147,6 +152,32 @@ impl Leases {
     /// Index of the log entry that granted a lease.
     pub fn granted(&self, id: LeaseId) -> Option<LogIndex> {
         self.by_id.get(&id).map(|lease| lease.granted)
+    }
+
+    /// The client that has requested a lease, as far as that is known.
+    pub(crate) fn holder(&self, id: LeaseId) -> Client {
+        let holder = self.by_id.get(&id).and_then(|lease| Client::decode(&mut &lease.holder[..]).ok());
+        holder.unwrap_or_default()
+    }
+
+    /// Does nothing if there is no such lease.
+    pub(crate) fn set_holder(&mut self, id: LeaseId, holder: &Client) {
+        let Some(lease) = self.by_id.get_mut(&id).filter(|_| *holder != Client::default()) else { return };
+        let mut bytes = Vec::new();
+        holder.encode(&mut bytes);
+
+        self.holder_bytes += footprint::block_bytes(bytes.len());
+        self.holder_bytes -= footprint::block_bytes(lease.holder.len());
+        lease.holder = bytes[..].into();
+    }
+
+    /// The holders that are known, ascending by their lease.
+    pub(crate) fn encoded_holders(&self) -> impl Iterator<Item = (LeaseId, &[u8])> {
+        self.by_id.iter().map(|(id, lease)| (*id, &lease.holder[..])).filter(|(_, holder)| !holder.is_empty())
+    }
+
+    pub(crate) fn holder_bytes(&self) -> u64 {
+        self.holder_bytes
     }
 
     /// Records the remaining time in a lease checkpoint; 0 removes it. Returns false if there is no such lease.
@@ -188,7 +219,7 @@ impl Leases {
 
     /// The memory of the leases and their lists of keys.
     pub(crate) fn allocated_bytes(&self) -> u64 {
-        self.len() as u64 * LEASE_BYTES + self.key_bytes
+        self.len() as u64 * LEASE_BYTES + self.key_bytes + self.holder_bytes
     }
 
     /// Leaves the keys of a deleted range out of all listings, until they are detached and the range is `None` again.
@@ -242,7 +273,8 @@ impl Leases {
 
     /// Removes a lease and returns the keys that are still attached, ascending; `None` if there is no such lease.
     pub fn remove(&mut self, id: LeaseId) -> Option<BTreeSet<Key>> {
-        let keys = self.by_id.remove(&id)?.keys;
+        let Lease { keys, holder, .. } = self.by_id.remove(&id)?;
+        self.holder_bytes -= footprint::block_bytes(holder.len());
         if !keys.is_empty() {
             self.key_bytes -= KEY_SET_BYTES + keys.iter().map(|key| attachment_bytes(key)).sum::<u64>();
         }

@@ -73,6 +73,8 @@ pub use members::Bootstrap;
 pub use node::{Boot, Config, Node, Start};
 pub use options::Options;
 pub use request::{Credentials, Request, Response};
+#[doc(inline)]
+pub use stamp::ClientAddress;
 pub use status::Status;
 
 pub mod base;
@@ -102,6 +104,8 @@ pub mod apply;
 pub mod auth;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod backup;
+#[cfg_attr(not(internals), doc(hidden))]
+pub mod changes;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod check;
 #[cfg_attr(not(internals), doc(hidden))]
@@ -142,6 +146,8 @@ pub mod seen;
 pub mod sizes;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod snapshot;
+#[cfg_attr(not(internals), doc(hidden))]
+pub mod stamp;
 #[cfg_attr(not(internals), doc(hidden))]
 pub mod state;
 #[cfg_attr(not(internals), doc(hidden))]

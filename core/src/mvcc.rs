@@ -34,6 +34,7 @@ mod tests;
 use std::ops::ControlFlow;
 
 use crate::base::{Key, KeyRange, LeaseId, Revision};
+use crate::stamp::Stamps;
 use crate::work::spend_bytes;
 use changes::Change;
 use compaction::Compaction;
@@ -61,6 +62,8 @@ pub struct Mvcc {
     deletion: Option<Deletion>,
     usage: usage::Usage,
     groups: groups::Groups,
+    /// They are part of the store because a compaction removes them with their records.
+    pub stamps: Stamps,
     /// The last finished main revision.
     revision: Revision,
     /// Number of changes in the open revision; `None` if none is open.
@@ -96,6 +99,7 @@ impl Mvcc {
             deletion: None,
             usage: usage::Usage::default(),
             groups: groups::Groups::default(),
+            stamps: Stamps::default(),
             revision: Revision(revision),
             open: None,
         }
@@ -190,6 +194,18 @@ impl Mvcc {
         let point = Point::after(Revision(rev));
         let change = self.index.get(key, &self.history)?.live_at(point)?;
         (!self.is_hidden(key, point)).then(|| self.record(change))
+    }
+
+    /// Whether `key` was put or deleted at `revision`, and the compaction at the compact revision keeps that change.
+    pub(crate) fn has_change(&self, key: &[u8], revision: Revision) -> bool {
+        let point = Point::after(revision.max(self.compacted()));
+        let newest = self.index.get(key, &self.history).and_then(|changes| changes.at(point));
+        let Some(mut change) = newest.filter(|_| revision <= self.revision) else { return false };
+
+        if let Some(deletion) = self.deletion.as_ref().filter(|_| change.live && self.is_hidden(key, point)) {
+            change = Change { main: deletion.revision(), live: false, ..change };
+        }
+        change.main == revision && (change.live || revision >= self.compacted())
     }
 
     /// Visits the keys of `range` that exist at revision `rev`, in order, from `from` on. Returns `None` at the end of

@@ -123,6 +123,7 @@ impl Node {
         turn.sizes = self.sizes;
         self.work = TurnWork::default();
         self.divide_memory(now);
+        self.requests.proposals.stamper.begin_turn(now, &self.machine.state);
         self.requests.proposals.follow_shortened_log(self.consensus.last_index());
         // 1. In the first turn, connect to the other members, except for those whose removal is in the log.
         self.cluster.connect(turn, &self.consensus, &self.machine.replay.take_members());

@@ -56,6 +56,8 @@ pub struct AppliedRequests {
     members: BTreeMap<MemberId, Window>,
     /// Invariant: the exclusive or of the fingerprints of all windows.
     fingerprint: u64,
+    /// Invariant: the number of counters in all `Window::above`.
+    above_count: usize,
 }
 
 /// Invariant: counters up to `floor` count as applied; `above` contains the applied ones after it.
@@ -76,7 +78,9 @@ impl AppliedRequests {
     pub fn admit(&mut self, id: RequestId) -> bool {
         let window = self.members.entry(id.member).or_default();
         let before = window.fingerprint(id.member);
+        self.above_count -= window.above.len();
         let is_new = window.admit(id);
+        self.above_count += window.above.len();
 
         self.fingerprint ^= before ^ window.fingerprint(id.member);
         is_new
@@ -97,9 +101,8 @@ impl AppliedRequests {
     }
 
     pub(crate) fn allocated_bytes(&self) -> u64 {
-        let above_count: usize = self.members.values().map(|window| window.above.len()).sum();
         self.members.len() as u64 * entry_bytes::<MemberId, Window>()
-            + above_count as u64 * entry_bytes::<u64, ()>()
+            + self.above_count as u64 * entry_bytes::<u64, ()>()
     }
 
     /// Whether no proposal has been recorded.
@@ -131,6 +134,7 @@ impl AppliedRequests {
             let above = (0..d.list_len()?).map(|_| d.u64()).collect::<Result<_, _>>()?;
             let window = Window { epoch, floor, above };
             applied.fingerprint ^= window.fingerprint(member);
+            applied.above_count += window.above.len();
             applied.members.insert(member, window);
         }
         Ok(applied)
@@ -145,6 +149,11 @@ impl Window {
         if id.epoch > self.epoch {
             *self = Window { epoch: id.epoch, ..Window::default() };
         }
+        if self.above.is_empty() && self.floor.checked_add(1) == Some(id.counter) {
+            self.floor = id.counter;
+            return true;
+        }
+
         if id.counter <= self.floor || !self.above.insert(id.counter) {
             return false;
         }

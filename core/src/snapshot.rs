@@ -2,7 +2,7 @@
 //!
 //! Leases, members, users, alarms and the ids of applied proposals are copied when a checkpoint starts. The key history
 //! up to that revision follows in slices, in revision order. Meanwhile the node postpones compactions, so that the
-//! history stays complete. The keys attached to leases are restored from the keys themselves.
+//! history stays complete. The stamps of its revisions come last, since the data does not depend on them. The keys attached to leases are restored from the keys themselves.
 
 use bytes::{Bytes, BytesMut};
 use std::ops::ControlFlow;
@@ -18,6 +18,7 @@ use crate::mvcc::{Mvcc, RecordRef, Resume, ValueRef};
 use crate::peer::{decode_member, encode_member};
 use crate::seen::AppliedRequests;
 use crate::sizes::Sizes;
+use crate::stamp::{Administration, Client, LogClock, Stamps};
 use crate::state::{STATE_IS_NEWER, State};
 use crate::wal::Identity;
 
@@ -35,6 +36,12 @@ mod kind {
     pub const AUTH: u8 = 6;
     /// Cluster version and downgrade. Missing if the cluster has always had the version of this release.
     pub const VERSIONS: u8 = 7;
+    /// The clock of the log, and changes of users, roles and members. Missing if the log has no time.
+    pub const CLOCK: u8 = 8;
+    /// The clients that have requested leases.
+    pub const HOLDERS: u8 = 9;
+    /// A part of the stamps of revisions, in order.
+    pub const STAMPS: u8 = 10;
 }
 
 const NO_META: DecodeError = DecodeError("a record before the meta record");
@@ -49,6 +56,10 @@ pub struct StateEncoder {
     has_begun: bool,
     /// The next history record to write.
     next: (Revision, u32),
+    /// Where the stamps continue. `None`: the history is not complete yet.
+    next_stamps: Option<Revision>,
+    /// Whether the history may have records that a compaction removes.
+    was_compacting: bool,
     record_bytes_max: usize,
     finished: bool,
 }
@@ -71,12 +82,22 @@ impl StateEncoder {
         if state.versions != Versions::default() {
             writer.record(kind::VERSIONS, &encode_versions(&state.versions), &mut head);
         }
+        if state.kv.stamps.clock.beginning().is_some() {
+            writer.record(kind::CLOCK, &encode_clock(&state.kv.stamps), &mut head);
+        }
         // One more byte for each lease is enough for the headers of their records.
-        head.reserve(state.leases.len() * (size_of::<LeaseRecord>() + 1));
+        let holder_bytes =
+            state.leases.encoded_holders().map(|(_, holder)| size_of::<LeaseId>() + holder.len() + 1);
+        head.reserve(state.leases.len() * (size_of::<LeaseRecord>() + 1) + holder_bytes.sum::<usize>());
         let mut leases = state.leases.iter(None).peekable();
         while leases.peek().is_some() {
             let batch: Vec<_> = leases.by_ref().take(sizes.record_leases_max as usize).collect();
             writer.record(kind::LEASES, &encode_leases(&batch), &mut head);
+        }
+        let mut holders = state.leases.encoded_holders().peekable();
+        while holders.peek().is_some() {
+            let batch = holders.by_ref().take(sizes.record_leases_max as usize);
+            writer.record(kind::HOLDERS, &encode_holders(batch), &mut head);
         }
         StateEncoder {
             writer,
@@ -85,6 +106,8 @@ impl StateEncoder {
             head: head.freeze(),
             has_begun: false,
             next: (Revision(0), 0),
+            next_stamps: None,
+            was_compacting: state.kv.is_compacting(),
             record_bytes_max: sizes.record_bytes_max as usize,
             finished: false,
         }
@@ -110,13 +133,17 @@ impl StateEncoder {
         }
         let mut chunk = BytesMut::with_capacity(bytes_max + self.record_bytes_max);
         while chunk.len() < bytes_max {
-            let batch = self.take_history(kv);
-            if batch.is_empty() {
+            let (kind, batch) = match self.next_stamps {
+                None => (kind::HISTORY, self.take_history(kv)),
+                Some(from) => (kind::STAMPS, self.take_stamps(kv, from)),
+            };
+            if !batch.is_empty() {
+                self.writer.record(kind, &batch, &mut chunk);
+            } else if self.next_stamps.replace(Revision(0)).is_some() {
                 self.finished = true;
                 self.writer.finish(&mut chunk);
                 return CheckpointStep::End { bytes: chunk.freeze() };
             }
-            self.writer.record(kind::HISTORY, &batch, &mut chunk);
         }
         CheckpointStep::Piece { bytes: chunk.freeze() }
     }
@@ -132,6 +159,23 @@ impl StateEncoder {
             encode_record(record, &mut batch);
             self.next = (record.revision(), record.sub + 1);
         }
+        batch
+    }
+
+    /// The stamps for one record; empty at the end.
+    fn take_stamps(&mut self, kv: &Mvcc, mut from: Revision) -> BytesMut {
+        let mut batch = BytesMut::new();
+        while batch.len() < self.record_bytes_max
+            && let Some(next) = kv.stamps.revisions.encode_block(
+                from,
+                self.revision,
+                self.was_compacting,
+                &mut Encoder(&mut batch),
+            )
+        {
+            from = next;
+        }
+        self.next_stamps = Some(from);
         batch
     }
 
@@ -188,6 +232,23 @@ fn encode_leases(batch: &[LeaseRecord]) -> BytesMut {
     buffer
 }
 
+fn encode_holders<'a>(batch: impl Iterator<Item = (LeaseId, &'a [u8])>) -> BytesMut {
+    let mut buffer = BytesMut::new();
+    for (id, holder) in batch {
+        Encoder(&mut buffer).i64(id.0);
+        buffer.extend_from_slice(holder);
+    }
+    buffer
+}
+
+fn encode_clock(stamps: &Stamps) -> BytesMut {
+    let mut buffer = BytesMut::new();
+    let mut e = Encoder(&mut buffer);
+    stamps.clock.encode(&mut e);
+    stamps.administration.encode(&mut e);
+    buffer
+}
+
 fn encode_record(record: RecordRef, buffer: &mut BytesMut) {
     let mut e = Encoder(buffer);
     e.i64(record.main).u32(record.sub).i64(record.create).i64(record.version).i64(record.lease.0);
@@ -201,6 +262,8 @@ pub struct StateDecoder {
     state: Option<State>,
     /// Position of the previous history record, to check the order.
     last: Option<(Revision, u32)>,
+    /// The last revision with a stamp, to check the order.
+    last_stamped: Revision,
     /// Whether the previous history record was not full, and so was the last one.
     has_all_history: bool,
     /// If not, keys and leases are only checked, and users are skipped.
@@ -223,7 +286,14 @@ pub enum Decoded {
 impl StateDecoder {
     /// `version_max`: the newest supported state version.
     pub fn new(version_max: u32) -> StateDecoder {
-        StateDecoder { version_max, state: None, last: None, has_all_history: false, keeps_data: true }
+        StateDecoder {
+            version_max,
+            state: None,
+            last: None,
+            last_stamped: Revision(0),
+            has_all_history: false,
+            keeps_data: true,
+        }
     }
 
     /// Keeps no further keys, leases and users. Returns what has been decoded so far.
@@ -267,6 +337,23 @@ impl StateDecoder {
                     }
                 }
             }
+            (kind::CLOCK, Some(State { kv, .. })) => {
+                kv.stamps.clock = LogClock::decode(&mut d, Revision(kv.revision().saturating_add(1)))?;
+                kv.stamps.administration = Administration::decode(&mut d)?;
+            }
+            (kind::HOLDERS, Some(state)) => return decode_holders(&d.0, state),
+            (kind::STAMPS, Some(State { kv, .. })) => {
+                self.has_all_history = true;
+                let until = kv.current();
+                while !d.0.is_empty() {
+                    self.last_stamped = kv.stamps.revisions.decode_block(
+                        &mut d,
+                        self.last_stamped,
+                        until,
+                        self.keeps_data,
+                    )?;
+                }
+            }
             (kind::META, Some(_)) => return Err(DecodeError("a second meta record")),
             (_, None) => return Err(NO_META),
             _ => return Err(DecodeError("unknown kind of record")),
@@ -294,7 +381,7 @@ impl StateDecoder {
 
     /// What the records so far contain, for a checkpoint whose rest is damaged.
     pub fn decoded(&self) -> Decoded {
-        // The history follows all other records.
+        // The history follows all other records with data.
         let (Some(state), Some((last, _))) = (&self.state, self.last) else { return Decoded::TooLittle };
         if self.has_all_history {
             return Decoded::All;
@@ -398,6 +485,14 @@ fn decode_members(d: &mut Decoder, state: &mut State) -> Result<(), DecodeError>
     }
     for _ in 0..d.list_len()? {
         state.members.remove(MemberId(d.u64()?));
+    }
+    Ok(())
+}
+
+fn decode_holders(mut bytes: &[u8], state: &mut State) -> Result<(), DecodeError> {
+    while !bytes.is_empty() {
+        let id = LeaseId(i64::from_le_bytes(take(&mut bytes)?));
+        state.leases.set_holder(id, &Client::decode(&mut bytes)?);
     }
     Ok(())
 }

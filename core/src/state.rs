@@ -4,9 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use bytes::BytesMut;
+
 use crate::auth::{Auth, encode_auth};
 use crate::base::{Alarm, Header, LogIndex, MemberId, Revision, Term};
 use crate::cluster_version::Versions;
+use crate::codec::Encoder;
 use crate::footprint::entry_bytes;
 use crate::lease::{LEASE_RESERVE_BYTES, LeaseRecord, Leases};
 use crate::members::Members;
@@ -19,8 +22,8 @@ use crate::seen::AppliedRequests;
 /// version in its `..._SINCE` constant on.
 ///
 /// Version 1: a new cluster. 2: the log can raise the version. 3: cluster versions, downgrades, and requests for hashes
-/// between members. 4: the hashes of etcd, and commands from its log.
-pub const STATE_VERSION: u32 = 4;
+/// between members. 4: the hashes of etcd, and commands from its log. 5: times and authors.
+pub const STATE_VERSION: u32 = 5;
 
 /// The first state version in which clusters can be downgraded.
 pub const DOWNGRADES_SINCE: u32 = 3;
@@ -31,6 +34,9 @@ pub const HASHES_SINCE: u32 = 3;
 /// The first state version in which the hashes of HashKV and of compactions are those of etcd. The data of an etcd
 /// member gets this version in all releases, since each member converts its own.
 pub const ETCD_SINCE: u32 = 4;
+
+/// The first state version in which entries may have an envelope, and changes a stamp.
+pub const STAMPS_SINCE: u32 = 5;
 
 /// The version before the first entry.
 pub(crate) const FIRST_STATE_VERSION: u32 = 1;
@@ -106,6 +112,8 @@ impl State {
         let history_bytes = store_bytes * history_per_mille / 1000;
         let metadata_bytes = self.auth.allocated_bytes()
             + self.seen.allocated_bytes()
+            + self.kv.stamps.clock.allocated_bytes()
+            + self.kv.stamps.administration.allocated_bytes()
             + self.alarms.len() as u64 * ALARM_BYTES;
         MemoryAccount {
             key_bytes: store_bytes - history_bytes,
@@ -114,7 +122,7 @@ impl State {
             metadata_bytes,
             reserve_bytes: self.kv.tombstone_bytes()
                 + self.leases.len() as u64 * LEASE_RESERVE_BYTES
-                + METADATA_COPIES * metadata_bytes,
+                + METADATA_COPIES * (metadata_bytes + self.leases.holder_bytes()),
             ..MemoryAccount::default()
         }
     }
@@ -175,7 +183,24 @@ impl State {
         if self.versions != Versions::default() {
             hash.fold(&format!("{:?}", self.versions));
         }
+        // So does one without stamps.
+        if self.kv.stamps.clock.beginning().is_some() {
+            self.hash_stamps(&mut hash);
+        }
         hash.0
+    }
+
+    fn hash_stamps(&self, hash: &mut Fnv) {
+        let mut bytes = BytesMut::new();
+        self.kv.stamps.clock.encode(&mut Encoder(&mut bytes));
+        self.kv.stamps.administration.encode(&mut Encoder(&mut bytes));
+        hash.fold_bytes(&bytes);
+
+        for (id, holder) in self.leases.encoded_holders() {
+            hash.fold_bytes(&id.0.to_le_bytes());
+            hash.fold_bytes(holder);
+        }
+        self.kv.kept_stamps().for_each(|row| hash.fold_bytes(&row.encode()));
     }
 }
 

@@ -171,7 +171,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.host }}, on which a member runs, is not synchronized.'
-          runbook: docs/use/past.md#the-journal
+          runbook: docs/use/past.md#wrong-clocks
 
       - alert: HoldfastBackupTooOld
         expr: time() - holdfast_backup_last_success_timestamp_seconds > 2 * holdfast_backup_interval_seconds

@@ -222,7 +222,7 @@ tests:
           - exp_labels: { severity: warning, job: node, instance: 'a:9100', host: a }
             exp_annotations:
               summary: 'The clock of a, on which a member runs, is not synchronized.'
-              runbook: docs/use/past.md#the-journal
+              runbook: docs/use/past.md#wrong-clocks
       - { alertname: HoldfastBackupTooOld, eval_time: 25m, exp_alerts: [] }
       - alertname: HoldfastBackupTooOld
         eval_time: 30m

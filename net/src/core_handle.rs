@@ -8,6 +8,8 @@
 pub(crate) mod gate;
 pub(crate) mod lease_witness;
 mod starting;
+#[doc(hidden)]
+pub mod state_questions;
 mod status_reports;
 #[doc(hidden)]
 pub mod usage;
@@ -129,6 +131,7 @@ struct Shared {
     memory_shortage: Mutex<Option<String>>,
     status_reports: StatusReports,
     usage_requests: Mutex<Vec<usage::UsageRequest>>,
+    state_questions: state_questions::StateQuestions,
 }
 
 impl CoreHandle {
@@ -161,6 +164,7 @@ impl CoreHandle {
             memory_shortage: Mutex::default(),
             status_reports: StatusReports::default(),
             usage_requests: Mutex::default(),
+            state_questions: Default::default(),
         };
         (
             CoreHandle {

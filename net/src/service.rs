@@ -7,6 +7,8 @@ mod auth;
 #[cfg(not(madsim))]
 mod backup;
 mod call_options;
+#[cfg(not(madsim))]
+mod changes;
 mod clients;
 mod cluster;
 mod credentials;
@@ -30,6 +32,8 @@ pub use auth::AuthService;
 pub(crate) use backup::BackupService;
 use call_options::CallOptions;
 pub use call_options::timeout_of;
+#[cfg(not(madsim))]
+pub(crate) use changes::ChangesService;
 pub use clients::ClientsService;
 pub use cluster::ClusterService;
 #[cfg(not(madsim))]
@@ -152,6 +156,15 @@ async fn check_root(
     let header = check_user(core_handle, metadata, extensions).await?;
     core_handle.check_root(credentials(metadata, extensions)).await.map_err(refusal)?;
     Ok(header)
+}
+
+/// Reads the state of this member between two turns. The caller has checked the rights.
+async fn read_state<T: Send + 'static>(
+    core_handle: &CoreHandle,
+    read: impl FnOnce(&holdfast_core::state::State) -> T + Send + 'static,
+) -> Result<T, Status> {
+    let result = core_handle.read_state(read).await;
+    result.ok_or_else(|| Status::unavailable("holdfast: this member is loading a snapshot, or has stopped"))
 }
 
 /// The sender of a request. The port adds its address as an extension.

@@ -19,6 +19,7 @@ mod ports;
 mod prefixes;
 mod quotas;
 mod rest;
+mod stamps;
 mod timers;
 mod transcript;
 mod watchers;
@@ -45,6 +46,7 @@ named_enum! {
         Prefixes = "prefixes",
         Checkpoints = "checkpoints",
         Timers = "timers",
+        Stamps = "stamps",
     }
 }
 
@@ -55,13 +57,13 @@ impl SmallWorld {
     /// Of 100 seeds, so many belong to this world.
     fn percent(self) -> u32 {
         match self {
-            SmallWorld::BadDisks => 14,
-            SmallWorld::Outages => 11,
-            SmallWorld::Volumes => 8,
+            SmallWorld::BadDisks => 12,
+            SmallWorld::Outages => 10,
+            SmallWorld::Volumes => 7,
             SmallWorld::Memory => 7,
             SmallWorld::Checkpoints => 6,
             SmallWorld::Handovers | SmallWorld::Quotas => 5,
-            SmallWorld::Timers => 4,
+            SmallWorld::Stamps | SmallWorld::Timers => 4,
             SmallWorld::Members | SmallWorld::Prefixes => 3,
         }
     }
@@ -85,6 +87,7 @@ impl SmallWorld {
             SmallWorld::Prefixes => prefixes::run,
             SmallWorld::Checkpoints => checkpoints::run,
             SmallWorld::Timers => timers::run,
+            SmallWorld::Stamps => stamps::run,
         };
 
         let mut cluster = Cluster::new(seed, transcript.clone());

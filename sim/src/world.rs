@@ -59,6 +59,7 @@ use faults::{Faults, schedule_faults};
 use forks::{ForkRecord, Forks};
 use holders::{HolderProcess, HolderRecord};
 use machines::Machines;
+pub(crate) use machines::{address_of, journal::true_ms};
 use network::Network;
 use recorded_plan::PerformedActions;
 use recovery::Ending;

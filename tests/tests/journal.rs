@@ -2,7 +2,6 @@
 //! must affect nothing else.
 
 use std::path::Path;
-use std::time::Duration;
 
 use holdfast_net::proto::etcdserverpb::CompactionRequest;
 use holdfast_report::skip;
@@ -29,19 +28,13 @@ fn keys_are_read_at_an_earlier_time() {
     let ctl = built("holdfastctl");
     let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
     describe(&ctl, &server, &["put", "k", "one"]);
-    block_until("the journal contains the first value", || {
-        run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\none\n"
-    });
     let then = now();
-    std::thread::sleep(Duration::from_millis(300));
+    assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &then]), "k\none\n");
     describe(&ctl, &server, &["put", "k", "two"]);
-    block_until("the journal contains the second value", || {
-        run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\ntwo\n"
-    });
+    assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &now()]), "k\ntwo\n");
     assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &then]), "k\none\n");
     let early = run_ctl(&ctl, &server, &["get", "k", "--at=-1000h"]).1;
     assert!(early.contains("does not go back to") && early.contains("it begins at"), "{early}");
-    // A time that the journal has reported is in its file, and survives a crash.
     server.kill();
     server.spawn();
     server.wait_ready();
@@ -52,10 +45,7 @@ fn keys_are_read_at_an_earlier_time() {
         describe(&ctl, &server, &["journal"]).contains(", Compact, ")
     });
     let compacted = run_ctl(&ctl, &server, &["get", "k", "--at", &then]).1;
-    assert!(
-        compacted.contains("required revision has been compacted") && compacted.contains("revision 2"),
-        "{compacted}"
-    );
+    assert!(compacted.contains("required revision has been compacted"), "{compacted}");
     // After damage, the journal loses its contents, and the data is not affected.
     server.kill();
     let journal = server.directory().join("member/journal");
@@ -68,46 +58,65 @@ fn keys_are_read_at_an_earlier_time() {
     server.spawn();
     server.wait_ready();
     assert_eq!(describe(&ctl, &server, &["get", "k"]), "k\ntwo\n");
-    let lost = run_ctl(&ctl, &server, &["get", "k", "--at", &then]).1;
-    assert!(lost.contains("does not go back to") || lost.contains("is empty"), "{lost}");
+    block_until("the new journal is read", || run_ctl(&ctl, &server, &["journal"]).0);
     assert!(server.log().contains("the journal is damaged and is created again"));
-    block_until("the new journal is written", || {
-        run_ctl(&ctl, &server, &["get", "k", "--at", &now()]).1 == "k\ntwo\n"
-    });
+    assert!(!describe(&ctl, &server, &["journal"]).contains(", Compact, "));
+    // The times are in the log, so they need no journal.
     server.kill();
     server.set_flags(&["--local-journal=false"]);
     std::fs::remove_dir_all(&journal).expect("the file is writable");
     server.spawn();
     server.wait_ready();
-    let off = run_ctl(&ctl, &server, &["get", "k", "--at=-1s"]).1;
+    assert_eq!(describe(&ctl, &server, &["get", "k", "--at", &now()]), "k\ntwo\n");
+    let off = run_ctl(&ctl, &server, &["journal"]).1;
     assert!(off.contains("this member has no journal"), "{off}");
     assert!(!journal.exists());
 }
 
 #[tokio::test]
-async fn member_that_was_paused_gives_no_old_value_for_that_time() {
+async fn member_that_was_paused_knows_the_values_of_that_time() {
     let ctl = built("holdfastctl");
-    let cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
+    let mut cluster = ProcessCluster::start(Program::holdfast(), 3, &[]);
     let leader = cluster.leader().await;
-    let paused = &cluster.members[(leader + 1) % 3];
-    let leader = &cluster.members[leader];
-    let get_at = |time: &str| run_ctl(&ctl, paused, &["get", "k", "--at", time]).1;
+    let [paused, other] = [1, 2].map(|distance| (leader + distance) % 3);
+    let get_at =
+        |member: &Server, time: &str| run_ctl(&ctl, member, &["get", "k", "--consistency=s", "--at", time]).1;
 
-    describe(&ctl, leader, &["put", "k", "before"]);
-    block_until("the journal contains the first value", || get_at(&now()) == "k\nbefore\n");
-
-    paused.signal(Signal::STOP);
-    describe(&ctl, leader, &["put", "k", "during"]);
-    // A shorter pause counts as lag.
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    cluster.members[paused].signal(Signal::STOP);
+    describe(&ctl, &cluster.members[leader], &["put", "k", "during"]);
     let during = now();
-    paused.signal(Signal::CONT);
+    assert_eq!(get_at(&cluster.members[leader], &during), "k\nduring\n");
+    describe(&ctl, &cluster.members[leader], &["put", "k", "after"]);
+    cluster.members[paused].signal(Signal::CONT);
+    assert_eq!(get_at(&cluster.members[paused], &during), "k\nduring\n");
 
-    let at_once = get_at(&during);
-    assert!(at_once.contains("was cut off"), "{at_once}");
-    block_until("the journal continues", || get_at(&now()) == "k\nduring\n");
-    let later = get_at(&during);
-    assert!(later.contains("was cut off"), "{later}");
+    // Alone, it cannot know whether the others have gone on.
+    cluster.members[leader].kill();
+    cluster.members[other].kill();
+    assert_eq!(get_at(&cluster.members[paused], &during), "k\nduring\n");
+    let refusal = get_at(&cluster.members[paused], &now());
+    assert!(refusal.contains("log") && refusal.contains("ends at"), "{refusal}");
+}
+
+#[test]
+fn addresses_are_stored_nowhere_if_they_are_turned_off() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let ctl = built("holdfastctl");
+    let server = Server::start(Program::holdfast(), scratch.path(), &["--record-client-addresses=false"]);
+    describe(&ctl, &server, &["role", "add", "r"]);
+    let granted = describe(&ctl, &server, &["lease", "grant", "2"]);
+    let lease = granted.split(' ').nth(1).expect("the id is the second word");
+    describe(&ctl, &server, &["put", "k", "v", "--lease", lease]);
+    block_until("the lease has expired", || describe(&ctl, &server, &["get", "k"]).is_empty());
+
+    let own_address = format!("127.0.0.1:{}", server.client_port);
+    for command in ["journal", "journal --timeline", "history k --who", "audit --once"] {
+        let text = describe(&ctl, &server, &command.split(' ').collect::<Vec<_>>());
+        assert!(
+            !text.is_empty() && !text.replace(&own_address, "").contains("127.0.0.1"),
+            "{command}: {text}"
+        );
+    }
 }
 
 #[test]

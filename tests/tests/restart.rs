@@ -122,39 +122,32 @@ fn now() -> String {
 }
 
 #[test]
-fn reads_at_a_time_are_correct_or_refused_after_a_run_with_a_wrong_clock() {
+fn wrong_clock_spoils_only_the_times_of_its_own_run() {
     if !is_linux() {
         return;
     }
-    for ahead_s in [-7200, 7200] {
+    for ahead_s in [-7200, 365 * 24 * 3600] {
         let scratch = tempfile::tempdir().expect("a scratch directory");
         let library = false_clock(scratch.path(), ahead_s);
-        let ctl = built("holdfastctl");
         let mut server = Server::start(Program::holdfast(), scratch.path(), &[]);
-        let at = |server: &Server, time: &str| run_ctl(&ctl, server, &["get", "k", "--at", time]);
-        let mut times = Vec::new();
-        run_ok(&server, &["put", "k", "0"]);
-        block_until("the journal contains the first value", || at(&server, &now()).1 == "k\n0\n");
-        times.push(now());
-        server.terminate();
+        let at = |server: &Server, time: &str| {
+            run_ctl(&built("holdfastctl"), server, &["get", "k", "--at", time]).1
+        };
+        run_ok(&server, &["put", "k", "before"]);
+        let before = now();
+        assert_eq!(at(&server, &before), "k\nbefore\n");
+
         server.set_variable("LD_PRELOAD", &library.to_string_lossy());
-        server.spawn();
-        server.wait_ready();
-        run_ok(&server, &["put", "k", "1"]);
-        times.push(now());
-        let (is_ok, text) = at(&server, &times[0]);
-        assert!(!is_ok && text.contains("the clock of this member shows"), "{text}");
-        // The journal records the revision after the response, at intervals of 100 ms.
-        std::thread::sleep(Duration::from_millis(300));
-        server.terminate();
+        restart(&mut server);
+        run_ok(&server, &["put", "k", "during"]);
+        let during = now();
+        assert!(at(&server, &before).contains("the clock of this member shows"));
+
         server.set_variable("LD_PRELOAD", "");
-        server.spawn();
-        server.wait_ready();
-        run_ok(&server, &["put", "k", "2"]);
-        block_until("the journal contains the last value", || at(&server, &now()).1 == "k\n2\n");
-        for (value, time) in times.iter().enumerate() {
-            let (is_ok, text) = at(&server, time);
-            assert!(!is_ok || text == format!("k\n{value}\n"), "{time}: {text}");
-        }
+        restart(&mut server);
+        run_ok(&server, &["put", "k", "after"]);
+        assert_eq!(at(&server, &now()), "k\nafter\n");
+        assert_eq!(at(&server, &before), "k\nbefore\n");
+        assert!(at(&server, &during).contains("the leader's clock was set around"));
     }
 }

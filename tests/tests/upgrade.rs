@@ -11,7 +11,7 @@ use holdfast_tests::client::Client;
 use holdfast_tests::cluster::{ProcessCluster, status};
 use holdfast_tests::process::{Program, Server, built, run_ctl};
 use holdfast_tests::ring3::{Plan, Run, filler};
-use holdfast_tests::wait::until;
+use holdfast_tests::wait::{block_until, until};
 
 /// Number of revisions that clients must write under each leader.
 const REVISIONS: i64 = 30;
@@ -192,6 +192,33 @@ fn earlier_server_refuses_a_complete_upgrade_and_damages_nothing() {
     start(&mut server, Program::holdfast());
     server.wait_ready();
     assert_eq!(ctl(&server, &["get", "--prefix", "k", "--print-value-only"]).1, "earlier\nlater\n");
+}
+
+#[test]
+fn times_of_the_earlier_server_stay_readable_and_its_changes_have_no_author() {
+    let scratch = tempfile::tempdir().expect("a scratch directory");
+    let mut server = Server::start(earlier(), scratch.path(), &[]);
+    let ctl = |server: &Server, words: &[&str]| run_ctl(&built("holdfastctl"), server, words).1;
+    let now = || chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true);
+
+    let mut times = Vec::new();
+    for value in ["first", "second"] {
+        ctl(&server, &["put", "old", value]);
+        block_until("the journal has the value", || {
+            ctl(&server, &["get", "old", "--at", &now()]).contains(value)
+        });
+        times.push(now());
+    }
+    server.terminate();
+    server.set_program(Program::holdfast());
+    server.spawn();
+    server.wait_ready();
+    ctl(&server, &["put", "new", "third"]);
+
+    assert_eq!(ctl(&server, &["get", "old", "--at", &times[0]]), "old\nfirst\n");
+    assert_eq!(ctl(&server, &["get", "new", "--at", &now()]), "new\nthird\n");
+    assert!(ctl(&server, &["blame", "old"]).contains("not recorded"));
+    assert!(ctl(&server, &["blame", "new"]).contains("127.0.0.1:"));
 }
 
 fn check_user(user: &str, lease: &str, member: &Server) {

@@ -10,6 +10,7 @@ use super::record::{Point, RecordRef, Rev};
 use super::walk::WalkItem;
 use super::{Mvcc, Resume};
 use crate::base::{Key, KeyRange, Revision};
+use crate::stamp::Row;
 
 /// The compact revision, and how far the removal of older records is.
 #[derive(Debug)]
@@ -115,13 +116,31 @@ impl Mvcc {
                 let position = self.index.locate(&found.key, &self.history);
                 let stage = Stage::Removing(Some(self.trim(&position, NODE_MAX, target, work)));
                 self.compaction.pass = Some(Pass { target, stage });
-            } else if self.history.pack(work) {
+            } else if self.history.pack(work) && self.pack_stamps(work) {
                 self.compaction.finished = target;
             } else {
                 self.compaction.pass = Some(Pass { target, stage: Stage::Packing });
             }
         }
         true
+    }
+
+    /// Continues to drop the stamps of revisions without a record. Returns true when that is done.
+    fn pack_stamps(&mut self, work: &mut u32) -> bool {
+        let Mvcc { history, stamps, .. } = self;
+        stamps.revisions.pack(work, |main| {
+            history.iter_from(Rev { main, sub: 0 }).next().is_some_and(|record| record.revision() == main)
+        })
+    }
+
+    /// The stamps that every member has, however far its compaction is.
+    pub(crate) fn kept_stamps(&self) -> impl Iterator<Item = Row> {
+        let compacted = self.compaction.revision;
+        let is_clean = self.compaction.is_finished_at(compacted);
+        self.stamps.revisions.rows_from(Revision(0)).filter(move |row| {
+            let mut records = self.history(row.revision.0, 0).take_while(|it| it.revision() == row.revision);
+            row.revision >= compacted || records.any(|record| self.is_kept(&record, compacted, is_clean))
+        })
     }
 
     /// Removes all records of `key` that a compaction at the compact revision removes.
@@ -157,7 +176,7 @@ impl Mvcc {
         target: Revision,
         work: &mut u32,
     ) -> Resume {
-        let Mvcc { index, history, compaction, groups, .. } = self;
+        let Mvcc { index, history, compaction, groups, stamps, .. } = self;
         let mut removed: Vec<Rev> = Vec::new();
         let mut emptied = Vec::new();
         let mut freed_bytes = 0;
@@ -192,6 +211,7 @@ impl Mvcc {
                 groups.remove(&record);
             }
             assert!(history.remove(*rev), "each change in the index has a record in the history");
+            stamps.revisions.on_removed(rev.main);
         }
         compaction.removed += removed.len() as u64;
         Resume { key, after }

@@ -97,6 +97,10 @@ impl Mvcc {
 }
 
 impl Deletion {
+    pub fn revision(&self) -> Revision {
+        self.next.main
+    }
+
     pub fn missing_count(&self) -> u64 {
         self.missing_count.into()
     }

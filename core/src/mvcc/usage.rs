@@ -37,9 +37,12 @@ impl Usage {
 }
 
 impl Mvcc {
-    /// The memory of the index and the history. Unlike `bytes`, it differs between members.
+    /// The memory of the index, the history and its stamps. Unlike `bytes`, it differs between members.
     pub fn allocated_bytes(&self) -> u64 {
-        self.history.allocated_bytes() + self.index.allocated_bytes + self.groups.allocated_bytes()
+        self.history.allocated_bytes()
+            + self.index.allocated_bytes
+            + self.groups.allocated_bytes()
+            + self.stamps.revisions.allocated_bytes()
     }
 
     /// The blocks that compactions have replaced. Each one stays in memory while a reader has one of its values.

@@ -47,6 +47,11 @@ impl Node {
             }
             FurtherInput::ReportEndedLeases => self.machine.describe_ended_leases(),
             FurtherInput::ReportAppliedEntries => self.machine.report_entries(),
+            FurtherInput::WallClock(unix_ms) => self.requests.proposals.stamper.wall_ms = Some(unix_ms),
+            FurtherInput::Sender(waiter, address) => {
+                self.requests.proposals.stamper.senders.add(waiter, address);
+            }
+            FurtherInput::TimeWanted => self.requests.proposals.stamper.is_time_wanted = true,
             FurtherInput::ComparedWithEtcd(difference) => self.etcd_move.difference = difference,
         }
     }
@@ -58,9 +63,9 @@ impl Node {
 
     pub(super) fn collect_outputs(&mut self, effects: &[Effect]) {
         for effect in effects {
-            if let Effect::Reply { waiter, .. } = effect
-                && self.holds_response(*waiter)
-            {
+            let Effect::Reply { waiter, .. } = effect else { continue };
+            self.requests.proposals.stamper.senders.take(*waiter);
+            if self.holds_response(*waiter) {
                 self.outputs.push_back(FurtherOutput::ResponseHeld(*waiter));
             }
         }

@@ -67,6 +67,8 @@ impl Node {
                 if self.machine.state.members.get(from).is_none() => {}
             PeerMessage::StateVersion { state_version } => {
                 self.cluster.versions.state_versions.insert(from, (state_version, turn.now));
+                let view = &View::new(&self.config, &self.machine, &self.consensus);
+                self.cluster.versions.offer_state_version(turn, view, &mut self.requests.proposals, false);
             }
             PeerMessage::Release { version } => {
                 self.cluster.versions.releases.insert(from, (version, turn.now));

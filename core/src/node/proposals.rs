@@ -9,12 +9,15 @@
 //! the takeover, so a proposal that has not been applied by then can safely be repeated.
 
 mod backlog;
+mod logging;
+mod stamper;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
 use self::backlog::Backlog;
+use self::stamper::Stamper;
 use super::{ClusterView, Turn, View};
 use crate::auth::Auth;
 use crate::base::{Instant, LogIndex, MemberId, Term, WaiterId};
@@ -23,7 +26,6 @@ use crate::conf::{ConfChangeKind, ConfCommand};
 use crate::holdings::Holdings;
 use crate::members::Members;
 use crate::peer::{Caller, PeerMessage, Proposal};
-use crate::raft::{Consensus, Dropped};
 use crate::request::Identity;
 use crate::seen::AppliedRequests;
 use crate::state::State;
@@ -48,6 +50,7 @@ pub(super) struct Proposals {
     /// Whether a membership change of this member has been applied in this turn.
     has_finished_change: bool,
     backlog: Backlog,
+    pub stamper: Stamper,
     /// No `Offer::DueBy` has a higher index.
     due_by_max: LogIndex,
     /// The proposals in flight up to this counter are repeated at the takeover.
@@ -119,6 +122,7 @@ impl Proposals {
             forwarded_change: None,
             has_finished_change: false,
             backlog: Backlog::default(),
+            stamper: Stamper::default(),
             due_by_max: LogIndex(0),
             awaits_takeover: 0,
             unrepeatable: 0,
@@ -143,7 +147,8 @@ impl Proposals {
             return Err(Status::RequestTooLarge);
         }
         let waiting = Waiting { physical, ..Waiting::new(turn, Some(caller)) };
-        self.queue(Proposal::Command(command.encode()), waiting, None);
+        let bytes = command.encode_in(self.stamper.envelope_of(caller));
+        self.queue(Proposal::Command(bytes), waiting, None);
         Ok(())
     }
 
@@ -157,13 +162,23 @@ impl Proposals {
         auth: &Auth,
     ) {
         let header = self.next_header(identity.as_ref(), auth);
-        let bytes = ConfCommand { header, change }.encode();
+        let mut bytes = ConfCommand { header, change }.encode();
+        if let Some(envelope) = self.stamper.envelope_of(caller) {
+            bytes = envelope.around(&bytes);
+        }
         self.queue(Proposal::Conf(bytes), Waiting::new(turn, Some(caller)), None);
     }
 
     /// Queues a command of the node itself. No caller waits for it.
     pub fn propose_own(&mut self, turn: &Turn<'_>, action: Action) {
         self.queue_own(turn, action, None);
+    }
+
+    /// Queues a command without an effect, if the program wants the leader's time in the log.
+    pub fn propose_wanted_time(&mut self, turn: &Turn<'_>, has_leader: bool) {
+        if self.stamper.takes_wish_for_time() && has_leader {
+            self.propose_own(turn, Action::LeaseCheckpoint { term: Term(0), items: Vec::new() });
+        }
     }
 
     /// Queues a command that is valid only from the leader of `term`, which this member is.
@@ -260,6 +275,7 @@ impl Proposals {
             let caller = &mut queued.waiting.caller;
             caller.take_if(|caller| matches!(caller, Caller::Local(waiter) if is_gone(*waiter)));
         }
+        self.stamper.senders.abandon(&is_gone);
         self.queued.retain(|queued| !queued.is_repeat || queued.waiting.caller.is_some());
     }
 
@@ -396,103 +412,6 @@ impl Proposals {
         self.queued.make_contiguous().sort_by_key(|queued| queued.counter);
     }
 
-    /// Appends queued proposals to the log of this member, which is the leader, in order. A membership change stays
-    /// queued while an earlier one is not applied. Returns the callers whose proposals are refused.
-    pub fn log(&mut self, consensus: &mut Consensus) -> Vec<(Caller, Status)> {
-        self.log_forwarded_change(consensus);
-        let term = consensus.term();
-        let mut refused = Vec::new();
-        let mut batch = Vec::new();
-        for queued in std::mem::take(&mut self.queued) {
-            match &queued.proposal {
-                _ if queued.leader_of.is_some_and(|leader_term| leader_term != term) => {}
-                Proposal::Command(_) => batch.push(queued),
-                Proposal::Conf(bytes) => {
-                    let bytes = bytes.clone();
-                    refused.extend(self.log_batch(consensus, std::mem::take(&mut batch)));
-                    match consensus.propose_conf(bytes) {
-                        Err(Dropped::PendingConf) => self.queued.push_back(queued),
-                        result => refused.extend(self.on_logged(consensus, queued, result)),
-                    }
-                }
-            }
-        }
-        refused.extend(self.log_batch(consensus, batch));
-        refused
-    }
-
-    /// Appends the commands that another member forwards. The sender repeats those that this one drops.
-    pub fn log_forwarded(&mut self, consensus: &mut Consensus, state: &State, commands: Vec<Proposal>) {
-        if !consensus.is_leader() {
-            return;
-        }
-
-        // A member that lags repeats commands that have long been applied.
-        let term = consensus.term();
-        let is_new_change = |change: ConfCommand| !state.seen.contains(change.header.id);
-        let mut batch = Vec::new();
-        let mut ids = Vec::new();
-        for proposal in commands {
-            match proposal {
-                Proposal::Command(bytes) => {
-                    // A command that cannot be decoded would stop every member that applies it.
-                    let Ok(Command { header, .. }) = Command::decode(bytes.clone()) else { continue };
-                    if !state.seen.contains(header.id) && !self.backlog.contains(term, header.id) {
-                        batch.push(bytes);
-                        ids.push(header.id);
-                    }
-                }
-                // The sender has checked this change without knowing of the other one, and will check it again.
-                Proposal::Conf(_) if consensus.is_committing_change() => {}
-                Proposal::Conf(bytes) if ConfCommand::decode(bytes.clone()).is_ok_and(is_new_change) => {
-                    self.forwarded_change = Some((consensus.term(), bytes));
-                    self.log_forwarded_change(consensus);
-                }
-                Proposal::Conf(_) => {}
-            }
-        }
-
-        if !batch.is_empty() && propose(consensus, batch, self.imitates_etcd).is_ok() && !self.imitates_etcd {
-            self.backlog.add(term, state.applied, consensus.last_index(), ids);
-        }
-    }
-
-    fn log_forwarded_change(&mut self, consensus: &mut Consensus) {
-        if let Some((term, bytes)) = self.forwarded_change.take_if(|_| !consensus.has_open_change())
-            && term == consensus.term()
-        {
-            let _dropped_like_a_command = consensus.propose_conf(bytes);
-        }
-    }
-
-    /// Proposes consecutive commands together.
-    fn log_batch(&mut self, consensus: &mut Consensus, batch: Vec<Queued>) -> Vec<(Caller, Status)> {
-        if batch.is_empty() {
-            return Vec::new();
-        }
-        let commands: Vec<Bytes> = batch.iter().map(|queued| queued.proposal.bytes().clone()).collect();
-        let result = propose(consensus, commands, self.imitates_etcd);
-        batch.into_iter().filter_map(|queued| self.on_logged(consensus, queued, result)).collect()
-    }
-
-    /// Returns the caller if the proposal was refused, and cannot be in a log.
-    fn on_logged(
-        &mut self,
-        consensus: &Consensus,
-        queued: Queued,
-        result: Result<(), Dropped>,
-    ) -> Option<(Caller, Status)> {
-        if result.is_err() && !queued.is_repeat {
-            self.refused.insert(queued.counter);
-            return queued.waiting.caller.map(|caller| (caller, Status::TooManyRequests));
-        }
-
-        let offer = result.is_err().then(|| Offer::DueBy(consensus.last_index()));
-        self.due_by_max = self.due_by_max.max(consensus.last_index());
-        self.in_flight.insert(queued.counter, Queued { offer, ..queued });
-        None
-    }
-
     /// Drops what this member has decided as the leader, and cannot log now. Later it could be wrong: a member that is
     /// added meanwhile may not support a higher state version.
     pub fn drop_decisions(&mut self) {
@@ -556,6 +475,7 @@ impl Proposals {
             refused: _,
             forwarded_change,
             backlog,
+            stamper,
             member: _,
             epoch: _,
             counter: _,
@@ -568,6 +488,7 @@ impl Proposals {
         } = self;
         held.count("queued proposals", queued.len());
         held.count("proposals in flight", in_flight.len());
+        held.count("addresses of clients", stamper.senders.len());
         held.count("forwarded commands", backlog.len());
         held.flag("forwarded membership change", forwarded_change.is_some());
     }
@@ -584,13 +505,4 @@ fn unproposed_status(proposal: &Proposal) -> Status {
         return Status::Timeout;
     }
     Status::ContextDeadlineExceeded
-}
-
-fn propose(consensus: &mut Consensus, commands: Vec<Bytes>, imitates_etcd: bool) -> Result<(), Dropped> {
-    if !imitates_etcd {
-        return consensus.propose(commands);
-    }
-    let as_etcd =
-        |bytes| Command::decode(bytes).expect("only valid commands are proposed").encode_from_etcd();
-    consensus.propose(commands.into_iter().map(as_etcd))
 }

@@ -69,16 +69,9 @@ impl MemberVersions {
         if !consensus.is_booted() {
             return;
         }
-        let state_version = config.state_version_max;
         let ours = config.cluster_version;
         let leader = consensus.leader().filter(|_| may_report);
-        if state.version < state_version {
-            if consensus.is_leader() {
-                self.raise_state_version(turn, view, proposals);
-            } else if let Some(leader) = leader {
-                turn.send(leader, PeerMessage::StateVersion { state_version });
-            }
-        }
+        self.offer_state_version(turn, view, proposals, may_report);
         if state.version < DOWNGRADES_SINCE {
             return;
         }
@@ -95,8 +88,29 @@ impl MemberVersions {
         }
     }
 
+    /// If this member supports a higher state version, reports it to the leader. The leader tries to raise it instead.
+    pub fn offer_state_version(
+        &mut self,
+        turn: &mut Turn<'_>,
+        view: &View<'_>,
+        proposals: &mut Proposals,
+        may_report: bool,
+    ) {
+        let state_version = view.config.state_version_max;
+        // etcd has no state versions.
+        if view.state.version >= state_version || view.state.follows_etcd() || proposals.imitates_etcd {
+            return;
+        }
+
+        if view.consensus.is_leader() {
+            self.raise_state_version(turn, view, proposals);
+        } else if let Some(leader) = view.consensus.leader().filter(|_| may_report) {
+            turn.send(leader, PeerMessage::StateVersion { state_version });
+        }
+    }
+
     /// Proposes the state version that all members support, if it is higher. Only on the leader.
-    pub fn raise_state_version(&mut self, turn: &Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
+    fn raise_state_version(&mut self, turn: &Turn<'_>, view: &View<'_>, proposals: &mut Proposals) {
         let is_due = self.raised_at.is_none_or(|at| turn.now.since_ns(at) >= RETRY_NS);
         let version = self.version_supported_by_all(turn.now, view);
         if is_due && version > view.state.version {

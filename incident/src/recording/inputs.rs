@@ -18,7 +18,8 @@ use holdfast_core::request::{
 };
 use holdfast_core::wal::Identity;
 use holdfast_core::{
-    AdmitConfig, Bootstrap, Config, Credentials, FurtherInput, Input, Limits, Request, RequestLimits,
+    AdmitConfig, Bootstrap, ClientAddress, Config, Credentials, FurtherInput, Input, Limits, Request,
+    RequestLimits,
 };
 
 use super::Opening;
@@ -192,6 +193,12 @@ impl Codec for FurtherInput {
             FurtherInput::MistakenForAnother(introduction) => introduction.encode().put(e.u8(23)),
             FurtherInput::PrefixQuotas(rules) => rules.to_string().put(e.u8(25)),
             FurtherInput::PeerDisconnected(member) => member.put(e.u8(26)),
+            FurtherInput::WallClock(unix_ms) => unix_ms.put(e.u8(27)),
+            FurtherInput::Sender(waiter, address) => {
+                waiter.put(e.u8(28));
+                ClientAddress::encode(Some(*address), e.0);
+            }
+            FurtherInput::TimeWanted => e.0.extend_from_slice(&[29]),
             other => unreachable!("a new further input needs an encoding: {other:?}"),
         }
     }
@@ -236,6 +243,16 @@ impl Codec for FurtherInput {
                 Ok(FurtherInput::PrefixQuotas(std::sync::Arc::new(rules)))
             }
             26 => Codec::get(d).map(FurtherInput::PeerDisconnected),
+            27 => Codec::get(d).map(FurtherInput::WallClock),
+            28 => {
+                let waiter = Codec::get(d)?;
+                let mut rest = &d.0[..];
+                let address =
+                    ClientAddress::decode(&mut rest)?.ok_or(DecodeError("a sender has no address"))?;
+                d.0 = d.0.slice(d.0.len() - rest.len()..);
+                Ok(FurtherInput::Sender(waiter, address))
+            }
+            29 => Ok(FurtherInput::TimeWanted),
             _ => Err(DecodeError("a kind of further input is unknown")),
         }
     }

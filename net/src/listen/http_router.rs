@@ -19,9 +19,9 @@ use crate::connection_memory::Connection;
 use crate::core_handle::CoreHandle;
 use crate::journal::Journal;
 use crate::service::{
-    AuthService, BackupService, ClientsService, ClusterService, ElectionService, HealthService,
-    JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES, MaintenanceService,
-    TurnsService, UsageService, WatchService, refusal, timeout_of,
+    AuthService, BackupService, ChangesService, ClientsService, ClusterService, ElectionService,
+    HealthService, JournalService, KvService, LeaseService, LockService, MESSAGE_OVERHEAD_BYTES,
+    MaintenanceService, TurnsService, UsageService, WatchService, refusal, timeout_of,
 };
 use crate::spans::Tracer;
 
@@ -78,6 +78,7 @@ impl HttpRouter {
         services.add_election(ElectionService::new(core_handle.clone()));
         services.add_health(HealthService::new(core_handle.clone()));
         services.add_journal(JournalService::new(core_handle.clone(), journal.clone()));
+        services.add_changes(ChangesService(core_handle.clone()));
         services.add_clients(ClientsService::new(core_handle.clone()));
         services.add_usage(UsageService(core_handle.clone()));
         services.add_turns(TurnsService(core_handle.clone()));

@@ -1,11 +1,15 @@
-//! Queries of the member's journal.
+//! Queries of the member's journal, and of the times in its log.
+
+mod revision_at;
 
 use holdfast_api::proto::holdfast::v1 as pb;
+use holdfast_core::base::Revision;
+use holdfast_core::changes;
 use tonic::{Request, Response, Status};
 
-use super::{check_root, check_user};
+use super::{check_root, check_user, read_state};
 use crate::core_handle::CoreHandle;
-use crate::journal::{JournalOwner, JournalRequest};
+use crate::journal::{JournalOwner, JournalRequest, Moment};
 
 /// Limit for the leases, and for the revisions, that a request for the timeline names.
 const SELECTED_MAX: usize = 1000;
@@ -34,18 +38,12 @@ impl pb::journal_server::Journal for JournalService {
         request: Request<pb::RevisionAtRequest>,
     ) -> Result<Response<pb::RevisionAtResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        let pb::RevisionAtRequest { unix_ms, client_unix_ms: asked_ms } = request;
+        let pb::RevisionAtRequest { unix_ms, client_unix_ms } = request;
         // Each user may request the current revision, and so may see earlier ones too. Access to the keys at a revision
         // is checked when they are read.
         let header = Some(check_user(&self.core_handle, &metadata, &extensions).await?);
-        let response = self
-            .journal
-            .request(|reply| JournalRequest::MomentAt { unix_ms, asked_ms, reply })
-            .await
-            .ok_or_else(no_journal)?;
-        let moment = response.map_err(|why| Status::out_of_range(format!("holdfast: {why}")))?;
-        let revision = moment.revision;
-        let unix_ms = moment.unix_ms;
+        let Moment { unix_ms, revision } =
+            revision_at::find(&self.core_handle, &self.journal, unix_ms, client_unix_ms).await?;
         Ok(Response::new(pb::RevisionAtResponse { header, revision, unix_ms }))
     }
 
@@ -77,8 +75,22 @@ impl pb::journal_server::Journal for JournalService {
                 "holdfast: more than {SELECTED_MAX} leases or revisions"
             )));
         }
+        let revisions = request.revisions.clone();
         let response = self.journal.request(|reply| JournalRequest::Timeline { request, reply }).await;
-        let response = response.ok_or_else(no_journal)?;
+        let mut response = response.ok_or_else(no_journal)?;
+
+        // The times of the log are exact, but earlier and compacted revisions have none.
+        if !revisions.is_empty() {
+            let stamps = read_state(&self.core_handle, move |state| {
+                revisions
+                    .iter()
+                    .map(|it| changes::stamp_of_revision(state, Revision(*it)))
+                    .collect::<Vec<_>>()
+            });
+            for (unix_ms, stamp) in response.revision_unix_ms.iter_mut().zip(stamps.await?) {
+                *unix_ms = stamp.map_or(*unix_ms, |stamp| stamp.unix_ms.unwrap_or(0));
+            }
+        }
         Ok(Response::new(pb::TimelineResponse {
             header,
             received_unix_ms,

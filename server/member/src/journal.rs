@@ -3,7 +3,7 @@
 //!
 //! No acknowledged data depends on it, because sled's `flush` is not durable on Linux. If the journal is deleted or
 //! damaged, a new one is created, and only history is lost. The core loop never waits for the journal. Periodic
-//! compaction uses it to continue after a restart, and `holdfastctl get --at` to find the revision at a point in time.
+//! compaction uses it to continue after a restart, and `holdfastctl get --at` for revisions without a time in the log.
 
 #[cfg(not(madsim))]
 mod clocks;
@@ -28,8 +28,6 @@ mod thread;
 mod timeline;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_api::clock::WallClock;
@@ -66,7 +64,7 @@ const IDLE_MOMENT_NS: u64 = 60_000_000_000;
 /// Messages from the core loop to the journal.
 #[derive(Debug)]
 pub enum JournalEntry {
-    /// The current revision. `begins`: this is the first moment after a start, an interruption or a full queue, so the
+    /// The current revision. `begins`: this is the first moment after a start or a full queue, so the
     /// revisions between the previous moment and this one are unknown.
     Moment {
         moment: Moment,
@@ -100,10 +98,7 @@ pub struct JournalWriter {
     recorded: Option<(i64, Instant)>,
     /// Whether the member has published itself. From then on, its revision is at least that of its previous run.
     has_caught_up: bool,
-    /// Whether the member may have missed writes, so that its revision is not recorded.
-    is_interrupted: bool,
-    /// While it is set, the last moment does not stand for later times. The journal clears it with the next moment.
-    is_gap_open: Arc<AtomicBool>,
+    allows_moments: bool,
     #[cfg(not(madsim))]
     size: Option<size::SizeWriter>,
     /// The size of the database that the previous run reported last.
@@ -158,25 +153,9 @@ impl JournalWriter {
         self.has_caught_up = true;
     }
 
-    /// Whether there is a journal, and `begin` was called.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.entries.is_some() && self.has_caught_up
-    }
-
-    /// Records no revisions until `resume`. The next moment marks the gap.
-    pub(crate) fn interrupt(&mut self) {
-        self.is_interrupted = true;
-        self.recorded = None;
-    }
-
-    /// Makes the journal refuse the times of the interruption already now. Until the member has a leader again, only
-    /// serializable reads can use them, and these may be stale anyway.
-    pub(crate) fn expect_gap(&self) {
-        self.is_gap_open.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn resume(&mut self) {
-        self.is_interrupted = false;
+    /// The log has a time. Until then, a moment would be taken for the cluster's revision, however far the member lags.
+    pub(crate) fn allow_moments(&mut self) {
+        self.allows_moments = true;
     }
 
     /// Records the size of the database and the revision after a turn, if they are due. `epoch`: that of this run.
@@ -189,7 +168,7 @@ impl JournalWriter {
         if self.has_caught_up {
             self.write_gap();
         }
-        if self.has_caught_up && !self.is_interrupted {
+        if self.has_caught_up && self.allows_moments {
             self.record_revision(now, wall, gauges.revision);
         }
     }

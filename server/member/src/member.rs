@@ -4,7 +4,6 @@ mod blocks;
 pub mod boot;
 pub(crate) mod clients;
 pub mod clock;
-mod contact;
 pub mod core_loop;
 #[doc(hidden)]
 pub mod damage;

@@ -69,7 +69,7 @@ impl Cluster {
 }
 
 /// The puts with new values. The txns of small worlds have operations only in the branch that they take.
-fn puts_of(request: &Request) -> Vec<&PutRequest> {
+pub(super) fn puts_of(request: &Request) -> Vec<&PutRequest> {
     match request {
         Request::Put(put) => vec![put],
         Request::Txn(txn) => puts_in(txn),
@@ -88,7 +88,7 @@ fn puts_in(txn: &TxnRequest) -> Vec<&PutRequest> {
 }
 
 /// The revision of an acknowledged write that has changed a key.
-fn revision_of_write(call: &Call) -> Option<i64> {
+pub(super) fn revision_of_write(call: &Call) -> Option<i64> {
     let has_changed = match call.response()? {
         Response::DeleteRange(deletion) => deletion.deleted > 0,
         _ => !puts_of(&call.request).is_empty(),

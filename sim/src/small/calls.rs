@@ -6,11 +6,12 @@ use holdfast_core::request::{
     CompactRequest, Compare, CompareResult, CompareTarget, CompareUnion, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use holdfast_core::{Credentials, Input, Request, Response, Status, WaiterId};
+use holdfast_core::{Credentials, FurtherInput, Input, Request, Response, Status, WaiterId};
 
 use super::cluster::{Cluster, Due, RECOVERY_NS};
 use super::{Outcome, ms, require};
 use crate::describe;
+use crate::world::address_of;
 
 /// The time that a client takes to read if it has stopped reading.
 pub const NEVER: u64 = u64::MAX;
@@ -56,6 +57,11 @@ pub struct Reply {
 impl Call {
     pub fn is_open(&self) -> bool {
         self.reply.is_none() && !self.is_given_up
+    }
+
+    /// Empty if it has none.
+    pub fn user(&self) -> &str {
+        if let Credentials::Certificate(user) = &self.credentials { user } else { "" }
     }
 
     /// Returns an earlier reply.
@@ -200,7 +206,8 @@ impl Cluster {
             credentials: call.credentials.clone(),
             request: call.request.clone(),
         };
-        let m = call.member;
+        let Call { member: m, waiter, .. } = *call;
+        self.driver(m).node.pass(FurtherInput::Sender(waiter, address_of(number as u64)));
         self.driver(m).accept(input);
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::base::MemberId;
 use holdfast_core::boundary::Note;
 use holdfast_core::driver::{Driver, Setup};
-use holdfast_core::{Effect, FurtherOutput, Instant, Node};
+use holdfast_core::{Effect, FurtherInput, FurtherOutput, Instant, Node};
 
 use super::calls::{Calls, number_of};
 use super::load::Load;
@@ -18,6 +18,7 @@ use crate::disk::{DiskFaults, SimDisk};
 use crate::plan::{MS, SECOND};
 use crate::rng::Rng;
 use crate::world::boot::bootstrap;
+use crate::world::true_ms;
 
 /// The defaults of `--heartbeat-interval` and `--election-timeout`, which all small worlds use.
 pub const HEARTBEAT_NS: u64 = 100 * MS;
@@ -64,6 +65,8 @@ pub struct Member {
     /// The next steps of checkpoints that fail.
     pub failing_step_count: u32,
     pub paused_until_ns: u64,
+    /// How far its wall clock is ahead of the true time.
+    pub clock_ahead_ms: i64,
     /// Whether the script expects it to stop by itself, and why it has.
     pub may_stop: bool,
     pub exit: Option<String>,
@@ -231,6 +234,7 @@ impl Cluster {
             turn_ns: MS / 20,
             failing_step_count: 0,
             paused_until_ns: 0,
+            clock_ahead_ms: 0,
             may_stop: false,
             exit: None,
             disconnected: BTreeSet::new(),
@@ -423,6 +427,7 @@ impl Cluster {
         }
 
         let has_inputs = has_tick || !driver.inputs.is_empty();
+        driver.node.pass(FurtherInput::WallClock(true_ms(now.0) + member.clock_ahead_ms));
         driver.take_turn(disk, now, has_tick);
         self.transcript.on_turn(now.0, driver.effects.list.len());
 

@@ -15,6 +15,7 @@ mod timeline;
 
 use std::ops::{Deref, DerefMut};
 
+use holdfast_core::ClientAddress;
 use holdfast_core::base::MemberId;
 use holdfast_core::checkpoint;
 use holdfast_core::node::Start;
@@ -186,4 +187,12 @@ impl Machines {
             env.clock.schedule_after(pause_ns, Event::Start { member: m as u32 });
         }
     }
+}
+
+/// The address from which the call with this number comes. The calls of a run have different ones.
+pub fn address_of(number: u64) -> ClientAddress {
+    const HOST_COUNT: u64 = 20;
+    let host = (number % HOST_COUNT) as u8;
+    let port = (number / HOST_COUNT) as u16;
+    ClientAddress::Tcp(([10, 0, 0, host], port).into())
 }

@@ -5,7 +5,7 @@ use holdfast_core::boundary::{Effect, Effects, FurtherInput, Input, StreamOp};
 use holdfast_core::members::Bootstrap;
 use holdfast_core::node::{Boot, Config, Node, Start};
 use holdfast_core::request::{Credentials, Request, Response};
-use holdfast_core::{Instant, Options, WaiterId};
+use holdfast_core::{ClientAddress, Instant, Options, WaiterId};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -15,10 +15,15 @@ const TICKS_OF_THE_START: usize = 100;
 /// No operation reaches it, but the members keep the same accounts as those of a server.
 const MEMORY_BYTES: u64 = 16 << 30;
 
+/// The requests come from so many ports in turn.
+const CONNECTION_COUNT: u64 = 8;
+
 /// All clients are connected to the leader. Time stands still after the start, so no timer adds work.
 pub struct Cluster {
     members: Vec<Member>,
     now: Instant,
+    /// It advances with each call.
+    wall_ms: i64,
     request_count: u64,
     responses: Vec<Response>,
     /// The number of events that watchers have received.
@@ -36,6 +41,7 @@ impl Cluster {
         let mut cluster = Cluster {
             members: NAMES.into_iter().zip(1..).map(|(name, seed)| Member::open(name, seed)).collect(),
             now: Instant(0),
+            wall_ms: 1_800_000_000_000,
             request_count: 0,
             responses: Vec::new(),
             event_count: 0,
@@ -54,9 +60,17 @@ impl Cluster {
     pub fn call(&mut self, requests: impl IntoIterator<Item = Request>) -> Vec<Response> {
         let leader = self.leader();
         let count_before = self.request_count;
+        self.wall_ms += 1;
+        self.pass(&FurtherInput::WallClock(self.wall_ms));
+
         for request in requests {
             self.request_count += 1;
             let waiter = WaiterId(self.request_count);
+            if !matches!(request, Request::Range(_) | Request::LeaseKeepAlive { .. }) {
+                let port = (self.request_count % CONNECTION_COUNT) as u16;
+                let address = ClientAddress::Tcp(([10, 0, 0, 7], port).into());
+                self.members[leader].node.pass(FurtherInput::Sender(waiter, address));
+            }
             self.members[leader].inputs.push(Input::Client {
                 waiter,
                 credentials: Credentials::None,

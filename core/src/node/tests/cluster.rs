@@ -53,6 +53,11 @@ struct TestCluster {
 
 impl TestCluster {
     fn new(voters: usize, limits: Limits) -> TestCluster {
+        TestCluster::with_late_voters(voters, 0, limits)
+    }
+
+    /// The last voters are disconnected from the start.
+    fn with_late_voters(voters: usize, late_count: usize, limits: Limits) -> TestCluster {
         let urls = |n: usize| vec![format!("http://m{n}:2380")];
         let bootstrap: Vec<_> = (0..voters).map(|n| (format!("m{n}"), urls(n))).collect();
         let mut cluster = TestCluster {
@@ -70,12 +75,10 @@ impl TestCluster {
             let id = bootstrap.member_id().expect("the name is in the list");
             let machine = cluster.open(MemoryDisk::default(), id, Start::New(bootstrap), n as u64);
             cluster.machines.insert(id, machine);
+            cluster.disconnected.extend((n >= voters - late_count).then_some(id));
         }
-        cluster.until("all members serve clients", |cluster| {
-            cluster
-                .machines
-                .values()
-                .all(|machine| machine.notes.iter().any(|note| matches!(note, Note::Published { .. })))
+        cluster.until("the connected members serve clients", |cluster| {
+            cluster.machines.iter().all(|(id, it)| it.driver.is_serving || cluster.disconnected.contains(id))
         });
         cluster
     }

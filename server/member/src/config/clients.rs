@@ -39,6 +39,8 @@ pub struct ClientSettings {
     pub cors: BTreeSet<String>,
     /// `--host-whitelist`: host names that plain HTTP requests may contain; `*` allows all.
     pub host_whitelist: BTreeSet<String>,
+    /// `--record-client-addresses`
+    pub record_addresses: bool,
 }
 
 impl ClientSettings {
@@ -64,6 +66,7 @@ impl ClientSettings {
             },
             priority_request: settings.is_gate_open("PriorityRequest"),
             enable_grpc_gateway: settings.bool("enable-grpc-gateway"),
+            record_addresses: settings.bool("record-client-addresses"),
             cors: settings.list("cors").into_iter().collect(),
             host_whitelist: settings.list("host-whitelist").into_iter().collect(),
         }

@@ -350,8 +350,11 @@ pub const FLAGS: &[Flag] = flags! {
         "downgrade-check-time" Duration, "5s", Supported;
             "Time between two checks whether a downgrade has finished. 0 disables them."
         "local-journal" Bool, "true", Supported;
-            "Keep a journal of the times of revisions, slow requests, administrative actions, elections and expired \
-             leases, which `holdfastctl` can query. etcd does not have this flag."
+            "Keep a journal of slow requests, administrative actions, elections and expired leases, which \
+             `holdfastctl` can query. etcd does not have this flag."
+        "record-client-addresses" Bool, "true", Supported;
+            "Store the addresses of this member's clients with their changes, and in the journal. etcd does not have \
+             this flag."
         "from-etcd" Bool, "false", Supported;
             "Work in a cluster of etcd 3.5 to 3.7: convert the data directory if it is one of etcd, and follow the \
              members \

@@ -6,13 +6,11 @@ use holdfast_api::proto::holdfast::v1::{Event, EventKind};
 use holdfast_core::base::Instant;
 use holdfast_core::node::Node;
 use holdfast_core::request::{AuthRequest, Credentials, Request};
+use holdfast_core::stamp::shortened;
 use holdfast_core::status::{Code, Status};
 use holdfast_net::core_handle::Origin;
 
 use crate::users;
-
-/// Longer names of users and certificates are shortened, so that the size of an event is limited.
-const NAME_BYTES_MAX: usize = 256;
 
 /// A request without a response yet, with the data that the journal may record.
 #[derive(Clone, Debug)]
@@ -21,7 +19,8 @@ pub struct PendingRequest {
     /// Whether to record the request even if it is fast, because it is an action of an operator.
     is_operator_action: bool,
     at: Instant,
-    origin: Origin,
+    /// `None`: a client whose address may not be stored.
+    origin: Option<Origin>,
     credentials: Credentials,
     /// Empty until `identify` has found the user.
     user: String,
@@ -39,7 +38,7 @@ impl PendingRequest {
             name,
             is_operator_action,
             at,
-            origin,
+            origin: Some(origin),
             credentials,
             user: String::new(),
             is_root: false,
@@ -50,14 +49,18 @@ impl PendingRequest {
     /// request may invalidate the token.
     pub fn identify(&mut self, node: &Node) {
         if self.user.is_empty() {
-            self.user = shortened(node.user_of(&self.credentials));
+            self.user = shortened(node.user_of(&self.credentials).to_owned());
         }
         self.is_root |= users::check_root(node, &self.credentials).is_ok();
     }
 
+    pub(crate) fn hide_address(&mut self) {
+        self.origin.take_if(|origin| *origin != Origin::Member);
+    }
+
     /// The IP address of the sender, if it has one.
     pub fn address(&self) -> Option<std::net::IpAddr> {
-        if let Origin::Tcp(address) = self.origin { Some(address.ip().to_canonical()) } else { None }
+        if let Some(Origin::Tcp(address)) = self.origin { Some(address.ip().to_canonical()) } else { None }
     }
 
     pub fn is_operator_action(&self) -> bool {
@@ -84,7 +87,7 @@ impl PendingRequest {
         let took_ms = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         let (user, certificate) = match self.credentials {
             // The member's own requests use the permissions of root.
-            _ if self.origin == Origin::Member => Default::default(),
+            _ if self.origin == Some(Origin::Member) => Default::default(),
             Credentials::Certificate(_) => (String::new(), self.user),
             _ => (self.user, String::new()),
         };
@@ -96,9 +99,10 @@ impl PendingRequest {
             user,
             certificate,
             address: match self.origin {
-                Origin::Member => "this member".to_owned(),
-                Origin::Tcp(address) => address.to_string(),
-                Origin::Unix => "unix socket".to_owned(),
+                Some(Origin::Member) => "this member".to_owned(),
+                Some(Origin::Tcp(address)) => address.to_string(),
+                Some(Origin::Unix) => "unix socket".to_owned(),
+                None => String::new(),
             },
         }
     }
@@ -107,13 +111,6 @@ impl PendingRequest {
 fn may_have_taken_effect(error: Status) -> bool {
     matches!(error.code(), Code::Unavailable | Code::Canceled | Code::DeadlineExceeded)
         || error == Status::TimeoutLeaderTransfer
-}
-
-fn shortened(name: &str) -> String {
-    if name.len() <= NAME_BYTES_MAX {
-        return name.to_owned();
-    }
-    format!("{}…", &name[..name.floor_char_boundary(NAME_BYTES_MAX)])
 }
 
 /// The request's name in the API, and whether it is an action of an operator.
@@ -185,11 +182,5 @@ mod tests {
             assert_eq!(kind(&Request::Status, true, Some(error)), EventKind::Slow);
         }
         assert_eq!(kind(&disable, true, Some(Status::Compacted)), EventKind::Refused);
-    }
-
-    #[test]
-    fn long_name_is_shortened_between_characters() {
-        assert_eq!(shortened("ann"), "ann");
-        assert_eq!(shortened(&format!("a{}", "ä".repeat(1000))), format!("a{}…", "ä".repeat(127)));
     }
 }

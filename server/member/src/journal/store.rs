@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_api::clock::time_text;
 use holdfast_core::boundary::PastRevision;
 use holdfast_core::past::{Clocks, Moments, Noted, Past, Unknown};
 use holdfast_net::journal::Moment;
@@ -47,8 +48,8 @@ pub struct Store {
     pub(super) db: sled::Db,
     /// The uptime from which old moments are removed again.
     cleaning_due_ns: u64,
-    /// Whether the member may have missed writes since the last moment.
-    pub is_gap_open: bool,
+    /// Whether a moment was added since it was opened. If not, the last one does not stand for later times.
+    has_recorded: bool,
 }
 
 impl Store {
@@ -66,12 +67,13 @@ impl Store {
             timeline,
             db,
             cleaning_due_ns: 0,
-            is_gap_open: false,
+            has_recorded: false,
         })
     }
 
     pub fn record_revision(&mut self, now: Clocks, revision: i64, begins: bool) -> sled::Result<()> {
         self.past.note(now, revision, begins)?;
+        self.has_recorded = true;
         if now.uptime_ns < self.cleaning_due_ns {
             return Ok(());
         }
@@ -156,7 +158,7 @@ impl Store {
     /// Whether this is the last moment, and the revisions after it are unknown.
     fn ends_in_gap_after(&self, moment: &Noted) -> io::Result<bool> {
         let moments = &self.past.moments;
-        Ok((self.is_gap_open || moments.has_lost_its_end()) && moments.after(moment.unix_ms)?.is_none())
+        Ok((!self.has_recorded || moments.has_lost_its_end()) && moments.after(moment.unix_ms)?.is_none())
     }
 
     /// The time of the first moment with this revision or a later one; `None` if the member may have reached the
@@ -191,26 +193,25 @@ pub(super) fn open_database(path: &Path) -> sled::Result<sled::Db> {
 /// Why the revision at a time is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum UnknownMoment {
-    #[error("the clock of this member shows {}, that of the client {}", text_of(*own_ms), text_of(*client_ms))]
+    #[error("the clock of this member shows {}, that of the client {}", time_text(*own_ms), time_text(*client_ms))]
     ClocksDiffer { own_ms: i64, client_ms: i64 },
     #[error("{}", text_of_unknown(*unix_ms, *why))]
     NotRecorded { unix_ms: i64, why: Unknown },
 }
 
 fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
-    let time = text_of(unix_ms);
+    let time = time_text(unix_ms);
     match why {
         Unknown::Future => format!("{time} is in the future of this member's clock"),
         Unknown::Empty => "the journal of this member is empty".to_owned(),
         Unknown::BeforeFirst { first_ms } => {
-            let first = text_of(first_ms);
+            let first = time_text(first_ms);
             format!("the journal of this member does not go back to {time}: it begins at {first}")
         }
         Unknown::Between { from_ms, until_ms } => format!(
-            "this member was not running all the time from {} to {}, was cut off, or has lost its record of that \
-             time; send the request to another member",
-            text_of(from_ms),
-            text_of(until_ms)
+            "this member has not recorded its revision from {} to {}, or has lost its record of that time; send the request to another member",
+            time_text(from_ms),
+            time_text(until_ms)
         ),
         Unknown::WrongClock => {
             format!(
@@ -223,11 +224,6 @@ fn text_of_unknown(unix_ms: i64, why: Unknown) -> String {
 /// Reads the first eight bytes. A shorter value, which this program never writes, is read as 0.
 pub(super) fn number(bytes: &[u8]) -> u64 {
     bytes.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
-}
-
-fn text_of(unix_ms: i64) -> String {
-    let time = chrono::DateTime::from_timestamp_millis(unix_ms).unwrap_or_default();
-    time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
 }
 
 #[cfg(test)]

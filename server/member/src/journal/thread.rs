@@ -3,8 +3,6 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_api::proto::holdfast::v1::TimelineResponse;
@@ -43,8 +41,7 @@ pub fn start(member: &Path, slow: Duration, owner: JournalOwner) -> io::Result<(
     let path = member.join(DIR);
     let writer = JournalWriter::new(entries, slow);
 
-    let queues =
-        Queues { entry_queue, requests, unstored_moment: None, is_gap_open: writer.is_gap_open.clone() };
+    let queues = Queues { entry_queue, requests, unstored_moment: None };
     worker::start("journal", move || run(path, queues))?;
     Ok((writer, Journal::new(sender, owner)))
 }
@@ -55,8 +52,6 @@ struct Queues {
     requests: mpsc::Receiver<JournalRequest>,
     /// After an error, it is tried again first. Otherwise an earlier revision would be reported for its time.
     unstored_moment: Option<JournalEntry>,
-    /// See `JournalWriter::expect_gap`.
-    is_gap_open: Arc<AtomicBool>,
 }
 
 impl Queues {
@@ -187,11 +182,7 @@ async fn serve(
 
         if let Work::Entry(JournalEntry::Moment { moment, begins }) = work {
             queues.unstored_moment = Some(JournalEntry::Moment { moment, begins });
-            if begins {
-                queues.is_gap_open.store(false, Ordering::Relaxed);
-            }
         }
-        store.is_gap_open = queues.is_gap_open.load(Ordering::Relaxed);
         catch_errors(|| do_work(&mut store, clocks.read(), work))?;
         queues.unstored_moment = None;
     }
@@ -340,29 +331,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn times_of_an_interruption_are_refused_once_the_member_has_a_leader_again() {
-        let member = tempfile::tempdir().expect("a temporary directory is created");
-        let (writer, journal) =
-            start(member.path(), Duration::MAX, JournalOwner::default()).expect("a thread can be started");
-        let record = |revision, age_ms| {
-            let moment = Moment { unix_ms: WallClock::TRUE.unix_ms() - age_ms, revision };
-            writer.write(|| JournalEntry::Moment { moment, begins: true });
-        };
-
-        record(5, 1);
-        assert_eq!(revision_now(&journal).await, Some(Ok(5)));
-        writer.expect_gap();
-        assert!(matches!(revision_now(&journal).await, Some(Err(why)) if why.contains("was cut off")));
-        record(9, 0);
-        assert_eq!(revision_now(&journal).await, Some(Ok(9)));
-    }
-
-    #[tokio::test]
     async fn damaged_or_missing_journal_is_recreated() {
         let member = tempfile::tempdir().expect("a temporary directory is created");
-        let empty = |before: Option<Result<i64, String>>| before.is_some_and(|response| response.is_err());
+        let says = |before: Option<Result<i64, String>>, words| {
+            before.is_some_and(|it| it.is_err_and(|why| why.contains(words)))
+        };
+        let empty = |before| says(before, "is empty");
         assert!(empty(run_once(member.path(), 5).await));
-        assert_eq!(run_once(member.path(), 6).await, Some(Ok(5)));
+        assert!(says(run_once(member.path(), 6).await, "has not recorded its revision from"));
         let directory = member.path().join(DIR);
         for file in fs::read_dir(&directory).expect("the file exists") {
             let path = file.expect("the file exists").path();

@@ -1,6 +1,6 @@
 //! The loop that owns the node. It collects inputs, steps the node, and performs the resulting effects.
 //!
-//! Cost of a turn in addition to that of the core: one wake-up, two queue drains, one clock reading (and another one to
+//! Cost of a turn in addition to that of the core: one wake-up, two queue drains, a reading of each clock (and one to
 //! measure slow applies), and no allocation except for the oneshot channel of each caller.
 
 mod calls;
@@ -19,7 +19,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant as Clock;
 
 use self::calls::{ReplyNotes, Waiter};
-use super::contact::Contact;
 pub use super::exit_reason::ExitReason;
 use super::memory::MemoryKeeper;
 use super::recovery::RecoveryQueues;
@@ -73,6 +72,8 @@ pub struct CoreLoopParts<C> {
     /// Notified once, when the member has published its name and client URLs in the log. Clients are served only
     /// after that.
     pub publish: Option<oneshot::Sender<()>>,
+    /// `--record-client-addresses`.
+    pub records_addresses: bool,
     pub journal: JournalWriter,
     pub progress: Progress,
 }
@@ -88,7 +89,6 @@ pub struct CoreLoop<C> {
     memory: MemoryKeeper,
     recovery: RecoveryQueues,
     clients: Clients,
-    contact: Contact,
     inbound: Vec<Inbound>,
     events: Vec<Event>,
     peer_events: Vec<PeerEvent>,
@@ -100,6 +100,8 @@ pub struct CoreLoop<C> {
     next_tick: Instant,
     /// The time at which the latest turn began.
     turn_at: Instant,
+    /// The last reading of the wall clock that the node has received.
+    wall_ms: Option<i64>,
     /// When the node returned the effects of that turn.
     stepped_at: Clock,
     was_leader_known: bool,
@@ -128,7 +130,6 @@ impl<C: MemberClock> CoreLoop<C> {
         let streams = Streams::new(&parts.metrics.store.watch);
         CoreLoop {
             first_compact_revision: node.gauges().compact_revision,
-            contact: Contact::new(parts.tick_ns, parts.core_handle.clone()),
             node,
             parts,
             // The member chooses the ids, so the keys of the hash need not be secret.
@@ -148,6 +149,7 @@ impl<C: MemberClock> CoreLoop<C> {
             effects: Effects { list: Vec::new(), wake_at: Some(Instant(0)) },
             next_tick,
             turn_at: Instant(0),
+            wall_ms: None,
             stepped_at: Clock::now(),
             was_leader_known: false,
             was_learner: false,
@@ -261,7 +263,6 @@ impl<C: MemberClock> CoreLoop<C> {
             }
             self.parts.peers.update_members(&self.node);
             self.recovery.on_tick(&self.node, now);
-            self.contact.on_tick(now, self.was_leader_known, &mut self.parts.journal);
             self.next_tick.0 += self.parts.tick_ns;
             if now.0 > self.next_tick.0 + self.parts.tick_ns && self.parts.metrics.raft.is_leader.get() == 1 {
                 // The followers receive this heartbeat more than two intervals after the previous one.
@@ -334,6 +335,11 @@ impl<C: MemberClock> CoreLoop<C> {
     fn turn(&mut self) -> Result<(), ExitReason> {
         let started_at = Clock::now();
         self.turn_at = self.parts.clock.now();
+        let wall_ms = self.parts.core_handle.identity().wall.unix_ms();
+        if self.wall_ms.replace(wall_ms) != Some(wall_ms) {
+            self.node.pass(FurtherInput::WallClock(wall_ms));
+        }
+
         self.was_replaying = self.node.is_replaying();
         let address_of = |waiter| self.waiters.get(&waiter).and_then(|waiter| waiter.pending.address());
         self.node.step(self.turn_at, &mut self.inputs, &mut self.effects, address_of);
@@ -479,6 +485,9 @@ impl<C: MemberClock> CoreLoop<C> {
             self.times.record_compaction(&self.parts.metrics.work.compaction, &gauges, took)
         }
         let wall = self.parts.core_handle.identity().wall;
+        if self.node.state().kv.stamps.clock.beginning().is_some() {
+            self.parts.journal.allow_moments();
+        }
         self.parts.journal.record_state(self.turn_at, wall, self.node.epoch(), &gauges);
         // While the disk is stalled, watches make no progress. Clients that require a leader then switch to another
         // member.

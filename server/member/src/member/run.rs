@@ -271,6 +271,7 @@ async fn assemble<D: Disk, C: MemberClock>(
         slow_apply: config.monitoring.warning_apply_duration,
         auto_compaction: config.store.auto_compaction,
         publish: Some(publish),
+        records_addresses: config.clients.record_addresses,
         journal,
         progress,
     };

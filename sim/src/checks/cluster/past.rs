@@ -7,7 +7,7 @@ use crate::marks::Mark;
 use crate::plan::{MS, SECOND};
 use crate::world::environment::Environment;
 use crate::world::machines::Machines;
-use crate::world::machines::journal::{Journal, START_MS};
+use crate::world::machines::journal::{Journal, true_ms};
 
 /// Queries about earlier times in each run of a member's process.
 const QUERIES: u64 = 4;
@@ -21,7 +21,7 @@ pub fn check_past(env: &mut Environment, machines: &Machines, m: usize) {
     let now_ns = env.clock.now_ns;
     for at_ns in (0..QUERIES).map(|_| rng.between(0, now_ns)).chain([now_ns]) {
         let at_ns = at_ns / MS * MS;
-        let Ok(response) = past.at(START_MS + (at_ns / MS).cast_signed(), journal.clocks(env.clock.now_ns));
+        let Ok(response) = past.at(true_ms(at_ns), journal.clocks(env.clock.now_ns));
         let recorded = journal.recorded.partition_point(|(recorded_ns, _)| recorded_ns / MS * MS <= at_ns);
         let found = match response {
             Ok(found) => found,

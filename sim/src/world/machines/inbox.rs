@@ -1,11 +1,12 @@
 //! When a node takes its turns, and which inputs it takes together.
 
-use holdfast_core::boundary::{CheckpointStep, Effect, Effects, Input};
+use holdfast_core::boundary::{CheckpointStep, Effect, Effects, FurtherInput, Input};
 use holdfast_core::peer::PeerMessage;
 use holdfast_core::work::BYTES_PER_UNIT;
 
-use super::Machines;
+use super::journal::START_MS;
 use super::machine::Machine;
+use super::{Machines, address_of};
 use crate::checks::cluster::load::{message_bytes, request_bytes};
 use crate::describe;
 use crate::plan::PlantedFault;
@@ -141,6 +142,12 @@ impl Machines {
         env.trace.fold(inputs.len() as u64);
         env.trace.line(env.clock.now_ns, || format!("m{m} turn {turn} <- {}", describe::inputs(&inputs)));
         let mut effects = std::mem::take(&mut process.effects);
+        process.node.pass(FurtherInput::WallClock(START_MS + wall_ms));
+        for input in &inputs {
+            if let Input::Client { waiter, .. } = input {
+                process.node.pass(FurtherInput::Sender(*waiter, address_of(op_of(*waiter) as u64)));
+            }
+        }
         timeline.before_turn(env, &process.node, clock, wall_ms, &inputs);
         process.node.step(clock, &mut inputs, &mut effects);
         process.node.assert_invariants();

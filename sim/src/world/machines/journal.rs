@@ -17,6 +17,11 @@ use crate::world::environment::{Environment, Phase};
 /// The wall clock time at the beginning of a run.
 pub const START_MS: i64 = 1_800_000_000_000;
 
+/// The reading of a right wall clock at a time of the run.
+pub fn true_ms(now_ns: u64) -> i64 {
+    START_MS + (now_ns / MS).cast_signed()
+}
+
 /// Pause between two records, as in the server.
 const RECORD_INTERVAL_NS: u64 = 100 * MS;
 
@@ -48,8 +53,11 @@ pub struct Journal {
 
 impl Journal {
     pub fn clocks(&self, now_ns: u64) -> Clocks {
-        let true_ms = START_MS + (now_ns / MS).cast_signed();
-        Clocks { unix_ms: true_ms + self.ahead_ms, boot: self.boot, uptime_ns: now_ns - self.booted_ns }
+        Clocks {
+            unix_ms: true_ms(now_ns) + self.ahead_ms,
+            boot: self.boot,
+            uptime_ns: now_ns - self.booted_ns,
+        }
     }
 
     /// Loses all records.

@@ -2,28 +2,34 @@
 
 use super::*;
 use crate::request::DowngradeAction;
-use crate::state::DOWNGRADES_SINCE;
+use crate::state::{DOWNGRADES_SINCE, STATE_VERSION};
 
 fn enable() -> Request {
     Request::Downgrade { action: DowngradeAction::Enable, version: "3.6".to_owned() }
 }
 
 #[test]
-fn first_request_to_a_new_cluster_can_enable_a_downgrade() {
+fn new_cluster_has_the_newest_state_version_when_all_members_serve() {
     for voters in [1, 3] {
-        let mut cluster = TestCluster::new(voters, Limits::default());
-        let member = cluster.others(MemberId(0))[0];
-        // Only a single member raises the version before it serves clients.
-        assert_eq!(cluster.state(member).version < DOWNGRADES_SINCE, voters > 1);
-        cluster.call(member, enable()).unwrap_or_else(|status| panic!("{voters} voters: {status:?}"));
+        let cluster = TestCluster::new(voters, Limits::default());
+        assert!(cluster.machines.keys().all(|id| cluster.state(*id).version == STATE_VERSION));
     }
 }
 
 #[test]
-fn downgrade_is_refused_soon_if_a_member_does_not_report_its_version() {
-    let mut cluster = TestCluster::new(3, Limits::default());
+fn request_for_a_downgrade_waits_for_a_member_that_starts_late() {
+    let mut cluster = TestCluster::with_late_voters(3, 1, Limits::default());
     let leader = cluster.leader();
-    cluster.disconnected.insert(cluster.others(leader)[0]);
+    assert!(cluster.state(leader).version < DOWNGRADES_SINCE);
+
+    cluster.disconnected.clear();
+    cluster.call(leader, enable()).expect("all members support it");
+}
+
+#[test]
+fn downgrade_is_refused_soon_if_a_member_does_not_report_its_version() {
+    let mut cluster = TestCluster::with_late_voters(3, 1, Limits::default());
+    let leader = cluster.leader();
     let sent_at = cluster.now;
     assert_eq!(cluster.call(leader, enable()), Err(Status::NotCapable));
     assert!(cluster.now.since_ns(sent_at) <= 13 * TICK_NS);

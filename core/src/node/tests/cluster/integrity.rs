@@ -77,7 +77,8 @@ fn equal_data_raises_no_alarm_during_writes_and_compactions() {
     compare_each_second(&mut cluster, IntegrityCheck::Compaction);
     for round in 0..40 {
         let revision = cluster.put(leader, "k", b"v");
-        if round % 10 == 0 {
+        // With equal intervals, a compaction could come in the middle of each comparison.
+        if round % 15 == 0 {
             let compact = CompactRequest { revision: revision - 1, physical: false };
             cluster.call(leader, Request::Compact(compact)).expect("it is not compacted yet");
         }

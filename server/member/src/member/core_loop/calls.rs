@@ -1,10 +1,12 @@
 //! The calls and streams of clients, on their way to the node and back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use holdfast_core::base::{StreamId, WaiterId};
-use holdfast_core::boundary::{FurtherOutput, Input, StreamOp};
-use holdfast_core::{Credentials, Request, Response, Status};
+use holdfast_core::boundary::{FurtherInput, FurtherOutput, Input, StreamOp};
+use holdfast_core::{ClientAddress, Credentials, Request, Response, Status};
+use holdfast_net::core_handle::state_questions::StateQuestion;
 use holdfast_net::core_handle::{Inbound, Origin, Reply};
 
 use super::CoreLoop;
@@ -62,6 +64,11 @@ impl<C: MemberClock> CoreLoop<C> {
                 let report =
                     RequestReport::begin(&self.node, &self.parts.metrics, origin, (&credentials, &request));
                 let mut pending = PendingRequest::new(&request, self.turn_at, origin, credentials.clone());
+                if !self.parts.records_addresses {
+                    pending.hide_address();
+                } else if let Some(address) = address_of_writer(origin, &request) {
+                    self.node.pass(FurtherInput::Sender(waiter, address));
+                }
                 if pending.is_operator_action() {
                     pending.identify(&self.node);
                 }
@@ -105,7 +112,18 @@ impl<C: MemberClock> CoreLoop<C> {
                 // The caller may no longer wait.
                 reply.send(users::check_root(&self.node, &credentials)).ok();
             }
+            Inbound::Batch(batch) if batch.is_empty() => self.answer_state_questions(),
             Inbound::Batch(batch) => batch.into_iter().for_each(|inbound| self.on_inbound(inbound)),
+        }
+    }
+
+    fn answer_state_questions(&mut self) {
+        for question in self.parts.core_handle.take_state_questions() {
+            match question {
+                StateQuestion::Read(_) if self.node.is_loading() => {}
+                StateQuestion::Read(read) => read(self.node.state()),
+                StateQuestion::TimeWanted => self.node.pass(FurtherInput::TimeWanted),
+            }
         }
     }
 
@@ -144,5 +162,16 @@ impl<C: MemberClock> CoreLoop<C> {
             return self.responses.push_refusal(reply, *status, reason.clone());
         }
         self.responses.push_holding(reply, result, held);
+    }
+}
+
+/// The address for the author of a change. The most frequent reads are spared its cost.
+fn address_of_writer(origin: Origin, request: &Request) -> Option<ClientAddress> {
+    match (origin, request) {
+        (Origin::Member, _) | (_, Request::Range(_) | Request::LeaseKeepAlive { .. }) => None,
+        (Origin::Tcp(address), _) => {
+            Some(ClientAddress::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port())))
+        }
+        (Origin::Unix, _) => Some(ClientAddress::Unix),
     }
 }

@@ -1,0 +1,144 @@
+//! Puts the addresses of this member's clients into their proposals and, on the leader, the time into the log.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::base::{Instant, Term, WaiterId};
+use crate::command::Command;
+use crate::peer::Caller;
+use crate::stamp::{ClientAddress, Envelope, LeaderTime};
+use crate::state::{STAMPS_SINCE, State};
+
+/// Pause between two entries that only log the time, since any reader can cause them.
+const TIME_ENTRY_PAUSE_NS: u64 = 20_000_000;
+
+/// What a member knows for the stamps of its proposals.
+#[derive(Default)]
+pub(in crate::node) struct Stamper {
+    /// `None`: the program has not passed its clock, and nothing is stamped.
+    pub wall_ms: Option<i64>,
+    pub senders: Senders,
+    /// See `FurtherInput::TimeWanted`.
+    pub is_time_wanted: bool,
+    time_proposed_at: Option<Instant>,
+    now: Instant,
+    /// Whether all members can read envelopes.
+    is_supported: bool,
+    /// The time of the state, and since when it has that time.
+    applied: (Option<i64>, Instant),
+    logged: Logged,
+}
+
+/// The addresses of the requests that have neither been proposed nor answered.
+#[derive(Default)]
+pub(in crate::node) struct Senders {
+    /// Nearly all are proposed in the order in which they arrive.
+    in_order: VecDeque<(WaiterId, ClientAddress)>,
+    others: BTreeMap<WaiterId, ClientAddress>,
+}
+
+/// What this member has logged as the leader of a term.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Logged {
+    term: Term,
+    /// Its last reading of the wall clock, and when that was.
+    time: Option<(i64, Instant)>,
+    /// Whether a member that gets this far in the log can read envelopes.
+    allows_envelopes: bool,
+}
+
+impl Stamper {
+    pub fn begin_turn(&mut self, now: Instant, state: &State) {
+        self.now = now;
+        self.is_supported = state.version >= STAMPS_SINCE;
+
+        let applied_ms = state.kv.stamps.clock.now_ms();
+        if applied_ms != self.applied.0 {
+            self.applied = (applied_ms, now);
+        }
+    }
+
+    /// The envelope for the proposal of a caller, if the cluster has envelopes.
+    pub(super) fn envelope_of(&mut self, caller: Caller) -> Option<Envelope> {
+        let address = if let Caller::Local(waiter) = caller { self.senders.take(waiter) } else { None };
+        (self.is_supported && self.wall_ms.is_some()).then_some(Envelope { address, time: None })
+    }
+
+    /// Whether an entry should be proposed that only logs the time.
+    pub(super) fn takes_wish_for_time(&mut self) -> bool {
+        let is_due = std::mem::take(&mut self.is_time_wanted)
+            && self.is_supported
+            && self.time_proposed_at.is_none_or(|at| self.now.since_ns(at) >= TIME_ENTRY_PAUSE_NS);
+        if is_due {
+            self.time_proposed_at = Some(self.now);
+        }
+        is_due
+    }
+
+    /// Adds the time to the first of some valid entries, if it has changed, and removes that of an earlier leader from
+    /// the others. If the entries enter the log, the result has to be passed to `on_logged`.
+    pub(super) fn add_time(&self, term: Term, entries: &mut [Bytes]) -> Logged {
+        let mut logged =
+            if self.logged.term == term { self.logged } else { Logged { term, ..Logged::default() } };
+        logged.allows_envelopes |= self.is_supported;
+
+        for entry in entries {
+            // A leader that still replays its log may not know the state version. The sender of an envelope does.
+            logged.allows_envelopes |= Envelope::is_on(entry);
+            let time = self.next_time(&logged);
+            if time.is_some() || Envelope::has_time(entry) {
+                let (envelope, content) = Envelope::split(entry).expect("the entry is valid");
+                *entry = Envelope { time, ..envelope }.around(content);
+            }
+
+            if time.is_some() {
+                logged.time = self.wall_ms.map(|wall_ms| (wall_ms, self.now));
+            }
+            if !logged.allows_envelopes {
+                logged.allows_envelopes = Command::state_version_of(entry) >= Some(STAMPS_SINCE);
+            }
+        }
+        logged
+    }
+
+    fn next_time(&self, logged: &Logged) -> Option<LeaderTime> {
+        let wall_ms = self.wall_ms.filter(|_| logged.allows_envelopes)?;
+        match logged.time {
+            Some((logged_ms, _)) if logged_ms == wall_ms => None,
+            Some((_, at)) => Some(LeaderTime::new(wall_ms, self.now.since_ns(at), true)),
+            None => Some(LeaderTime::new(wall_ms, self.now.since_ns(self.applied.1), false)),
+        }
+    }
+
+    pub(super) fn on_logged(&mut self, logged: Logged) {
+        self.logged = logged;
+    }
+}
+
+impl Senders {
+    pub fn add(&mut self, waiter: WaiterId, address: ClientAddress) {
+        self.in_order.push_back((waiter, address));
+    }
+
+    pub fn take(&mut self, waiter: WaiterId) -> Option<ClientAddress> {
+        if self.len() == 0 {
+            return None;
+        }
+        if let Some((_, address)) = self.in_order.pop_front_if(|(first, _)| *first == waiter) {
+            return Some(address);
+        }
+
+        self.others.extend(self.in_order.drain(..));
+        self.others.remove(&waiter)
+    }
+
+    pub(super) fn abandon(&mut self, is_gone: impl Fn(WaiterId) -> bool) {
+        self.in_order.retain(|(waiter, _)| !is_gone(*waiter));
+        self.others.retain(|waiter, _| !is_gone(*waiter));
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.in_order.len() + self.others.len()
+    }
+}
