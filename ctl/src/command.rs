@@ -5,6 +5,7 @@
 pub mod alarm;
 pub mod argify;
 pub mod auth;
+pub(crate) mod blame;
 pub mod check;
 pub(crate) mod client;
 pub mod cluster;

@@ -17,6 +17,7 @@ pub mod go;
 pub mod output;
 mod probe;
 pub mod signals;
+mod stamps;
 mod survey;
 pub mod terminal;
 mod undo;

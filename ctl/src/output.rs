@@ -13,6 +13,7 @@ mod maintenance;
 mod overview;
 mod past;
 pub mod screen;
+mod stamps;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub use self::journal::{Journals, MemberJournal};
 pub use self::lease::{Renewed, Revoked};
 pub use self::maintenance::{Downgraded, LeaderMoved};
 pub use self::past::{Changed, Difference, History};
+pub(crate) use self::stamps::{BlamePage, StampedHistory};
 use self::table::Table;
 pub use self::watch::kind_name as event_kind;
 use crate::exit::{Code, CommandResult, Exit};

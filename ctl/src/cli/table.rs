@@ -3,9 +3,9 @@
 use super::globals;
 use super::spec::{Group, Spec};
 use crate::command::{
-    alarm, auth, check, client, cluster, compaction, completion, console, defrag, del, diff, downgrade,
-    elect, endpoint, get, history, incident, journal, lease, lock, make_mirror, member, move_leader, put,
-    revert, role, snapshot, top, txn, user, version, watch, why,
+    alarm, auth, blame, check, client, cluster, compaction, completion, console, defrag, del, diff,
+    downgrade, elect, endpoint, get, history, incident, journal, lease, lock, make_mirror, member,
+    move_leader, put, revert, role, snapshot, top, txn, user, version, watch, why,
 };
 
 pub static ROOT: Spec = Spec {
@@ -45,6 +45,7 @@ const COMMANDS: &[&Spec] = &[
     &history::SPEC,
     &diff::SPEC,
     &revert::SPEC,
+    &blame::SPEC,
     &journal::SPEC,
     &cluster::SPEC,
     &top::SPEC,

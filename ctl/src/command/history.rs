@@ -14,16 +14,19 @@ use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event, EventKind};
 use tokio::time::timeout;
 
+use crate::cli::globals::COMMAND_TIMEOUT;
 use crate::cli::parsed_args::ParsedArgs;
 use crate::cli::spec::{Flag, Group, Spec};
 use crate::exit::{CommandResult, Exit};
-use crate::output::{History, print_error_line};
+use crate::output::{History, Printer, StampedHistory, print_error_line};
+use crate::stamps::{self, StampReader};
 
 /// How often the server is asked whether all events have been sent.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
 
 const PREFIX: Flag<bool> = Flag::bool("prefix", "list the changes to all keys that start with <key>");
 const LIMIT: Flag<i64> = Flag::int("limit", "0", "print only this many of the latest changes (0: no limit)");
+const WHO: Flag<bool> = Flag::bool("who", "show the time and the author of each change (only Holdfast)");
 const WHY: Flag<bool> =
     Flag::bool("why", "explain each of the latest 1000 deletions on standard error (only Holdfast)");
 
@@ -41,23 +44,14 @@ With range_end, the range is from key up to, but not including, range_end.
 If the expiry of a lease has deleted a key, Holdfast tells root so on standard error.",
 )
 .group(Group::KeyValue)
-.flags(&[PREFIX.spec, LIMIT.spec, WHY.spec]);
+.flags(&[PREFIX.spec, LIMIT.spec, WHO.spec, WHY.spec]);
 
 async fn history(parsed: &ParsedArgs) -> CommandResult {
-    let words = parsed.words();
-    let (key, range_end) = match &words[..] {
-        [key] if parsed.get(PREFIX) => prefix_range(key.clone()),
-        [key] => (key.clone(), Vec::new()),
-        [key, end] if !parsed.get(PREFIX) => (key.clone(), end.clone()),
-        _ => {
-            return Err(Exit::arguments(
-                "history command needs one argument as key and an optional range_end",
-            ));
-        }
-    };
+    let range = range_of(parsed, parsed.get(PREFIX))?;
     let (client, printer) = parsed.connect_bounded().await?;
-    let range = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-    let mut found = client.bounded(read(&client, range)).await??;
+    let reader = StampReader { client: &client, range: &range, timeout: parsed.get(COMMAND_TIMEOUT) };
+
+    let mut found = client.bounded(read(&client, range.clone())).await??;
     let mut deletions = deletions::find(&found.events);
     let limit = usize::try_from(parsed.get(LIMIT)).unwrap_or(0);
     if limit > 0 {
@@ -66,16 +60,53 @@ async fn history(parsed: &ParsedArgs) -> CommandResult {
     if found.compact_revision > 0 {
         print_error_line(&format!("what came before revision {} is compacted", found.compact_revision));
     }
-    printer.print(&found)?;
+
+    if parsed.get(WHO) {
+        print_with_stamps(&printer, &reader, &found).await?;
+    } else {
+        printer.print(&found)?;
+    }
+
     let first = found.events.first().map_or(0, |event| event.kv.mod_revision);
     deletions.retain(|deletion| deletion.revision >= first && (parsed.get(WHY) || deletion.lease != Some(0)));
-    match deletions::explain(&client, &deletions, parsed.get(WHY)).await {
-        Ok(lines) => lines.iter().for_each(|line| print_error_line(line)),
-        Err(error) if parsed.get(WHY) => return Err(super::journal::explained(error)),
-        // etcd has no timeline, and only root may read that of Holdfast.
-        Err(_) => {}
+    let explained = deletions::explain(&client, &deletions, parsed.get(WHY)).await;
+    let mut lines = explained.clone().unwrap_or_default();
+    if parsed.get(WHY) {
+        lines.extend(deletions::authors(&reader, &deletions).await);
+        lines.sort_by_key(|(revision, _)| *revision);
     }
-    Ok(())
+    lines.iter().for_each(|(revision, text)| print_error_line(&format!("revision {revision}: {text}")));
+
+    match explained {
+        Err(error) if parsed.get(WHY) => Err(super::journal::explained(error)),
+        // etcd has no timeline, and only root may read that of Holdfast.
+        _ => Ok(()),
+    }
+}
+
+/// The range in the arguments: a key, a prefix, or a key and the end of its range.
+pub(super) fn range_of(parsed: &ParsedArgs, is_prefix: bool) -> Result<pb::RangeRequest, Exit> {
+    let (key, range_end) = match &parsed.words()[..] {
+        [key] if is_prefix => prefix_range(key.clone()),
+        [key] => (key.clone(), Vec::new()),
+        [key, end] if !is_prefix => (key.clone(), end.clone()),
+        _ => {
+            let name = parsed.path.spec().name();
+            return Err(Exit::arguments(format!(
+                "{name} command needs one argument as key and an optional range_end"
+            )));
+        }
+    };
+    Ok(pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() })
+}
+
+async fn print_with_stamps(printer: &Printer, reader: &StampReader<'_>, history: &History) -> CommandResult {
+    let changes = history.events.iter().map(|event| stamps::change_of(&event.kv));
+    let stamps = reader.read(changes).await.map_err(stamps::explained)?;
+    if stamps.hides_authors {
+        print_error_line(stamps::words::NEEDS_ROOT);
+    }
+    printer.print(&StampedHistory { history, stamps: &stamps })
 }
 
 /// Reads all changes of a range that the cluster still has.

@@ -22,14 +22,7 @@ pub struct History {
 
 impl Printable for History {
     fn simple(&self, out: &mut Lines) {
-        for Event { kind, kv, .. } in &self.events {
-            let revision = kv.mod_revision;
-            let key = quoted(&kv.key);
-            match kind {
-                EventKind::Put => out.line(format!("{revision} PUT {key} {}", quoted(&kv.value))),
-                EventKind::Delete => out.line(format!("{revision} DELETE {key}")),
-            }
-        }
+        self.events.iter().for_each(|event| out.line(change_line(event)));
     }
 
     fn fields(&self, out: &mut Lines) -> Result<(), Unsupported> {
@@ -48,19 +41,30 @@ impl Printable for History {
     }
 
     fn table(&self) -> Result<Table, Unsupported> {
-        let rows = self.events.iter().map(|event| {
-            let kv = &event.kv;
-            let value = if event.kind == EventKind::Put { quoted(&kv.value) } else { String::new() };
-            vec![
-                kv.mod_revision.to_string(),
-                kind_name(event).to_owned(),
-                quoted(&kv.key),
-                kv.version.to_string(),
-                value,
-            ]
-        });
+        let rows = self.events.iter().map(change_row);
         Ok(Table { header: &["revision", "type", "key", "version", "value"], rows: rows.collect() })
     }
+}
+
+pub(super) fn change_line(Event { kind, kv, .. }: &Event) -> String {
+    let revision = kv.mod_revision;
+    let key = quoted(&kv.key);
+    match kind {
+        EventKind::Put => format!("{revision} PUT {key} {}", quoted(&kv.value)),
+        EventKind::Delete => format!("{revision} DELETE {key}"),
+    }
+}
+
+pub(super) fn change_row(event: &Event) -> Vec<String> {
+    let kv = &event.kv;
+    let value = if event.kind == EventKind::Put { quoted(&kv.value) } else { String::new() };
+    vec![
+        kv.mod_revision.to_string(),
+        kind_name(event).to_owned(),
+        quoted(&kv.key),
+        kv.version.to_string(),
+        value,
+    ]
 }
 
 /// A key that differs between two revisions.
