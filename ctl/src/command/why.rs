@@ -1,6 +1,7 @@
 //! `why`: explains a lost leader, an ended lease or a missing key from the timelines of all members. Only Holdfast
 //! supports it.
 
+mod author;
 mod key;
 mod lock;
 
@@ -36,7 +37,8 @@ pub static SPEC: Spec = Spec::holder(
     "Explains why the leader was lost, a lease has ended, or a key is gone.
 
 The answer comes from the timelines of all members that respond, and says what is unknown without the others.
-Only Holdfast servers have a timeline. With authentication, these commands need the role root.",
+Only Holdfast servers have a timeline. With authentication, these commands need the role root.
+`why key` also names the author of the last change, for which it needs no timeline.",
 )
 .group(Group::ClusterMaintenance);
 

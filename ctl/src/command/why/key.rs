@@ -3,12 +3,14 @@
 use holdfast_api::go::quote::quoted;
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
+use holdfast_api::proto::holdfast::v1::author::Cause;
 use holdfast_client::{CallError, Client};
 use holdfast_core::boundary::{Event as Change, EventKind};
 use holdfast_incident::event::{LeaseEnd, shortened};
 use holdfast_incident::why::{self, Answer};
 use holdfast_incident::{Incident, words};
 
+use super::author::Authorship;
 use super::lock::Lock;
 use super::{Explanation, time_to_live, with_leader, within};
 use crate::cli::globals::Timeouts;
@@ -27,7 +29,11 @@ pub(crate) async fn explain_key(
     let lock = Lock::read(&inquiry).await;
     let (mut answer, incident) = match history.events.last() {
         Some(last) if last.kind == EventKind::Put => {
-            inquiry.explain_existing(last, history.compact_revision).await
+            let (mut answer, incident) = inquiry.explain_existing(last, history.compact_revision).await;
+            if let Some(authorship) = inquiry.authorship(key, last.kv.mod_revision).await {
+                authorship.add_to(&mut answer, "last write");
+            }
+            (answer, incident)
         }
         _ => inquiry.explain_missing(&history, &lock).await?,
     };
@@ -95,6 +101,10 @@ impl Inquiry<'_> {
         client.bounded(history::read_latest(&client, range, count_max)).await?
     }
 
+    async fn authorship(&self, key: &[u8], revision: i64) -> Option<Authorship> {
+        Authorship::read(self.client, self.timeouts, key, revision).await
+    }
+
     /// The timelines, with the entries about these leases, and about those that had the key or its lock at their end.
     async fn incident(&self, leases: impl Iterator<Item = i64>) -> Result<Incident, IncidentError> {
         let request =
@@ -122,9 +132,12 @@ impl Inquiry<'_> {
         let incident = self.incident(deletion.iter().filter_map(|deletion| deletion.lease)).await.ok();
         let before = match (&deletion, &incident) {
             (Some(deletion), Some(incident)) => Some(self.explain_deletion(incident, deletion).await),
-            (Some(Deletion { revision, .. }), None) => Some(Answer::plain(format!(
-                "It was deleted at revision {revision}. The cause is unknown, because no timeline could be read."
-            ))),
+            (Some(deletion), None) => Some(self.explain_without_timelines(deletion).await.unwrap_or_else(|| {
+                let revision = deletion.revision;
+                Answer::plain(format!(
+                    "It was deleted at revision {revision}. The cause is unknown, because no timeline could be read."
+                ))
+            })),
             (None, Some(incident)) => self.explain_compacted(incident, created),
             (None, None) => None,
         };
@@ -144,7 +157,12 @@ impl Inquiry<'_> {
     async fn explain_missing(&self, history: &History, lock: &Lock) -> Result<Explanation, IncidentError> {
         let incident;
         let answer = if let Some(deletion) = Deletion::last_of(&history.events) {
-            incident = self.incident(deletion.lease.into_iter()).await?;
+            incident = match self.incident(deletion.lease.into_iter()).await {
+                Ok(incident) => incident,
+                Err(error) => {
+                    return Ok((self.explain_without_timelines(&deletion).await.ok_or(error)?, None));
+                }
+            };
             self.explain_deletion(&incident, &deletion).await
         } else {
             incident = self.incident(lock.leases()).await?;
@@ -205,7 +223,33 @@ impl Inquiry<'_> {
         answer
     }
 
+    /// The answer from the stamp of a deletion. `None`: that has neither a time nor an author.
+    async fn explain_without_timelines(&self, deletion: &Deletion) -> Option<Answer> {
+        let Deletion { key, revision, .. } = deletion;
+        let authorship = self.authorship(key, *revision).await.filter(Authorship::is_known)?;
+
+        let mut answer =
+            Answer::plain(format!("The key {} was deleted at revision {revision}.", quoted(key)));
+        authorship.add_to(&mut answer, "deletion");
+        if authorship.cause() == Some(Cause::Expiry) {
+            answer.gaps.push("Why the lease has expired, because no timeline could be read.".to_owned());
+        }
+        Some(answer)
+    }
+
     pub async fn explain_deletion(&self, incident: &Incident, deletion: &Deletion) -> Answer {
+        let authorship = self.authorship(&deletion.key, deletion.revision).await;
+        let cause = authorship.as_ref().and_then(Authorship::cause);
+
+        let mut answer = self.explain_cause(incident, deletion, cause).await;
+        if let Some(authorship) = authorship {
+            authorship.add_to(&mut answer, "deletion");
+        }
+        answer
+    }
+
+    /// `cause`: what the stamp of the deletion contains. Without it, the timelines have to show the cause.
+    async fn explain_cause(&self, incident: &Incident, deletion: &Deletion, cause: Option<Cause>) -> Answer {
         let Deletion { revision, lease, .. } = *deletion;
         let name = quoted(&deletion.key);
         let ends = why::ended_leases(incident);
@@ -222,7 +266,14 @@ impl Inquiry<'_> {
         let at = at_ms.map_or(String::new(), |at_ms| format!(", by {}", words::date_and_time(at_ms)));
         let deleted = format!("The key {name} was deleted at revision {revision}{at}.");
         let gaps = why::gaps(incident, at_ms.unwrap_or(0), true);
+        if matches!(cause, Some(Cause::Expiry | Cause::Revocation)) {
+            let mut answer =
+                Answer::plain(format!("{deleted} Its lease has ended, but no timeline has the details."));
+            answer.gaps = gaps;
+            return answer;
+        }
         let has_outlived = match lease {
+            _ if cause == Some(Cause::Request) => true,
             Some(0) => true,
             // The end of a lease without keys has no revision.
             Some(id) => {
