@@ -54,6 +54,11 @@ impl Write {
         &self.key
     }
 
+    /// The revision of the put that this write replaces; 0 if the key does not exist.
+    pub fn mod_revision(&self) -> i64 {
+        self.mod_revision
+    }
+
     pub fn action(&self) -> Action {
         match (self.mod_revision, &self.then) {
             (_, None) => Action::Delete,

@@ -5,12 +5,14 @@
 
 mod deletions;
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_client::keys::prefix_range;
 use holdfast_client::watch::Watcher;
 use holdfast_client::{CallError, Client};
+use holdfast_core::base::KeyValue;
 use holdfast_core::boundary::{Event, EventKind};
 use tokio::time::timeout;
 
@@ -152,6 +154,25 @@ pub async fn read_latest(
             None => return Ok(History { header, compact_revision, events }),
         }
     }
+}
+
+/// Visits the puts and deletions of some revisions, oldest first. Returns false if it has skipped compacted ones.
+pub(crate) async fn visit_changes(
+    client: &Client,
+    range: &pb::RangeRequest,
+    revisions: RangeInclusive<i64>,
+    mut visit: impl FnMut(&KeyValue),
+) -> Result<bool, CallError> {
+    let mut visit_all = |events: Vec<Event>| {
+        events.iter().for_each(|event| visit(&event.kv));
+        true
+    };
+
+    let mut from = *revisions.start();
+    while let Some(compacted) = watch(client, range, from, *revisions.end(), &mut visit_all).await? {
+        from = compacted.max(from + 1);
+    }
+    Ok(from == *revisions.start())
 }
 
 /// Visits the changes of the revisions `from` to `until`. If the first ones have been compacted, returns the compact

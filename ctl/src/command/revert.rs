@@ -1,5 +1,6 @@
 //! `revert`: puts keys back as they were at an earlier moment. etcdctl has no such command, but any etcd supports it.
 
+mod authors;
 mod plan;
 
 use std::collections::BTreeMap;
@@ -42,7 +43,8 @@ pub static SPEC: Spec = Spec::leaf("revert <key>", "Puts keys back as they were 
     "Puts keys back as they were at an earlier time or revision.
 
 The command shows its plan, and asks. It then creates the keys that were deleted, changes values back, and deletes
-the keys that are newer. These are ordinary writes with new revisions, so watchers see them.
+the keys that are newer. These are ordinary writes with new revisions, so watchers see them. With Holdfast, the
+plan also shows whose changes it undoes.
 
 Keys that have a lease, or had one, stay as they are. So does a key that changes after the plan was made; the exit
 code is then 1. A plan that exceeds --max-request-bytes needs several transactions. If it is interrupted, run the
@@ -94,7 +96,8 @@ async fn revert(parsed: &ParsedArgs) -> CommandResult {
         revert.read_history(choice.goal).await?
     };
     let plan = Plan::make(&revert, earlier.kvs).await?;
-    if plan.header.cluster_id != earlier.cluster_id {
+    let is_same_cluster = plan.header.cluster_id == earlier.cluster_id;
+    if !is_same_cluster {
         print_error_line(
             "Warning: the earlier keys are those of another cluster, or of this one before a restore.",
         );
@@ -103,6 +106,9 @@ async fn revert(parsed: &ParsedArgs) -> CommandResult {
     if plan.writes.is_empty() {
         return print_line("There is nothing to write.");
     }
+
+    // The revisions of another cluster mean nothing in this one.
+    authors::print(&revert, &plan, if is_same_cluster { earlier.revision } else { 0 }).await?;
     revert.write(&plan, &earlier.flags).await
 }
 

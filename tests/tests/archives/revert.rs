@@ -28,7 +28,13 @@ fn revert_asks_and_keeps_leases_and_later_writes() {
 Keys: 1 to create, 2 to change, 1 to delete, 2 to keep because of a lease.
 This is one transaction.
 ";
-        assert_eq!(site.ctl("revert --prefix k --rev=6 --dry-run --yes"), plan);
+        let printed = site.ctl("revert --prefix k --rev=6 --dry-run --yes");
+        // Only Holdfast adds the authors.
+        let is_of_authors = |line: &&str| line.contains("this undoes") || line.contains("by a client");
+        assert_eq!(
+            printed.split_inclusive('\n').filter(|line| !is_of_authors(line)).collect::<String>(),
+            plan
+        );
         assert!(
             site.try_ctl("revert --prefix k --rev=6").expect_err("no answer").contains("nothing was written")
         );
