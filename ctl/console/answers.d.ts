@@ -8,7 +8,7 @@ interface Questions {
   counters: [{}, Counters[]];
   usage: [{ prefix: string }, { tables: { header: string[]; rows: string[][] }[]; notes: string[] }];
   folder: [{ prefix: string; start: string }, Folder];
-  key: [{ key: string; revision: number }, { found: KeyValue | null }];
+  key: [{ key: string; revision: number }, { found: KeyValue | null } & StampsNote];
   history: [{ key: string; until: number }, KeyHistory];
   revisions: [{ prefix: string; from: string; to: string }, { from: number; to: number }];
   difference: [{ span: Span; wanted: number }, Difference];
@@ -64,6 +64,7 @@ type KeyValue = {
   value: string;
   create_revision: number;
   mod_revision: number;
+  stamp: Stamp | null;
   version: number;
   lease: string | null;
   /** The name of the lock or election in whose queue the key stands. */
@@ -72,15 +73,25 @@ type KeyValue = {
   digest: string;
   kubernetes: [string, string][] | null;
 };
+/** When a change was made, and by whom. If `at` is missing, `lack` is the reason. Only Holdfast has stamps. */
+type Stamp = { at: number | null; lack: string | null; author: string | null };
+/** Why no stamp of an answer has an author. */
+type StampsNote = { stamps_note: string | null };
 /** A deletion has no `excerpt`. */
 type Change = { key: string; revision: number; excerpt: string | null };
 /** A line in the response to `watch`. The newest change comes first. */
 type WatchUpdate = { revision: number; count: number; changes: Change[]; is_compacted: boolean };
 
-type KeyHistory = { changes: Change[]; times: number[]; compact_revision: number; has_more: boolean };
+type KeyHistory = StampsNote & {
+  changes: Change[];
+  times: number[];
+  stamps: (Stamp | null)[];
+  compact_revision: number;
+  has_more: boolean;
+};
 type Span = { prefix: string; start: string; from: number; to: number };
-type Changed = { key: string; before: string | null; after: string | null };
-type Difference = {
+type Changed = { key: string; before: string | null; after: string | null; stamp: Stamp | null };
+type Difference = StampsNote & {
   rows: Changed[];
   created: number;
   changed: number;

@@ -17,6 +17,7 @@ mod past;
 mod question;
 mod restore;
 mod server;
+mod stamps;
 mod text;
 mod users;
 

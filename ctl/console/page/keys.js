@@ -6,7 +6,7 @@ import { Failure, ask, useAction, useAnswer } from "./ask.js";
 import { decode, visible } from "./formats.js";
 import { explanation } from "./incidents.js";
 import {
-  Dialog, address, button, card, facts, form, go, leaseLink, loaded, name, note, notice, row, warning,
+  Dialog, address, button, card, facts, form, go, leaseLink, loaded, name, note, notice, row, stamped, warning,
 } from "./parts.js";
 import { Prefix } from "./prefix.js";
 import { Tree } from "./tree.js";
@@ -69,6 +69,7 @@ function Key({ path, begin }) {
         ["Created at revision", found.create_revision],
         ["Lease", found.lease ? leaseLink(found.lease) : "none"],
       ]),
+      found.stamp && note("Last change: ", stamped(found.stamp), ". ", loading.answer?.stamps_note),
       h(Value, { found }),
     ]
     : [note("This key does not exist."), h(WhyGone, { path })])));

@@ -2,6 +2,8 @@
 
 /** @import { Failure, Loading } from "./ask.js" */
 
+import { time } from "./formats.js";
+
 const { h } = preact;
 const { useLayoutEffect, useRef } = preactHooks;
 
@@ -41,6 +43,14 @@ export const keyLink = (key) => h("a", { href: address("keys", { key }) }, name(
 
 /** @type {(lease: string) => Children} */
 export const leaseLink = (lease) => h("a", { class: "id", href: address("leases", { lease }) }, name(lease));
+
+/**
+ * When a change was made, and by whom. The author contains a name from a stranger.
+ * @param {Stamp} stamp
+ */
+export function stamped({ at, lack, author }) {
+  return h("span", { class: "stamp", dir: "ltr" }, at === null ? lack : time(at), author && `, by ${author}`);
+}
 
 /** @type {(text: Children, tone?: "good" | "warn" | "bad" | "") => Children} */
 export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, text);

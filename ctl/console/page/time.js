@@ -4,7 +4,7 @@
 
 import { ask, useAnswer, useLoad } from "./ask.js";
 import { number, time } from "./formats.js";
-import { Dialog, badge, button, card, form, go, keyLink, loaded, name, note, row, table } from "./parts.js";
+import { Dialog, badge, button, card, form, go, keyLink, loaded, name, note, row, stamped, table } from "./parts.js";
 import { Restore } from "./restore.js";
 import { Value } from "./value.js";
 
@@ -49,17 +49,27 @@ export function TimeView({ place, settings, cluster }) {
 function Versions({ path }) {
   const [until, setUntil] = useState(0);
   const history = useAnswer("history", { key: path, until });
-  return card(keyLink(path), null, loaded(history, ({ changes, times, compact_revision, has_more }) => [
+  return card(keyLink(path), null, loaded(history, ({ changes, times, stamps, compact_revision, has_more }) => [
     table(["Revision", "Value", "Details"], changes.map(({ revision, excerpt }, index) => [
-      [revision, times[index] > 0 && h("small", null, time(times[index]))],
+      [revision, origin(stamps[index], times[index])],
       excerpt === null ? badge("deleted", "bad") : name(excerpt),
       excerpt !== null && h(WholeValues, { path, revisions: [Math.max(revision, compact_revision)] }),
     ]), "The cluster knows no change of this key."),
+    history.answer?.stamps_note && note(history.answer.stamps_note),
     !has_more && compact_revision > 0 && note(`What came before revision ${compact_revision} is compacted.`),
     row(
       until > 0 && button("Latest", () => setUntil(0)),
       has_more && button("Earlier", () => setUntil(changes[changes.length - 1].revision - 1))),
   ]));
+}
+
+/**
+ * The stamp of a change. For one from before the stamps, a member may still know the time `at`.
+ * @type {(stamp: Stamp | null, at?: number) => Children}
+ */
+function origin(stamp, at = 0) {
+  if (at > 0 && !stamp?.at && !stamp?.author) return h("small", null, time(at), stamp && `, author ${stamp.lack}`);
+  return stamp && h("small", null, stamped(stamp));
 }
 
 /** @param {{path: string, revisions: number[]}} props */
@@ -87,7 +97,7 @@ function Differences({ mayWrite, ...moments }) {
   const comparison = useLoad(async (signal, /** @type {(part: Comparison) => void} */ showPart) => {
     const span = { prefix: moments.prefix, start: "", ...(await ask("revisions", moments, signal)) };
     /** @type {Comparison} */
-    const all = { span, digests: [], rows: [], created: 0, changed: 0, deleted: 0, next: "" };
+    const all = { span, digests: [], rows: [], created: 0, changed: 0, deleted: 0, next: "", stamps_note: null };
     while (all.next !== null) {
       const wanted = ROWS_MAX - all.rows.length;
       const page = await ask("difference", { span: { ...span, start: all.next }, wanted }, signal);
@@ -97,12 +107,13 @@ function Differences({ mayWrite, ...moments }) {
       all.changed += page.changed;
       all.deleted += page.deleted;
       all.next = page.next;
+      all.stamps_note ??= page.stamps_note;
       showPart(all);
     }
     return all;
   }, moments);
   return loaded(comparison, (all) => {
-    const { span, digests, rows, created, changed, deleted, next } = all;
+    const { span, digests, rows, created, changed, deleted, next, stamps_note } = all;
     const count = created + changed + deleted;
     const counts = [
       badge(`${number(created)} created`, "good"),
@@ -115,12 +126,13 @@ function Differences({ mayWrite, ...moments }) {
         (mayWrite
           ? h(Restore, { span, digests })
           : note("A console that is started with --write can undo these changes.")),
-      table(["Key", "Before", "After", "Details"], rows.map(({ key, before, after }) => [
-        keyLink(key),
+      table(["Key", "Before", "After", "Details"], rows.map(({ key, before, after, stamp }) => [
+        [keyLink(key), origin(stamp)],
         side("del", before, after),
         side("ins", after, before),
         h(WholeValues, { path: key, revisions: [span.from, span.to] }),
       ]), next === null ? "No key differs." : ""),
+      stamps_note && note(stamps_note),
       count > rows.length &&
         note(`These are the first ${rows.length} of ${number(count)}. holdfastctl diff lists all.`));
   });

@@ -266,6 +266,36 @@ test("the rights of a user are those that the server enforces", async () => {
   await see("Start the console with --user");
 });
 
+test("changes show their times and authors as text, and authors need root", async () => {
+  const stranger = "<img/src=x/onerror=alert(1)>\u202e";
+  for (const words of [`user add ${stranger}:secret`, `user grant-role ${stranger} root`]) {
+    ctl(`--user=root:secret ${words}`);
+  }
+  const from = JSON.parse(ctl("--user=root:secret put tree/who/gone v -w json")).header.revision;
+  for (const words of ["put tree/who/here v", "del tree/who/gone"]) ctl(`--user=${stranger}:secret ${words}`);
+  const author = String.raw`, by user "<img/src=x/onerror=alert(1)>\u202e" at 127.0.0.1:`;
+  const views = [
+    ["keys", { prefix: "tree/who/", key: "tree/who/here" }, "Changed at revision", [true]],
+    ["time", { key: "tree/who/gone" }, "deleted", [true, false]],
+    ["time", { prefix: "tree/who/", from }, "1 deleted", [true, true]],
+  ];
+  for (const user of ["root", "app"]) {
+    const tab = await openTab((await server.console(`--user=${user}:secret`)).url);
+    for (const [view, place, text, byStranger] of views) {
+      await tab.go(view, place);
+      await tab.see(text);
+      const stamps = await tab.texts(".stamp");
+      const expected = isEtcd ? [] : byStranger.map((is) => is && user === "root");
+      assert.deepEqual(stamps.map((stamp) => stamp.includes(author)), expected);
+      for (const stamp of stamps) assert.match(stamp, /\d\d:\d\d:\d\d/);
+      if (!isEtcd && user === "app") await tab.see("Only a user with the role root can see authors.");
+      assert.equal(await tab.page.locator("main img").count(), 0);
+    }
+    assert.deepEqual(tab.problems, []);
+    await tab.page.close();
+  }
+});
+
 test("a missing right and an ended token are shown in place, and the page recovers", async () => {
   const tab = await openTab((await server.console("--user=app:secret")).url);
   await tab.go("keys", { prefix: "tree/", key: "kept" });

@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
-use super::{Answer, Console, kubernetes};
+use super::{Answer, Console, kubernetes, stamps};
+use crate::stamps::change_of;
 use crate::undo::lock_name;
 
 /// Number of entries on a page of a folder.
@@ -73,12 +74,19 @@ pub async fn folder(console: &Console, prefix: &[u8], start: &[u8]) -> Answer {
 
 /// A key with its whole value, at a revision or, with 0, now.
 pub async fn key(console: &Console, key: &[u8], revision: i64) -> Answer {
-    let response = console.client().range(pb::RangeRequest { revision, ..console.key_request(key) }).await?;
+    let request = pb::RangeRequest { revision, ..console.key_request(key) };
+    let response = console.client().range(request.clone()).await?;
+    let stamps = match response.kvs.first() {
+        Some(kv) => stamps::read(console, &request, vec![change_of(kv)]).await,
+        None => None,
+    };
+
     let found = response.kvs.first().map(|kv| {
         json!({
             "value": BASE64_STANDARD.encode(&kv.value),
             "create_revision": kv.create_revision,
             "mod_revision": kv.mod_revision,
+            "stamp": stamps::json(stamps.as_ref(), 0),
             "version": kv.version,
             "lease": lease(kv),
             "lock": lock_name(&kv.key, kv.lease.0).map(escaped),
@@ -86,7 +94,7 @@ pub async fn key(console: &Console, key: &[u8], revision: i64) -> Answer {
             "kubernetes": kubernetes::describe(&kv.value),
         })
     });
-    Ok(json!({ "found": found }))
+    Ok(json!({ "found": found, "stamps_note": stamps::note(stamps.as_ref()) }))
 }
 
 /// Identifies the cluster and the key of a response.

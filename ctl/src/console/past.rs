@@ -1,16 +1,20 @@
 //! The history of a key and the difference between two moments, as `history` and `diff` find them.
 
+use std::collections::BTreeMap;
+
 use holdfast_api::proto::etcdserverpb as pb;
 use holdfast_api::proto::holdfast::v1::TimelineRequest;
 use holdfast_client::CallError;
+use holdfast_client::keys::successor;
 use holdfast_core::base::KeyValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::text::{Name, digest_of, escaped, excerpt};
-use super::{Answer, Console, keys};
+use super::{Answer, Console, keys, stamps};
 use crate::command::{diff, history, journal};
+use crate::stamps::{Stamps, change, change_of};
 
 /// Number of changes on a page of a history.
 const PAGE_CHANGES: usize = 30;
@@ -52,14 +56,20 @@ pub fn digest(page: &diff::Page) -> String {
 pub async fn history(console: &Console, key: &[u8], until: i64) -> Answer {
     let client = console.client();
     let request = pb::RangeRequest { revision: until, ..console.key_request(key) };
-    let mut found = client.bounded(history::read_latest(&client, request, PAGE_CHANGES + 1)).await??;
+    let mut found =
+        client.bounded(history::read_latest(&client, request.clone(), PAGE_CHANGES + 1)).await??;
     found.events.reverse();
     let page = &found.events[..found.events.len().min(PAGE_CHANGES)];
     let before = |index: usize| found.events.get(index + 1).map_or(&[][..], |event| &event.kv.value);
     let changes = page.iter().enumerate().map(|(index, event)| keys::change(event, before(index)));
+
+    let stamps =
+        stamps::read(console, &request, page.iter().map(|event| change_of(&event.kv)).collect()).await;
     Ok(json!({
         "changes": Value::from_iter(changes),
         "times": times(console, page.iter().map(|event| event.kv.mod_revision).collect()).await,
+        "stamps": Value::from_iter((0..page.len()).map(|index| stamps::json(stamps.as_ref(), index))),
+        "stamps_note": stamps::note(stamps.as_ref()),
         "compact_revision": found.compact_revision,
         "has_more": found.events.len() > PAGE_CHANGES,
     }))
@@ -91,25 +101,61 @@ pub async fn revisions(console: &Console, prefix: &[u8], from: &str, to: &str) -
 /// Counts the differences in the first page of a span, and describes `wanted` of them.
 pub async fn difference(console: &Console, span: &Span, wanted: usize) -> Answer {
     let page = span.first_page(console).await?;
+    let stamps = last_changes(console, span, &page, wanted).await;
+
     let mut rows = Vec::new();
-    for key in page.keys.keys().take(wanted) {
+    for (index, key) in page.keys.keys().take(wanted).enumerate() {
         let before = diff::at(&console.client(), key, span.from).await?;
         let after = diff::at(&console.client(), key, span.to).await?;
         let side = |own: &Option<KeyValue>, other: &Option<KeyValue>| {
             Some(excerpt(&own.as_ref()?.value, other.as_ref().map_or(&[], |other| &other.value)))
         };
-        rows.push(
-            json!({ "key": escaped(key), "before": side(&before, &after), "after": side(&after, &before) }),
-        );
+        rows.push(json!({
+            "key": escaped(key),
+            "before": side(&before, &after),
+            "after": side(&after, &before),
+            "stamp": stamps::json(stamps.as_ref(), index),
+        }));
     }
+
     let created = page.keys.values().filter(|[before, _]| *before == 0).count();
     let deleted = page.keys.values().filter(|[_, after]| *after == 0).count();
     Ok(json!({
         "rows": rows,
+        "stamps_note": stamps::note(stamps.as_ref()),
         "created": created,
         "deleted": deleted,
         "changed": page.keys.len() - created - deleted,
         "digest": digest(&page),
         "next": page.next.as_deref().map(escaped),
     }))
+}
+
+/// The stamps of the last changes within a span, for the first `wanted` keys of a page.
+async fn last_changes(console: &Console, span: &Span, page: &diff::Page, wanted: usize) -> Option<Stamps> {
+    let newest = page.header?.revision;
+    let [from, to] = [span.from, span.to].map(|revision| if revision > 0 { revision } else { newest });
+    let later_side = usize::from(from < to);
+    let keys = page.keys.iter().take(wanted).map(|(key, revisions)| (&key[..], revisions[later_side]));
+    let mut revisions: BTreeMap<&[u8], i64> = keys.collect();
+
+    let key = revisions.first_key_value()?.0.to_vec().into();
+    let range_end = successor(revisions.last_key_value()?.0).into();
+    let range = pb::RangeRequest { key, range_end, ..Default::default() };
+
+    // Only the history has the revision of a deletion.
+    if revisions.values().any(|revision| *revision == 0) {
+        // This request fails for etcd, which is then spared the watch.
+        stamps::read(console, &range, Vec::new()).await?;
+
+        let client = console.client();
+        let watched = history::visit_changes(&client, &range, from.min(to) + 1..=from.max(to), |kv| {
+            if let Some(revision) = revisions.get_mut(&kv.key[..]) {
+                *revision = kv.mod_revision;
+            }
+        });
+        client.bounded(watched).await.ok()?.ok()?;
+    }
+    stamps::read(console, &range, revisions.iter().map(|(key, revision)| change(key, *revision)).collect())
+        .await
 }
