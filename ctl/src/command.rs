@@ -4,6 +4,7 @@
 
 pub mod alarm;
 pub mod argify;
+pub(crate) mod audit;
 pub mod auth;
 pub(crate) mod blame;
 pub mod check;

@@ -3,7 +3,7 @@
 use super::globals;
 use super::spec::{Group, Spec};
 use crate::command::{
-    alarm, auth, blame, check, client, cluster, compaction, completion, console, defrag, del, diff,
+    alarm, audit, auth, blame, check, client, cluster, compaction, completion, console, defrag, del, diff,
     downgrade, elect, endpoint, get, history, incident, journal, lease, lock, make_mirror, member,
     move_leader, put, revert, role, snapshot, top, txn, user, version, watch, why,
 };
@@ -46,6 +46,7 @@ const COMMANDS: &[&Spec] = &[
     &diff::SPEC,
     &revert::SPEC,
     &blame::SPEC,
+    &audit::SPEC,
     &journal::SPEC,
     &cluster::SPEC,
     &top::SPEC,
