@@ -9,6 +9,7 @@ mod a_simulated_core;
 mod access;
 mod archives;
 mod bad_member;
+mod changes;
 mod clients;
 mod cluster;
 mod commands;
