@@ -302,6 +302,11 @@ fn past_prints_what_it_shows() {
 }
 
 #[test]
+fn authors_prints_what_it_shows() {
+    Page::new("use/authors.md").check();
+}
+
+#[test]
 fn quirks_prints_what_it_shows() {
     Page { numbers: Numbers::Exact, ..Page::new("reference/quirks.md") }.check();
 }
